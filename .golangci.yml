@@ -100,7 +100,7 @@ linters:
         - (io.ReadCloser).Close
         - (*github.com/sallyport/sallyport/vip/fence.Fence).Stop
         - (*github.com/sallyport/sallyport/vip/relay.Relay).Stop
-        - (*github.com/sallyport/sallyport/vip/relay.Standing).Stop
+        - (*github.com/sallyport/sallyport/vip/relay.RoutedRelay).Stop
     lll:
       line-length: 199
     misspell:

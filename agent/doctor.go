@@ -12,7 +12,7 @@ import (
 
 // Doctor implements host.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
-	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
+	out := host.CollectFacts(ctx, a.conflict, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths.all(ctx, a.paths.replies.Dump)
 	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.Intact)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)

@@ -36,8 +36,8 @@ func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluste
 func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
 	for _, v6 := range []bool{false, true} {
 		if family := plan.Of(v6); len(family.Callbacks) > 0 {
-			hold := cluster.NewHold(snap, h.node, v6, pods, h.podRanges)
-			all = append(all, family.Hairpin(snap, h.node, hold).Callbacks...)
+			unknownPodRanges := cluster.NewUnknownPodRanges(snap, h.node, v6, pods, h.podRanges)
+			all = append(all, family.Hairpin(snap, h.node, unknownPodRanges).Callbacks...)
 		}
 	}
 	return all

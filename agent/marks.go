@@ -26,10 +26,10 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
 	if !a.ctMarks.Begun() {
-		if err := a.ctMarks.Inherit(a.saved, view, run.ways, inherited); err != nil {
+		if err := a.ctMarks.Inherit(a.saved, view, run.policyRoutes, inherited); err != nil {
 			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)
 		}
 		a.saved = ctmark.View{}
 	}
-	a.ctMarks.Follow(view, run.ways)
+	a.ctMarks.Follow(view, run.policyRoutes)
 }

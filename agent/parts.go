@@ -36,21 +36,21 @@ func (a *Agent) listParts() []part {
 		{Describe: func(s *host.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
 		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
-		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.Run)}}},
+		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.timeoutRefresher.Run)}}},
 		{Tasks: []host.Task{{Name: "young connections", Run: a.prompter.Run}}},
 		a.reportsPart(),
 		a.hintsPart(),
 		{Describe: describeClusterIPs},
 		{Describe: a.retry.describe},
 		{Describe: a.fast.describe},
-		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Mend) }}}, Describe: a.names.Describe},
+		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
 	}
 }
 
 func (a *Agent) viewPart() part {
 	p := part{Tasks: []host.Task{{Name: "view", Run: a.view.Run}, {Name: "senders", Run: host.Infallible(a.watchSenders)}}}
-	if a.cfg.Teller != nil {
-		p.Tasks = append(p.Tasks, host.Task{Name: "events", Run: host.Infallible(a.cfg.Teller.Run)})
+	if a.cfg.EventRecorder != nil {
+		p.Tasks = append(p.Tasks, host.Task{Name: "events", Run: host.Infallible(a.cfg.EventRecorder.Run)})
 	}
 	return p
 }
@@ -63,11 +63,11 @@ func (a *Agent) kernelPart() part {
 			}},
 			{Name: "wiring", Run: a.wiring.Run},
 			{Name: "VIP probe", Run: a.vipProbe.Run},
-			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) }},
+			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Repair) }},
 			{Name: "rule watch", Run: func(ctx context.Context) error {
 				return a.filter.Watch(ctx, func(what string) {
 					a.leaks.Damaged.Store(true)
-					a.loop.Mend(what)
+					a.loop.Repair(what)
 				})
 			}},
 			{Name: "firewall", Run: a.filter.Run},
@@ -103,14 +103,14 @@ func (a *Agent) processPart() part {
 func (a *Agent) hostPart() part {
 	return part{
 		Tasks: []host.Task{
-			{Name: "clashes", Run: a.clash.Run},
+			{Name: "clashes", Run: a.conflict.Run},
 			{Name: "reaper", Run: a.reaper.Run},
 			{Name: "former gateway", Run: host.Infallible(a.removeLeftovers)},
 			{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
-		Problems: sources{a.clash.Problems},
+		Problems: sources{a.conflict.Problems},
 		Describe: func(s *host.Status, plan cluster.Plan) {
-			a.clash.Describe(s, plan)
+			a.conflict.Describe(s, plan)
 			s.Problems = append(s.Problems, host.Obstacles("agent", s.VIPs)...)
 			s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
 		},

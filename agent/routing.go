@@ -19,7 +19,7 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 	if applyErr != nil { // the failed apply is the cause, and is reported
 		return nil
 	}
-	for _, w := range want.ways {
+	for _, w := range want.policyRoutes {
 		to := destination(want.plan.Routes, w)
 		if !to.IsValid() {
 			continue
@@ -57,7 +57,7 @@ func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (probl
 }
 
 // destination returns a sample destination of a route that uses the way's VIP, or the zero Addr.
-func destination(routes []cluster.PlannedRoute, w tunnel.Way) netip.Addr {
+func destination(routes []cluster.PlannedRoute, w tunnel.PolicyRoute) netip.Addr {
 	for _, r := range routes {
 		if !slices.Contains(r.VIPs, w.VIP) {
 			continue

@@ -32,7 +32,7 @@ func (a *Agent) tenants(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Po
 // podCIDRs returns the node's pod CIDRs of both address families.
 func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
 	for _, v6 := range []bool{false, true} {
-		cidrs = append(cidrs, cluster.NewHold(snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges).Ranges...)
+		cidrs = append(cidrs, cluster.NewUnknownPodRanges(snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges).Ranges...)
 	}
 	return cidrs
 }

@@ -186,9 +186,9 @@ func TestHairpin(t *testing.T) {
 		}
 		plan, found := Build(s, nil)
 		wantProblems(t, found)
-		hold := NewHold(s, "n1", false, s.Pods, nil)
+		unknownPodRanges := NewUnknownPodRanges(s, "n1", false, s.Pods, nil)
 		got := ""
-		for _, c := range plan.Hairpin(s, "n1", hold).Callbacks {
+		for _, c := range plan.Hairpin(s, "n1", unknownPodRanges).Callbacks {
 			if got = fmt.Sprint(c.From); !slices.Equal(c.Pods, []netip.AddrPort{elsewhere}) {
 				t.Errorf("the endpoints are %v", c.Pods)
 			}

@@ -28,8 +28,8 @@ func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.ServiceRanges, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// NewClusterIPs takes one address family's plan and Hold, and the node's view.
-func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h Hold) ClusterIPs {
+// NewClusterIPs takes one address family's plan and UnknownPodRanges, and the node's view.
+func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) ClusterIPs {
 	listed := Plan{Routes: make([]PlannedRoute, len(plan.Routes))}
 	for i, r := range plan.Routes {
 		for _, d := range r.Destinations {

@@ -16,7 +16,7 @@ type Hairpin struct {
 
 // Hairpin returns the callbacks of one family's plan that a node's pods may call. A pod may call a port if the port's
 // callers include the pod's address, or an address of its node, as which the pod appears outside the cluster.
-func (p Plan) Hairpin(s Snapshot, node string, h Hold) Hairpin {
+func (p Plan) Hairpin(s Snapshot, node string, h UnknownPodRanges) Hairpin {
 	out := Hairpin{Ranges: h.Ranges, Pods: h.Known}
 	if len(p.Callbacks) == 0 {
 		return out

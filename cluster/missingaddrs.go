@@ -69,7 +69,7 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 
 // AddAwaiting adds the pods of one address family's plan whose routes wait for a host's addresses. If there are
 // any, each unknown pod may be one too.
-func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h Hold) {
+func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return
 	}

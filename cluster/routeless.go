@@ -24,8 +24,8 @@ type Routeless struct {
 // Any reports whether there is traffic to drop.
 func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
-// NewRouteless takes one node's view, the Problems that Build has found in it, and the Hold of the address family.
-func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {
+// NewRouteless takes one node's view, the Problems that Build has found in it, and the UnknownPodRanges of the address family.
+func NewRouteless(s Snapshot, found []Problem, v6 bool, h UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
 		if server.Addr().Is6() == v6 {
@@ -46,7 +46,7 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {
 }
 
 // bound sets the addresses that the pods must not reach.
-func (r *Routeless) bound(s Snapshot, v6 bool, h Hold) {
+func (r *Routeless) bound(s Snapshot, v6 bool, h UnknownPodRanges) {
 	r.Outside, r.InPool = outside(s, v6, h), nil
 	pools := s.PodPool
 	h.Ranges = filter(h.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
@@ -82,7 +82,7 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	return routeless
 }
 
-func outside(s Snapshot, v6 bool, h Hold) netfilter.Target {
+func outside(s Snapshot, v6 bool, h UnknownPodRanges) netfilter.Target {
 	t := netfilter.Target{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Value: 1}
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)

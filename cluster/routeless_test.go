@@ -28,7 +28,7 @@ func TestWhichPodsAreRouteless(t *testing.T) {
 			Pods:       []Pod{c.pod},
 		}
 		_, found := Build(s, nil)
-		got := NewRouteless(s, found, false, Hold{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}})
+		got := NewRouteless(s, found, false, UnknownPodRanges{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}})
 		if len(got.Pods) != c.pods || len(got.Ranges) != c.ranges {
 			t.Errorf("%s: the node blocks %v and %v", name, got.Pods, got.Ranges)
 		}

@@ -39,9 +39,9 @@ func TestACallbackIsOnRecord(t *testing.T) {
 	w.inStep(holder, rest...)
 	_, err := w.handOver(holder)
 	w.must(err)
-	heir := w.awaitHolder(rest...)
+	successor := w.awaitHolder(rest...)
 	w.goesOn(call)
 	call.Stop()
-	w.expect(at, callbackPort, "tcp", unselected(rest[0]), by(finished), heir)
+	w.expect(at, callbackPort, "tcp", unselected(rest[0]), by(finished), successor)
 	w.expect(at, callbackPort, "tcp", unselected(rest[0]), by(finished), w.Options.GatewayNodes...)
 }

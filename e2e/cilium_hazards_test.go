@@ -104,12 +104,12 @@ func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
 		addr, terminating := old.Addr, old.Manifest()
 		terminating.Deleting = true
 		w.must(errors.Join(w.Manifests.WritePod(terminating), w.LosePod(old.Name)))
-		heir, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: addr, Unlisted: true, Annotations: map[string]string{"sallyport.dev/egress-routes": "payments"}})
+		successor, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: addr, Unlisted: true, Annotations: map[string]string{"sallyport.dev/egress-routes": "payments"}})
 		w.must(err)
-		pending := heir.Manifest()
+		pending := successor.Manifest()
 		pending.Addr = netip.Addr{}
 		w.must(w.Manifests.WritePod(pending))
-		cni.Link{Mark: mark}.Announce(cluster.Arrival{UID: heir.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
+		cni.Link{Mark: mark}.Announce(cluster.Arrival{UID: successor.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
 		w.awaitSelected(2, "heir", true) // the plugin does not wait for a stalled machine
 		w.seenEventually("heir", partner, theVIP)
 		w.noLeak()

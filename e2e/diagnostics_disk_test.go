@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// hangingDisk has the gateway's audit log hang when it is opened, until it is mended or 45 s are over: so long the kernel
+// hangingDisk has the gateway's audit log hang when it is opened, until it is repaired or 45 s are over: so long the kernel
 // waits for whoever has a lease of a file.
 type hangingDisk struct{ lease *os.File }
 
@@ -37,4 +37,4 @@ func (d *hangingDisk) fault(w *tracer) (err error) {
 	return nil
 }
 
-func (d *hangingDisk) mend(*tracer) error { return d.lease.Close() }
+func (d *hangingDisk) repair(*tracer) error { return d.lease.Close() }

@@ -15,9 +15,9 @@ import (
 
 // badInput is something wrong among the manifests.
 type badInput struct {
-	name string
-	do   func(w *world)
-	mend func(w *world)
+	name   string
+	do     func(w *world)
+	repair func(w *world)
 	// words of the one Problem that says so: object, field and cure.
 	words []string
 	// by is who says so; none: both.
@@ -37,7 +37,7 @@ func removeObject(kind, name string) func(w *world) {
 // badRoute is a route of which only one line is wrong.
 func badRoute(name, spec string, words ...string) badInput {
 	return badInput{
-		name: name, do: writeRoute("bad", spec), mend: removeObject("EgressRoute", "bad"),
+		name: name, do: writeRoute("bad", spec), repair: removeObject("EgressRoute", "bad"),
 		words: append([]string{"EgressRoute bad", "egressroute-bad.yaml"}, words...),
 	}
 }
@@ -45,15 +45,15 @@ func badRoute(name, spec string, words ...string) badInput {
 var badInputs = []badInput{
 	{
 		name: "an annotation names a route that does not exist", blocks: true,
-		do:   func(w *world) { w.must(w.Annotate(unselected(1), "paymnets")) },
-		mend: func(w *world) { w.must(w.Annotate(unselected(1), "")) },
+		do:     func(w *world) { w.must(w.Annotate(unselected(1), "paymnets")) },
+		repair: func(w *world) { w.must(w.Annotate(unselected(1), "")) },
 		words: []string{"Pod default/pod-1-2", "sallyport.dev/egress-routes", "there is no EgressRoute paymnets",
 			"create it, or correct the annotation"},
 	},
 	{
-		name: "a selected pod's annotation names another route that does not exist",
-		do:   func(w *world) { w.must(w.Annotate(selected(1), "payments,kyc")) },
-		mend: func(w *world) { w.must(w.Annotate(selected(1), "payments")) },
+		name:   "a selected pod's annotation names another route that does not exist",
+		do:     func(w *world) { w.must(w.Annotate(selected(1), "payments,kyc")) },
+		repair: func(w *world) { w.must(w.Annotate(selected(1), "payments")) },
 		words: []string{"Pod default/pod-1-1", "sallyport.dev/egress-routes", "there is no EgressRoute kyc",
 			"create it, or correct the annotation"},
 	},
@@ -63,16 +63,16 @@ var badInputs = []badInput{
 			w.must(w.Manifests.WriteRoute("bad", "{vip: 192.0.2.10, namespaceSelector: {matchLabels: {team: x}}, destinations: [{cidr: 198.51.100.0/24}]}"))
 			w.must(w.Annotate(unselected(1), "bad"))
 		},
-		mend: func(w *world) {
+		repair: func(w *world) {
 			w.must(w.Annotate(unselected(1), ""))
 			w.must(w.Manifests.Remove("EgressRoute", "", "bad"))
 		},
 		words: []string{"Pod default/pod-1-2", "EgressRoute bad does not allow namespace default", "remove the route from the annotation"},
 	},
 	{
-		name: "a VIP that nobody holds",
-		do:   writeRoute("bad", "{vip: 192.0.2.77, namespaceSelector: {}, destinations: [{cidr: 198.51.100.0/24}]}"),
-		mend: removeObject("EgressRoute", "bad"),
+		name:   "a VIP that nobody holds",
+		do:     writeRoute("bad", "{vip: 192.0.2.77, namespaceSelector: {}, destinations: [{cidr: 198.51.100.0/24}]}"),
+		repair: removeObject("EgressRoute", "bad"),
 		words: []string{"EgressRoute bad", "spec.vip", "no gateway holds 192.0.2.77", "add it to the gateways' --vip",
 			"or correct spec.vip"},
 		by: []lab.Role{lab.Gateway},
@@ -95,7 +95,7 @@ var badInputs = []badInput{
 			w.must(w.Manifests.WriteRoute("wide", "{vip: 192.0.2.10, namespaceSelector: {}, limits: {connectionsPerPod: 1000}, destinations: [{cidr: 203.0.113.0/29}]}"))
 			w.must(w.Annotate(selected(1), "payments,wide"))
 		},
-		mend: func(w *world) {
+		repair: func(w *world) {
 			w.must(w.Annotate(selected(1), "payments"))
 			w.must(w.Manifests.Remove("EgressRoute", "", "wide"))
 		},
@@ -108,7 +108,7 @@ var badInputs = []badInput{
 				metadata: {namespace: default, name: kubernetes, labels: {kubernetes.io/service-name: kubernetes}}, endpoints: [{addresses: [198.51.100.77]}], ports: [{name: https, port: 6443}]}`))
 			w.must(w.Manifests.WriteRoute("bad", "{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 198.51.100.0/24}]}"))
 		},
-		mend: func(w *world) {
+		repair: func(w *world) {
 			w.must(os.Remove(filepath.Join(w.Manifests.Dir, "kubernetes.yaml")))
 			w.must(w.Manifests.Remove("EgressRoute", "", "bad"))
 		},
@@ -121,20 +121,20 @@ var badInputs = []badInput{
 			w.must(err)
 			w.must(os.WriteFile(w.Manifests.Path("EgressRoute", "", "payments"), text[:len(text)/2], 0o644))
 		},
-		mend:  writeRoute("payments", payments),
-		words: []string{"egressroute-payments.yaml", "stays in effect"},
+		repair: writeRoute("payments", payments),
+		words:  []string{"egressroute-payments.yaml", "stays in effect"},
 	},
 	{
-		name:  "a file that is no YAML",
-		do:    func(w *world) { w.must(w.Manifests.WriteText("notes.yaml", "{what: [is, this")) },
-		mend:  func(w *world) { w.must(os.Remove(filepath.Join(w.Manifests.Dir, "notes.yaml"))) },
-		words: []string{"notes.yaml", "not YAML", "correct it"},
+		name:   "a file that is no YAML",
+		do:     func(w *world) { w.must(w.Manifests.WriteText("notes.yaml", "{what: [is, this")) },
+		repair: func(w *world) { w.must(os.Remove(filepath.Join(w.Manifests.Dir, "notes.yaml"))) },
+		words:  []string{"notes.yaml", "not YAML", "correct it"},
 	},
 	{
-		name:  "the folder vanishes",
-		do:    func(w *world) { w.must(os.Rename(w.Manifests.Dir, w.Manifests.Dir+"-away")) },
-		mend:  func(w *world) { w.must(os.Rename(w.Manifests.Dir+"-away", w.Manifests.Dir)) },
-		words: []string{"manifests", "the directory cannot be read", "restore it", "stays in effect"},
+		name:   "the folder vanishes",
+		do:     func(w *world) { w.must(os.Rename(w.Manifests.Dir, w.Manifests.Dir+"-away")) },
+		repair: func(w *world) { w.must(os.Rename(w.Manifests.Dir+"-away", w.Manifests.Dir)) },
+		words:  []string{"manifests", "the directory cannot be read", "restore it", "stays in effect"},
 	},
 	{
 		name: "two Nodes of one name",
@@ -144,7 +144,7 @@ var badInputs = []badInput{
 					"{apiVersion: v1, kind: Node, metadata: {name: n8}, status: {addresses: [{type: InternalIP, address: %s}]}}", address)))
 			}
 		},
-		mend: func(w *world) {
+		repair: func(w *world) {
 			w.must(os.Remove(filepath.Join(w.Manifests.Dir, "double-0.yaml")))
 			w.must(os.Remove(filepath.Join(w.Manifests.Dir, "double-1.yaml")))
 		},
@@ -214,7 +214,7 @@ func TestBadInputIsNamedAndHarmsNothingElse(t *testing.T) {
 					w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
 				}
 			}
-			b.mend(w)
+			b.repair(w)
 			for _, role := range by {
 				w.content(role, 1)
 			}

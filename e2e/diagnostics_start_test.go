@@ -17,7 +17,7 @@ import (
 // A port that another process has is named with the process, and when that ends all
 // is well without anybody's help. Marks and tables that others use are named, and
 // stop nothing.
-func TestClashesAtTheStartAreNamed(t *testing.T) {
+func TestConflictsAtTheStartAreNamed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, lab.Options{Nodes: 1})
 	theirs := `table inet theirs {

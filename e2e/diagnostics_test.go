@@ -24,8 +24,8 @@ import (
 
 // ailment is something wrong, and what the commands say of it, each with object and cure.
 type ailment struct {
-	name        string
-	fault, mend func(w *tracer) error
+	name          string
+	fault, repair func(w *tracer) error
 	// status are words of one Problem, which the programs at the nodes have.
 	status []string
 	at     map[lab.Role]int
@@ -142,7 +142,7 @@ var disk hangingDisk
 var ailments = []ailment{
 	{
 		name:  "no forwarding from the underlay",
-		fault: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=0"), mend: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=1"),
+		fault: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=0"), repair: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=1"),
 		finding: problem(doctor.Error, "sysctl net.ipv4.conf.eth0.forwarding", "is 0, so packets that arrive on this interface are not forwarded: set it to 1"),
 	},
 	{
@@ -152,7 +152,7 @@ var ailments = []ailment{
 			w.until(nil, func(r doctor.Report) bool { return r.Errors() }) // status has what was probed last, up to a minute ago
 			return err
 		},
-		mend: func(w *tracer) error {
+		repair: func(w *tracer) error {
 			err := sh(lab.Switch, "ip link set n2 mtu 1500")(w)
 			w.until(nil, func(r doctor.Report) bool { return !r.Errors() })
 			return err
@@ -165,7 +165,7 @@ var ailments = []ailment{
 		name: "another user of the mark",
 		fault: sh("n2", "nft 'add table ip foreign; add chain ip foreign pre { type filter hook prerouting priority 0; }; "+
 			"flush chain ip foreign pre; add rule ip foreign pre meta mark set mark or 0x100'"),
-		mend:    sh("n2", "nft delete table ip foreign"),
+		repair:  sh("n2", "nft delete table ip foreign"),
 		finding: problem(doctor.Warning, "nftables table ip foreign, chain pre", "fwmark bits 0x100"),
 		suffers: true, // the agent's answers to the gateway go astray
 	},
@@ -177,48 +177,48 @@ var ailments = []ailment{
 			w.awaitSilent(selected(sickNode), lab.PublicAddr)
 			return err
 		},
-		mend:   othersChanged(false, sh("n2", "conntrack -D -s 10.244.2.10; nft delete table ip foreign")), // else its connections go on as they were for minutes
+		repair: othersChanged(false, sh("n2", "conntrack -D -s 10.244.2.10; nft delete table ip foreign")), // else its connections go on as they were for minutes
 		status: []string{"nftables table ip foreign, chain post, priority 50", "applies SNAT before Sallyport does", "priority 96 or higher"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: masquerade,
 		step:    "connections", found: "enters the tunnel with source", cut: true,
 	},
 	{
 		name:  "a full connection-tracking table",
-		fault: roomForConnections("1"), mend: roomForConnections(""),
+		fault: roomForConnections("1"), repair: roomForConnections(""),
 		status: []string{"connection tracking", "is full", "of 1", "raise net.netfilter.nf_conntrack_max"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: doctor.Finding{Check: "conntrack", Severity: doctor.Error, Object: cluster.ObjectOf("connection tracking"), Found: "is full"},
 		step:    "tunnel", found: "connection tracking is full",
 	},
 	{
 		name:  "marks on the kernel's own answers",
-		fault: sh("n2", "sysctl -w net.ipv4.fwmark_reflect=1"), mend: sh("n2", "sysctl -w net.ipv4.fwmark_reflect=0"),
+		fault: sh("n2", "sysctl -w net.ipv4.fwmark_reflect=1"), repair: sh("n2", "sysctl -w net.ipv4.fwmark_reflect=0"),
 		status: []string{"sysctl net.ipv4.fwmark_reflect", "fragmentation needed", "set it to 0"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: doctor.Finding{Check: "mark", Severity: doctor.Error, Object: cluster.ObjectOf("sysctl net.ipv4.fwmark_reflect"), Found: "fragmentation needed"},
 		step:    "tunnel", found: "sysctl net.ipv4.fwmark_reflect is 1",
 	},
 	{
 		name:  "a gateway that answers no ARP",
-		fault: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=8"), mend: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=0"),
+		fault: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=8"), repair: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=0"),
 		finding: doctor.Finding{Check: "arp", Severity: doctor.Error, Object: cluster.ObjectOf("sysctl net.ipv4.conf.eth0.arp_ignore"), Found: "is 8"},
 		step:    "gateway's tunnel", found: "sysctl net.ipv4.conf.eth0.arp_ignore is 8",
 	},
 	{
 		name:  "a firewall that lets nothing through",
-		fault: walled(lab.Agent, sickNode, "forward", "ip daddr 203.0.113.9"), mend: sh("n2", "nft delete table ip theirs"),
+		fault: walled(lab.Agent, sickNode, "forward", "ip daddr 203.0.113.9"), repair: sh("n2", "nft delete table ip theirs"),
 		notes:   []string{doctor.HostFirewall.Name, "dropped", "chain forward", "accept forwarded traffic"},
 		finding: doctor.Finding{Check: "firewall", Severity: doctor.Warning, Object: doctor.HostFirewall, Found: "chain forward"},
 		step:    "tunnel", found: "the host's firewall dropped", cut: true,
 	},
 	{
 		name:  "a firewall that lets no packet of the tunnel leave the node",
-		fault: walled(lab.Agent, sickNode, "output", "udp dport 4793"), mend: sh("n2", "nft delete table ip theirs"),
+		fault: walled(lab.Agent, sickNode, "output", "udp dport 4793"), repair: sh("n2", "nft delete table ip theirs"),
 		status: []string{doctor.HostFirewall.Name, "tunnel packets", "chain output", "accept UDP port 4793 there"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: doctor.Finding{Check: "firewall", Severity: doctor.Error, Object: doctor.HostFirewall, Found: "chain output"},
 		step:    "tunnel", found: "the host's firewall dropped", cut: true,
 	},
 	{
 		name:  "a firewall that lets no reply leave the gateway",
-		fault: walled(lab.Gateway, wellNode, "output", "udp dport 4793"), mend: sh("n1", "nft delete table ip theirs"),
+		fault: walled(lab.Gateway, wellNode, "output", "udp dport 4793"), repair: sh("n1", "nft delete table ip theirs"),
 		status: []string{doctor.HostFirewall.Name, "tunnel packets", "chain output", "accept UDP port 4793 there"}, at: map[lab.Role]int{lab.Gateway: wellNode},
 		finding: doctor.Finding{Check: "firewall", Severity: doctor.Error, Object: doctor.HostFirewall, Found: "chain output"},
 		step:    "gateway's tunnel", found: "the host's firewall dropped", cut: true,
@@ -230,7 +230,7 @@ var ailments = []ailment{
 			w.awaitSilent(selected(sickNode), lab.PublicAddr)
 			return err
 		},
-		mend:    sh("n1", "nft delete table netdev theirs"),
+		repair:  sh("n1", "nft delete table netdev theirs"),
 		notes:   []string{"way to 192.0.2.10", "none succeeded"},
 		finding: doctor.Finding{Check: "mtu", Severity: doctor.Warning, Object: cluster.ObjectOf("way to 192.0.2.10"), Found: "none succeeded"},
 		step:    "connections", found: "went into the tunnel to 192.0.2.10, and none came out of it", cut: true,
@@ -244,25 +244,25 @@ var ailments = []ailment{
 			}
 			return err
 		},
-		mend: sh("n2", "nft delete table netdev theirs"),
-		step: "connections", found: "replies went into the tunnel to 192.0.2.2, and none came out of it", cut: true,
+		repair: sh("n2", "nft delete table netdev theirs"),
+		step:   "connections", found: "replies went into the tunnel to 192.0.2.2, and none came out of it", cut: true,
 	},
 	{
 		name:  "another tunnel on our port",
-		fault: sh("n2", "ip link add theirs type vxlan id 7 dstport 4793 dev eth0"), mend: sh("n2", "ip link del theirs"),
+		fault: sh("n2", "ip link add theirs type vxlan id 7 dstport 4793 dev eth0"), repair: sh("n2", "ip link del theirs"),
 		finding: problem(doctor.Warning, "interface theirs", "--tunnel-port"),
 	},
 	{
 		name:    "the VIP is a Service's, too",
 		fault:   sh("n1", "ip link add kube-ipvs0 type bridge; ip addr add 192.0.2.10/32 dev kube-ipvs0"),
-		mend:    sh("n1", "ip link del kube-ipvs0"),
+		repair:  sh("n1", "ip link del kube-ipvs0"),
 		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Error, Object: cluster.ObjectOf("interface kube-ipvs0"), Found: "kube-proxy has 192.0.2.10 as an address of a Service"},
 	},
 	{
-		name:  "kube-proxy in its mode ipvs",
-		fault: sh("n2", "ip link add kube-ipvs0 type bridge; ip addr add 10.96.0.1/32 dev kube-ipvs0"),
-		mend:  sh("n2", "ip link del kube-ipvs0"),
-		notes: []string{"interface kube-ipvs0", "connections to a partner through a Service cannot be steered, and are dropped", "nftables or iptables"},
+		name:   "kube-proxy in its mode ipvs",
+		fault:  sh("n2", "ip link add kube-ipvs0 type bridge; ip addr add 10.96.0.1/32 dev kube-ipvs0"),
+		repair: sh("n2", "ip link del kube-ipvs0"),
+		notes:  []string{"interface kube-ipvs0", "connections to a partner through a Service cannot be steered, and are dropped", "nftables or iptables"},
 		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Warning, Object: cluster.ObjectOf("interface kube-ipvs0"),
 			Found: "connections to a partner through a Service cannot be steered, and are dropped"},
 	},
@@ -272,7 +272,7 @@ var ailments = []ailment{
 			w.sendRaw(selected(sickNode), ipv4(unix.IPPROTO_ESP, w.addrOf(selected(sickNode)), netip.MustParseAddr("198.51.100.77"), make([]byte, 16)))
 			return w.Manifests.WriteRoute("every-port", "\nvip: 192.0.2.10\nnamespaceSelector: {}\npodSelector: {}\ndestinations: [{cidr: 198.51.100.77/32}]\n")
 		},
-		mend: func(w *tracer) error {
+		repair: func(w *tracer) error {
 			_, err := w.Exec("n2", "conntrack", "-D", "-p", "esp")
 			return errors.Join(err, w.Manifests.Remove("EgressRoute", "", "every-port"))
 		},
@@ -280,20 +280,20 @@ var ailments = []ailment{
 		finding: doctor.Finding{Check: "conntrack", Severity: doctor.Warning, Object: cluster.ObjectOf("Pod address 10.244.2.10"), Found: "sends ESP to 198.51.100.77 through a VIP, and gets no reply"},
 	},
 	{
-		name:  "an audited route without accounting",
-		fault: func(w *tracer) error { return w.Manifests.WriteRoute("payments", traceable+"audit: true\n") },
-		mend:  sh("n1", "sysctl -w net.netfilter.nf_conntrack_acct=1"),
+		name:   "an audited route without accounting",
+		fault:  func(w *tracer) error { return w.Manifests.WriteRoute("payments", traceable+"audit: true\n") },
+		repair: sh("n1", "sysctl -w net.netfilter.nf_conntrack_acct=1"),
 		finding: doctor.Finding{Check: "accounting", Severity: doctor.Warning, Object: cluster.ObjectOf("sysctl net.netfilter.nf_conntrack_acct"),
 			Found: "is 0, so the audit records of payments have no packet and byte counts"},
 	},
 	{
 		name:  "the audit log's disk hangs",
-		fault: disk.fault, mend: disk.mend,
+		fault: disk.fault, repair: disk.repair,
 		status: []string{"audit log", "a write has been blocked for", "check the disk"}, at: map[lab.Role]int{lab.Gateway: wellNode},
 	},
 	{
 		name:  "another's ip rule goes first",
-		fault: sh("n2", "ip rule add priority 50 lookup main"), mend: sh("n2", "ip rule del priority 50"),
+		fault: sh("n2", "ip rule add priority 50 lookup main"), repair: sh("n2", "ip rule del priority 50"),
 		status: []string{"interface sally0", "for VIP 192.0.2.10: routing table 254 sends it to eth0", "--rule-priority"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: problem(doctor.Error, "interface sally0", "does not receive the traffic of selected pods for VIP 192.0.2.10"),
 		step:    "route", found: "by table 254 to device eth0", cut: true,
@@ -301,14 +301,14 @@ var ailments = []ailment{
 	{
 		name:    "the agent cannot apply",
 		fault:   kicked(sh("n2", "ip route replace default dev lo table 5308 proto static")),
-		mend:    kicked(sh("n2", "ip route del default dev lo table 5308")),
+		repair:  kicked(sh("n2", "ip route del default dev lo table 5308")),
 		finding: notApplied("agent"),
 		step:    "agent", found: "the latest rules could not be applied: route 0.0.0.0/0 in table 5308", cut: true,
 	},
 	{
 		name:    "the holder cannot apply",
 		fault:   kicked(sh("n1", "ip route replace 10.244.2.10 dev lo table 5331 proto static")),
-		mend:    kicked(sh("n1", "ip route del 10.244.2.10 dev lo table 5331")),
+		repair:  kicked(sh("n1", "ip route del 10.244.2.10 dev lo table 5331")),
 		finding: notApplied("gateway"),
 		step:    "gateway", found: "the latest rules could not be applied: route 10.244.2.10/32 in table 5331", cut: true,
 	},
@@ -317,7 +317,7 @@ var ailments = []ailment{
 		fault: func(w *tracer) error {
 			return errors.Join(sh("n1", "ip route replace unreachable 198.51.100.9/32")(w), w.Manifests.WriteRoute("payments", traceable+"- cidr: 198.51.100.9/32\n"))
 		},
-		mend: func(w *tracer) error {
+		repair: func(w *tracer) error {
 			w.well(selected(sickNode), "203.0.113.9:8443") // the other destination
 			return errors.Join(sh("n1", "ip route del unreachable 198.51.100.9/32")(w), w.Manifests.WriteRoute("payments", traceable))
 		},
@@ -325,32 +325,32 @@ var ailments = []ailment{
 	},
 	{
 		name:  "no way out",
-		fault: sh("n1", "ip route add unreachable 203.0.113.9/32"), mend: sh("n1", "ip route del unreachable 203.0.113.9/32"),
+		fault: sh("n1", "ip route add unreachable 203.0.113.9/32"), repair: sh("n1", "ip route del unreachable 203.0.113.9/32"),
 		step: "way out", found: "203.0.113.9", cut: true,
 	},
 	{
 		name:  "a gateway's Node has another address", // replies are refused everywhere, as by a node they are not
-		fault: writeGatewaysNode("192.0.2.91"), mend: writeGatewaysNode("192.0.2.1"),
+		fault: writeGatewaysNode("192.0.2.91"), repair: writeGatewaysNode("192.0.2.1"),
 		status: []string{"Node n1", "status.addresses", "192.0.2.1", "--node-ip", "add it as InternalIP", "of this "}, at: ownNode,
 		finding: problem(doctor.Error, "Node n1", "192.0.2.1"),
 		step:    "reply", found: "Node n1", cut: true,
 	},
 	{
 		name:  "a gateway has no Node",
-		fault: func(w *tracer) error { return w.Manifests.Remove("Node", "", "n1") }, mend: writeGatewaysNode("192.0.2.1"),
+		fault: func(w *tracer) error { return w.Manifests.Remove("Node", "", "n1") }, repair: writeGatewaysNode("192.0.2.1"),
 		status: []string{"Node n1", "192.0.2.1", "add the Node", "--node-name", "of this "}, at: ownNode,
 		finding: problem(doctor.Error, "Node n1", "192.0.2.1"),
 		step:    "reply", found: "Node n1", cut: true,
 	},
 	{
 		name:  "another host claims the VIP",
-		fault: func(w *tracer) error { return w.Announce(sickNode, theVIP) }, mend: func(*tracer) error { return nil },
+		fault: func(w *tracer) error { return w.Announce(sickNode, theVIP) }, repair: func(*tracer) error { return nil },
 		finding: problem(doctor.Error, "VIP 192.0.2.10", lab.NodeMAC(sickNode).String()),
 		step:    "address", found: "on eth0 claims it as well",
 	},
 	{
 		name:  "a VIP that was left on a node", // by keepalived or netplan: that node's pods are cut off
-		fault: sh("n2", "ip addr add 192.0.2.10/24 dev eth0"), mend: sh("n2", "ip addr del 192.0.2.10/24 dev eth0"),
+		fault: sh("n2", "ip addr add 192.0.2.10/24 dev eth0"), repair: sh("n2", "ip addr del 192.0.2.10/24 dev eth0"),
 		status: []string{"interface eth0", "192.0.2.10", "ip addr del 192.0.2.10/24 dev eth0"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: problem(doctor.Error, "interface eth0", "has the VIP"),
 		step:    "tunnel", found: "interface eth0 has the VIP", cut: true,
@@ -418,7 +418,7 @@ func wrongIsNamed(t *testing.T, ailments []ailment) {
 			if err := w.suffers(); err != nil && !a.suffers {
 				t.Error(err)
 			}
-			w.must(a.mend(w))
+			w.must(a.repair(w))
 			for role, j := range a.at {
 				w.content(role, j)
 			}

@@ -107,7 +107,7 @@ func (w *tracer) well(pod, to string) {
 	})
 }
 
-// names breaks something, again for as long as it is mended faster than looked at,
+// names breaks something, again for as long as it is repaired faster than looked at,
 // until trace says that just this is the first that is wrong, with a cure.
 func (w *tracer) names(pod, to, step, found string, fault func() error) {
 	w.t.Helper()

@@ -150,7 +150,7 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 
 	cut, err := w.PowerCut(holder)
 	w.must(err)
-	heir := w.awaitHolder(rest...)
+	successor := w.awaitHolder(rest...)
 	for i := range rest {
 		for what, s := range map[string]*lab.Stream{"asking": asking[i], "pushed": pushed[i]} {
 			w.await(func() error {
@@ -166,14 +166,14 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 		}
 		w.pings(selected(rest[i]), partner, "-e", "4711")
 	}
-	after := w.kept(heir)
+	after := w.kept(successor)
 	for tuple, e := range before {
 		if now, ok := after[tuple]; !ok || now.Reply != e.Reply {
 			t.Errorf("%s was seen as %s, now there is %t %s", tuple, e.Reply, ok, now.Reply)
 		}
 	}
 	w.await(func() error { // a new holder leaves its table alone for the first second
-		for tuple, e := range w.kept(heir) {
+		for tuple, e := range w.kept(successor) {
 			if e.Timeout > 5*24*time.Hour || tuple.Protocol != unix.IPPROTO_TCP && e.Timeout > 10*time.Minute {
 				return fmt.Errorf("%s has a standby's timeout on its holder: %s", tuple, e.Timeout)
 			}
@@ -304,12 +304,12 @@ func TestAJoinerCatchesUp(t *testing.T) {
 	w.must(w.gateway(other).Pause())
 	w.must(w.gateway(other).Continue())
 	w.must(w.gateway(holder).Kill())
-	heir := w.awaitHolder(rest...)
+	successor := w.awaitHolder(rest...)
 	w.goesOn(s)
 	w.restartGateway(holder)
-	w.inStep(heir, w.Others(heir)...)
-	w.must(w.gateway(heir).Kill())
-	w.awaitHolder(w.Others(heir)...)
+	w.inStep(successor, w.Others(successor)...)
+	w.must(w.gateway(successor).Kill())
+	w.awaitHolder(w.Others(successor)...)
 	w.goesOn(s)
 	s.Stop()
 	w.noLeak()

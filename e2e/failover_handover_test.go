@@ -139,14 +139,14 @@ func TestHandOversLoseNothing(t *testing.T) {
 		vip := families[n%2].vip
 		holder := w.holderOf(vip)
 		// Never back at once: that would look as if two held.
-		heir := w.Others(holder)[0]
-		if heir == before[vip] {
-			heir = w.Others(holder)[1]
+		successor := w.Others(holder)[0]
+		if successor == before[vip] {
+			successor = w.Others(holder)[1]
 		}
 		before[vip] = holder
-		args := []string{"--to", lab.NodeName(heir)}
+		args := []string{"--to", lab.NodeName(successor)}
 		if n < 2 {
-			args, heir = nil, 0
+			args, successor = nil, 0
 		}
 		var said string
 		w.await(func() (err error) { // on a busy machine no other may be fit yet, and the VIP stays
@@ -157,8 +157,8 @@ func TestHandOversLoseNothing(t *testing.T) {
 		})
 		t.Log(said)
 		now := w.holderOf(vip, w.Others(holder)...)
-		if args != nil && now != heir {
-			t.Errorf("n%d holds, n%d was to", now, heir)
+		if args != nil && now != successor {
+			t.Errorf("n%d holds, n%d was to", now, successor)
 		}
 		if !strings.Contains(said, fmt.Sprintf("%s: from n%d to n", vip, holder)) {
 			t.Errorf("it said %q", said)
@@ -320,13 +320,13 @@ func TestStandbysGoOnWithoutASnapshot(t *testing.T) {
 	for range 3 {
 		_, err := w.handOver(holder)
 		w.must(err)
-		heir := w.awaitHolder(w.Others(holder)...)
+		successor := w.awaitHolder(w.Others(holder)...)
 		begun := w.talk(selected(2), 23001)
 		begun.ask()
-		w.inStep(heir, w.Others(heir)...)
+		w.inStep(successor, w.Others(successor)...)
 		w.must(begun.conn.Close())
 		if n := snapshots(); n != before {
-			t.Errorf("%d snapshots were sent since n%d was handed the VIP", n-before, heir)
+			t.Errorf("%d snapshots were sent since n%d was handed the VIP", n-before, successor)
 		}
 		w.await(func() error {
 			for tuple, e := range w.kept(holder) {
@@ -336,7 +336,7 @@ func TestStandbysGoOnWithoutASnapshot(t *testing.T) {
 			}
 			return nil
 		})
-		holder = heir
+		holder = successor
 	}
 	if seen := idle.ask(); seen == "" {
 		t.Error("the partner saw nobody")

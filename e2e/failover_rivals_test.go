@@ -144,25 +144,25 @@ func TestAForeignOwnerIsFoundByWhoClaims(t *testing.T) {
 	_, err = w.Exec("n4", "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
 	w.must(err)
 	w.must(w.gateway(holder).Kill())
-	heir := w.awaitHolder(rest...)
+	successor := w.awaitHolder(rest...)
 	w.await(func() error {
-		for _, p := range w.status(lab.Gateway, heir).Problems {
+		for _, p := range w.status(lab.Gateway, successor).Problems {
 			if strings.Contains(p.Message, lab.NodeMAC(4).String()) {
 				return nil
 			}
 		}
-		return fmt.Errorf("n%d does not name the other owner", heir)
+		return fmt.Errorf("n%d does not name the other owner", successor)
 	})
-	v := w.status(lab.Gateway, heir).VIPs[0]
+	v := w.status(lab.Gateway, successor).VIPs[0]
 	if !v.Held || v.DuplicateOwners == 0 {
-		t.Errorf("n%d: %+v", heir, v)
+		t.Errorf("n%d: %+v", successor, v)
 	}
-	log, err := os.ReadFile(w.gateway(heir).Log)
+	log, err := os.ReadFile(w.gateway(successor).Log)
 	w.must(err)
 	for _, what := range []string{`"holder changed"`, `"another host claims the VIP"`} {
 		for line := range strings.Lines(string(log)) {
 			if strings.Contains(line, what) {
-				t.Logf("n%d: %s", heir, strings.TrimSpace(line))
+				t.Logf("n%d: %s", successor, strings.TrimSpace(line))
 			}
 		}
 	}
@@ -317,13 +317,13 @@ func TestManyConnectionsMoveNoVIP(t *testing.T) {
 		w.await(func() error { return known(j) })
 	}
 	w.must(w.gateway(first).Kill())
-	heir := w.awaitHolder(rest...)
-	w.must(known(heir))
-	c.node.Store(int64(heir))
+	successor := w.awaitHolder(rest...)
+	w.must(known(successor))
+	c.node.Store(int64(successor))
 	w.flowsAgain(tr, time.Now())
 	w.await(func() error { // everybody left has understood
 		for _, j := range rest {
-			if v := w.status(lab.Gateway, j).VIPs[0]; v.Holder != lab.NodeName(heir) {
+			if v := w.status(lab.Gateway, j).VIPs[0]; v.Holder != lab.NodeName(successor) {
 				return fmt.Errorf("n%d takes %q for the holder", j, v.Holder)
 			}
 		}
@@ -335,9 +335,9 @@ func TestManyConnectionsMoveNoVIP(t *testing.T) {
 	steady("the heir", after, rest...)
 	w.restartGateway(first)
 	w.await(func() error {
-		r := w.status(lab.Gateway, heir).VIPs[0].Replication
+		r := w.status(lab.Gateway, successor).VIPs[0].Replication
 		if r == nil || len(r.Standbys) != 2 {
-			return fmt.Errorf("n%d has not both standbys", heir)
+			return fmt.Errorf("n%d has not both standbys", successor)
 		}
 		return nil
 	})
@@ -345,7 +345,7 @@ func TestManyConnectionsMoveNoVIP(t *testing.T) {
 	c.stop()
 	w.flowsAgain(tr, time.Now())
 	w.stop(tr)
-	w.inStep(heir, 1, 2, 3) // now that nothing comes and goes
+	w.inStep(successor, 1, 2, 3) // now that nothing comes and goes
 	w.noLeak()
 	w.oneHolder()
 }

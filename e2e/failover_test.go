@@ -17,9 +17,9 @@ import (
 type fault struct {
 	name string
 	// do strikes and says after which the VIP must be held by one of the nodes given.
-	do func(w *world, holder int) (heirs []int)
-	// mend undoes it; nil: there is nothing to undo.
-	mend func(w *world, holder int)
+	do func(w *world, holder int) (successors []int)
+	// repair undoes it; nil: there is nothing to undo.
+	repair func(w *world, holder int)
 	// from which nodes there is traffic that must go on; nil: all but the holder's.
 	from func(w *world, holder int) []int
 	two  bool // needs two networks
@@ -35,7 +35,7 @@ var faults = []fault{
 			w.must(err)
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) {
+		repair: func(w *world, holder int) {
 			w.noLeak()
 			w.must(w.Reboot(holder))
 			w.startAfterBoot(holder)
@@ -47,8 +47,8 @@ var faults = []fault{
 			w.must(w.gateway(holder).Kill())
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.restartGateway(holder) },
-		from: everyNode,
+		repair: func(w *world, holder int) { w.restartGateway(holder) },
+		from:   everyNode,
 	},
 	{
 		name: "gateway stopped by SIGSTOP",
@@ -56,8 +56,8 @@ var faults = []fault{
 			w.must(w.gateway(holder).Pause())
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.must(w.gateway(holder).Continue()) },
-		from: everyNode,
+		repair: func(w *world, holder int) { w.must(w.gateway(holder).Continue()) },
+		from:   everyNode,
 	},
 	{
 		name: "gateway ended by SIGTERM",
@@ -65,8 +65,8 @@ var faults = []fault{
 			w.must(w.gateway(holder).Stop())
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.restartGateway(holder) },
-		from: everyNode,
+		repair: func(w *world, holder int) { w.restartGateway(holder) },
+		from:   everyNode,
 	},
 	{
 		name: "gossip of the holder cut",
@@ -74,8 +74,8 @@ var faults = []fault{
 			w.must(w.CutGossip(holder))
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.must(w.Heal()) },
-		from: everyNode,
+		repair: func(w *world, holder int) { w.must(w.Heal()) },
+		from:   everyNode,
 	},
 	{
 		name: "outside link of the holder cut",
@@ -83,7 +83,7 @@ var faults = []fault{
 			w.must(w.CutOutside(holder))
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.must(w.Heal()) },
+		repair: func(w *world, holder int) { w.must(w.Heal()) },
 		from: func(w *world, holder int) []int {
 			if w.Options.Cilium.HostRouting() { // Cilium drops a packet whose next hop does not answer
 				return w.Others(holder)
@@ -98,8 +98,8 @@ var faults = []fault{
 			w.changeMAC(holder, lab.SpareMAC(holder))
 			return w.Options.GatewayNodes
 		},
-		mend: func(w *world, holder int) { w.changeMAC(holder, lab.NodeMAC(holder)) },
-		from: everyNode,
+		repair: func(w *world, holder int) { w.changeMAC(holder, lab.NodeMAC(holder)) },
+		from:   everyNode,
 	},
 	{
 		name: "partition, the holder alone",
@@ -107,7 +107,7 @@ var faults = []fault{
 			w.must(w.Partition([]int{holder}, w.Others(holder)))
 			return w.Others(holder)
 		},
-		mend: func(w *world, holder int) { w.must(w.Heal()) },
+		repair: func(w *world, holder int) { w.must(w.Heal()) },
 	},
 	{
 		name: "partition, the holder with one other",
@@ -116,8 +116,8 @@ var faults = []fault{
 			w.must(w.Partition([]int{holder, rest[0]}, rest[1:]))
 			return []int{holder}
 		},
-		mend: func(w *world, holder int) { w.must(w.Heal()) },
-		from: func(w *world, holder int) []int { return []int{holder, w.Others(holder)[0]} },
+		repair: func(w *world, holder int) { w.must(w.Heal()) },
+		from:   func(w *world, holder int) []int { return []int{holder, w.Others(holder)[0]} },
 	},
 	{
 		name: "everyone isolated, then healed",
@@ -233,20 +233,20 @@ func TestTrafficGoesOnAfter(t *testing.T) {
 				late[j] = w.late(j)
 			}
 			struck := time.Now()
-			heirs := f.do(w, holder)
-			heir := w.awaitHolder(heirs...)
+			successors := f.do(w, holder)
+			successor := w.awaitHolder(successors...)
 			flowsAgain()
-			t.Logf("n%d held, n%d took over; the echo of client 0 came back after %v", holder, heir, back(all[0], struck))
+			t.Logf("n%d held, n%d took over; the echo of client 0 came back after %v", holder, successor, back(all[0], struck))
 
-			if f.mend != nil {
-				f.mend(w, holder)
+			if f.repair != nil {
+				f.repair(w, holder)
 				flowsAgain()
 				switch now := w.holder(); {
-				case now == heir:
-				case w.late(heir) > late[heir]:
-					t.Logf("n%d was too late to renew its lease, and n%d has the VIP", heir, now)
+				case now == successor:
+				case w.late(successor) > late[successor]:
+					t.Logf("n%d was too late to renew its lease, and n%d has the VIP", successor, now)
 				default:
-					t.Errorf("n%d took over from n%d when n%d came back: a holder is to stay", now, heir, holder)
+					t.Errorf("n%d took over from n%d when n%d came back: a holder is to stay", now, successor, holder)
 				}
 				w.seenEventually(selected(holder), partner, theVIP)
 			}
@@ -366,7 +366,7 @@ func TestAGatewayWithoutTranslationDoesNotHold(t *testing.T) {
 // Whichever wins the election, the one that can ends up with it, and packets pass.
 func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestAGatewayWithoutTranslationDoesNotHold", "./gateway/holder TestAKeeperThatCannotClaimSaysSo")
+	repeats(t, "TestAGatewayWithoutTranslationDoesNotHold", "./gateway/holder TestALeaseApplierThatCannotClaimSaysSo")
 	// A busy machine is to take no lease: who stands by would be right to claim then.
 	w := newWorld(t, fourNodes)
 	for _, j := range []int{1, 2} {

@@ -50,12 +50,12 @@ func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, said)
 	}
-	heir := w.awaitHolder(w.Others(holder)...)
-	goOn(heir)
-	w.must(w.gateway(heir).Kill())
-	next := w.awaitHolder(w.Others(heir)...)
+	successor := w.awaitHolder(w.Others(holder)...)
+	goOn(successor)
+	w.must(w.gateway(successor).Kill())
+	next := w.awaitHolder(w.Others(successor)...)
 	goOn(next)
-	w.restartGateway(heir)
+	w.restartGateway(successor)
 	goOn(next)
 	for _, stream := range streams {
 		stream.stop()

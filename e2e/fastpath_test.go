@@ -124,7 +124,7 @@ func TestEstablishedConnectionsGoBesideNetfilter(t *testing.T) {
 			t.Errorf("bulk from n%d broke: %v", j, err)
 		}
 	}
-	// Without the bulk: it fills the queue in which packets wait for the heir.
+	// Without the bulk: it fills the queue in which packets wait for the successor.
 	l := w.startLoad(1, 2, 3)
 	for j := 1; j <= 3; j++ {
 		w.goesBeside(j)
@@ -138,12 +138,12 @@ func TestEstablishedConnectionsGoBesideNetfilter(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, said)
 	}
-	heir := w.awaitHolder(w.Others(holder)...)
+	successor := w.awaitHolder(w.Others(holder)...)
 	l.flows()
 	for j := 1; j <= 3; j++ {
 		w.goesBeside(j)
 	}
-	w.passesBeside(heir)
+	w.passesBeside(successor)
 	l.kept()
 }
 

@@ -148,7 +148,7 @@ func TestAFormerGatewayRelaysWhileTheRouterNeedsIt(t *testing.T) {
 	check := w.leftoverChecks(1)
 	for range 4 {
 		check(leftovers.RelayGrace)
-		if !strings.Contains(w.gatewayState(1), relay.StandingName) {
+		if !strings.Contains(w.gatewayState(1), relay.RoutedRelayName) {
 			t.Fatal("a relay that is in use was removed")
 		}
 		w.flows()

@@ -18,7 +18,7 @@ func TestASuccessorHasTheAddressThatAPodWasJustGiven(t *testing.T) {
 	const patience = time.Second // of the holder with a standby
 	w, server := dnsLab(t)
 	holder := w.holder()
-	heir, pod := holder%3+1, selected(holder)
+	successor, pod := holder%3+1, selected(holder)
 	var name string
 	var addr netip.Addr
 	count := 0
@@ -33,24 +33,24 @@ func TestASuccessorHasTheAddressThatAPodWasJustGiven(t *testing.T) {
 		})
 		return time.Since(began)
 	}
-	heirCatchesUp := func() {
+	successorCatchesUp := func() {
 		await.True(t, "the heir has "+name, func() bool {
-			return slices.ContainsFunc(w.status(lab.Gateway, heir).Names, func(e dnscache.Entry) bool { return e.Host == name })
+			return slices.ContainsFunc(w.status(lab.Gateway, successor).Names, func(e dnscache.Entry) bool { return e.Host == name })
 		})
 	}
 	resolveNewName()
-	heirCatchesUp()
-	w.sh(lab.NodeName(heir), "iptables -I"+dropHoldersReplies)
+	successorCatchesUp()
+	w.sh(lab.NodeName(successor), "iptables -I"+dropHoldersReplies)
 	if took := resolveNewName(); took < patience {
 		t.Fatalf("after %v, the pod has an address that the heir lacks", took)
 	}
-	w.sh(lab.NodeName(heir), "iptables -D"+dropHoldersReplies)
-	heirCatchesUp()
+	w.sh(lab.NodeName(successor), "iptables -D"+dropHoldersReplies)
+	successorCatchesUp()
 
 	await.True(t, "a name resolves without a timeout", func() bool { return resolveNewName() < patience })
-	w.sh(lab.NodeName(heir), "iptables -I"+dropHoldersReplies)
+	w.sh(lab.NodeName(successor), "iptables -I"+dropHoldersReplies)
 	w.await(func() error {
-		_, err := w.handOver(holder, "--to", lab.NodeName(heir))
+		_, err := w.handOver(holder, "--to", lab.NodeName(successor))
 		return err
 	})
 	if as, err := w.connect(pod, addr, await.Limit); err != nil || as != theVIP.String() {

@@ -68,7 +68,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w.seenEventually("new", lab.PublicAddr, w.NodeIP(2))
 
 	starts := func() error {
-		return link.CheckAddrs(cni.Newcomer{Namespace: "default", Name: "new", UID: pod.UID}, addrs)
+		return link.CheckAddrs(cni.StartingPod{Namespace: "default", Name: "new", UID: pod.UID}, addrs)
 	}
 	if starts() == nil {
 		t.Fatal("the plugin lets the pod start before the agent has heard of it")

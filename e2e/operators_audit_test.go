@@ -151,7 +151,7 @@ func (w *world) followed(nodes ...int) {
 
 // TestThePartnersViewIsOnRecord: whatever VIP and port the partner saw, the holder's log
 // names the pod behind it, also of two pods that use one port of their own; and what
-// outlives its holder is on one record, by the heir, with its start. The VIP moves when the
+// outlives its holder is on one record, by the successor, with its start. The VIP moves when the
 // test has it moved, whatever the load of the machine.
 func TestThePartnersViewIsOnRecord(t *testing.T) {
 	t.Parallel()
@@ -181,7 +181,7 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 			seen := u.ask()
 			w.expect(time.Now(), portIn(t, seen), "udp", selected(rest[0]), begun, holder)
 
-			// One ends here, the other on the heir.
+			// One ends here, the other on the successor.
 			streams[0].Stop()
 			w.expect(at, streams[0].Source().Port(), "tcp", selected(rest[0]), finished, holder)
 			w.inStep(holder, rest...)
@@ -192,19 +192,19 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 				_, err := w.PowerCut(holder)
 				w.must(err)
 			}
-			heir := w.awaitHolder(rest...)
+			successor := w.awaitHolder(rest...)
 			w.goesOn(streams[1])
 			streams[1].Stop()
-			w.expect(at, streams[1].Source().Port(), "tcp", selected(rest[1]), finished, heir)
+			w.expect(at, streams[1].Source().Port(), "tcp", selected(rest[1]), finished, successor)
 			w.expect(at, streams[1].Source().Port(), "tcp", selected(rest[1]), finished, w.Options.GatewayNodes...)
-			if info, err := os.Stat(w.auditLog(heir)); err != nil || info.Mode().Perm() != 0o600 {
+			if info, err := os.Stat(w.auditLog(successor)); err != nil || info.Mode().Perm() != 0o600 {
 				t.Errorf("the log: %v, %v; want it for root alone", info, err)
 			}
 		})
 	}
 }
 
-// A gateway without flags records an audited route, and keeps no file before it has one. Its heir says when it has failed.
+// A gateway without flags records an audited route, and keeps no file before it has one. Its successor says when it has failed.
 func TestAnAuditedRouteIsRecordedByDefault(t *testing.T) {
 	t.Parallel()
 	w := &auditor{newWorld(t, lab.Options{GatewayArgs: alone.GatewayArgs}), "connections.jsonl"}

@@ -125,13 +125,13 @@ func TestThePageHelpsInAnIncident(t *testing.T) {
 		}
 		w.must(w.Manifests.Remove("EgressRoute", "", "kyc"))
 	})
-	var heir int
+	var successor int
 	var frozen, continued time.Time
 	step("the holder stops answering", func() {
 		w.loses(p, holder, w.gateway(holder).Pause)
 		frozen = time.Now()
 		w.must(p.Await(fmt.Sprintf(`[...document.querySelectorAll("#lost a")].map(a => a.href).join() === %q`, w.url(rest[0])+","+w.url(rest[1]))))
-		heir = w.awaitHolder(rest...)
+		successor = w.awaitHolder(rest...)
 	})
 	step("times stand still", func() {
 		const shown = `$("link").textContent.split(", trying")[0] + $("vips").innerHTML`
@@ -142,9 +142,9 @@ func TestThePageHelpsInAnIncident(t *testing.T) {
 	step("the frozen time is unknown", func() {
 		continued = time.Now()
 		w.must(w.gateway(holder).Continue())
-		w.must(p.Await(chromium.Live + fmt.Sprintf(` && $("lost").hidden && document.querySelector("#vips .holder").textContent === %q`, placed(heir))))
+		w.must(p.Await(chromium.Live + fmt.Sprintf(` && $("lost").hidden && document.querySelector("#vips .holder").textContent === %q`, placed(successor))))
 		const changes = `[...document.querySelectorAll("#vips li")].slice(0, 3).map(l => l.children[1].textContent.replace(/ for .*/, ""))`
-		w.must(p.Await(fmt.Sprintf(`document.querySelector(".bar .unknown") && %s.join() === %q`, changes, placed(heir)+",unknown,"+placed(holder))))
+		w.must(p.Await(fmt.Sprintf(`document.querySelector(".bar .unknown") && %s.join() === %q`, changes, placed(successor)+",unknown,"+placed(holder))))
 		var span []time.Time
 		w.must(p.Eval(`[...document.querySelectorAll("#vips li time")].slice(0, 2).map(t => t.dateTime)`, &span))
 		if span[1].After(frozen) || span[0].Before(continued) {

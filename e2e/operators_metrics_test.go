@@ -110,12 +110,12 @@ func TestAPrometheusSeesWhatHappens(t *testing.T) {
 
 	killed := time.Now()
 	w.must(w.gateway(dead).Kill())
-	heir := w.awaitHolder(others(w.Options.GatewayNodes, dead)...)
+	successor := w.awaitHolder(others(w.Options.GatewayNodes, dead)...)
 	w.flowsAgain(tr, time.Now())
 	w.until(`sum(up) == 6`)
 	w.restartGateway(dead)
 	w.until(`sum(up) == 7`)
-	w.told(killed, heir)
+	w.told(killed, successor)
 
 	t.Run("another host claims the VIP", func(t *testing.T) {
 		_, err := w.Exec("n4", "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
@@ -154,10 +154,10 @@ func (w *watched) end(tr *traffic) {
 	w.noLeak()
 }
 
-// told is what the metrics must say of a failover to the heir.
-func (w *watched) told(killed time.Time, heir int) {
+// told is what the metrics must say of a failover to the successor.
+func (w *watched) told(killed time.Time, successor int) {
 	w.t.Helper()
-	at := fmt.Sprintf("instance=\"%s:9871\"", w.NodeIP(heir))
+	at := fmt.Sprintf("instance=\"%s:9871\"", w.NodeIP(successor))
 	one := func(expr string) float64 {
 		w.t.Helper()
 		found := w.until(expr)

@@ -61,8 +61,8 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 	}
 
 	w.must(w.gateway(holder).Kill())
-	heir := w.awaitHolder(others([]int{1, 2, 3}, holder)...)
-	w.must(p.Await(fmt.Sprintf(`document.querySelector("[data-vip='192.0.2.10'] .holder").textContent === "%s"`, lab.NodeName(heir))))
+	successor := w.awaitHolder(others([]int{1, 2, 3}, holder)...)
+	w.must(p.Await(fmt.Sprintf(`document.querySelector("[data-vip='192.0.2.10'] .holder").textContent === "%s"`, lab.NodeName(successor))))
 	w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10'] ol").textContent.includes("the holder's heartbeats stopped")`))
 	var seen struct {
 		Loaded, Title string
@@ -77,7 +77,7 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 	if seen.Loaded != "once" || seen.Images != 0 || !strings.Contains(seen.Title, "Sallyport, n1") {
 		t.Errorf("seen %+v: the page was loaded anew, or took a message for markup", seen)
 	}
-	if want := fmt.Sprint([]string{lab.NodeName(heir), "gap", name}); seen.Gaps == 0 || seen.GapWidth < 3 || fmt.Sprint(seen.Order) != want {
+	if want := fmt.Sprint([]string{lab.NodeName(successor), "gap", name}); seen.Gaps == 0 || seen.GapWidth < 3 || fmt.Sprint(seen.Order) != want {
 		t.Errorf("%d gaps, the last %v pixels wide, and %v, want %s", seen.Gaps, seen.GapWidth, seen.Order, want)
 	}
 
@@ -86,9 +86,9 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 	w.must(w.Manifests.Remove("EgressRoute", "", "kyc"))
 	w.restartGateway(holder)
 	w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10']").textContent.includes("3 of 3 gateways reach each other")`))
-	if heir != 1 {
+	if successor != 1 {
 		w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10']").textContent.includes("this gateway is in sync")`))
-		_, err := w.handOver(heir, "--to", "n1")
+		_, err := w.handOver(successor, "--to", "n1")
 		w.must(err)
 	}
 	// The pictures show a healthy holder with traffic.

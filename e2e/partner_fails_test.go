@@ -42,9 +42,9 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 	w.says(lab.Gateway, first, "EgressRoute payments", "no longer allows "+theVIP.String())
 
 	w.must(w.gateway(first).Stop())
-	heir := w.awaitHolder(others(w.Options.GatewayNodes, first)...)
+	successor := w.awaitHolder(others(w.Options.GatewayNodes, first)...)
 	for range 5 {
-		if r := w.status(lab.Gateway, heir).Routes[0]; r.Partner != host.PartnerFailing {
+		if r := w.status(lab.Gateway, successor).Routes[0]; r.Partner != host.PartnerFailing {
 			t.Fatalf("the new holder has %+v", r.RouteHealth)
 		}
 		time.Sleep(time.Second)
@@ -54,9 +54,9 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 		t.Errorf("the alerts are %v", fired)
 	}
 	w.nft(lab.PartnerHost, "delete table inet refuse")
-	w.await(partners(heir, host.PartnerOK, 0))
+	w.await(partners(successor, host.PartnerOK, 0))
 	w.await(func() error {
-		if c := w.status(lab.Gateway, heir).Routes[0].Connects; c.Answered == 0 || c.Tried == 0 {
+		if c := w.status(lab.Gateway, successor).Routes[0].Connects; c.Answered == 0 || c.Tried == 0 {
 			return errors.New("no connection is counted")
 		}
 		return nil

@@ -280,7 +280,7 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 			})
 			held := w.dropped(lab.Agent, 2)[steer.Unknown].Packets
 
-			heir, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: old.Addr, Unlisted: true})
+			successor, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: old.Addr, Unlisted: true})
 			w.must(err)
 			if routed {
 				w.must(w.RoutePod("heir"))
@@ -308,7 +308,7 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 			w.seenEventually(unselected(2), lab.PublicAddr, theVIP) // so everybody has seen that it is gone
 			w.goesOn(s)
 			w.sees("heir", partner, theVIP)
-			if heir.UID == old.UID {
+			if successor.UID == old.UID {
 				t.Error("the heir has the old pod's UID")
 			}
 			w.noLeak()

@@ -43,13 +43,13 @@ func TestManyRestartsKeepTheConnectionsOfAPodThatIsNoLongerSelected(t *testing.T
 				w.restartGateway(holder)
 				standbys = gateways
 			}
-			heir := w.awaitHolder(standbys...)
+			successor := w.awaitHolder(standbys...)
 			w.goesOn(s)
 			w.noLeak()
 
 			other, err := w.Pod(unselected(4))
 			w.must(err)
-			routes, err := w.Exec(lab.NodeName(heir), "ip", "route", "show", "table", "all", other.Addr.String())
+			routes, err := w.Exec(lab.NodeName(successor), "ip", "route", "show", "table", "all", other.Addr.String())
 			if w.must(err); strings.TrimSpace(routes) != "" {
 				t.Errorf("the gateway has a route to a pod that was never selected: %s", routes)
 			}

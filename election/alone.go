@@ -16,7 +16,7 @@ func (m *Machine) MayRunAlone() error {
 	if m.isQuorum(m.fresh) {
 		return fmt.Errorf("it has reached a quorum within the last %v (%s)", m.memberTimeout(), strings.Join(m.voters(), ", "))
 	}
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		if c.stage != holding && (c.holder.id != "" || m.last < c.takenUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}
@@ -26,7 +26,7 @@ func (m *Machine) MayRunAlone() error {
 		return errors.New("it has only just started, and may yet find the others: try again in a few seconds")
 	case m.whyAbstains != "":
 		return errors.New(m.whyAbstains)
-	case !slices.ContainsFunc(m.contests, func(c *contest) bool { return c.whyBarred() == "" }):
+	case !slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.whyBarred() == "" }):
 		return errors.New("it is not eligible for any VIP: sallyport status shows why")
 	}
 	return nil
@@ -38,7 +38,7 @@ func (m *Machine) RunAlone() error {
 	if err := m.MayRunAlone(); err != nil {
 		return err
 	}
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		c.alone = true
 	}
 	return nil
@@ -46,11 +46,11 @@ func (m *Machine) RunAlone() error {
 
 // Alone reports whether RunAlone is in effect for any VIP.
 func (m *Machine) Alone() bool {
-	return slices.ContainsFunc(m.contests, func(c *contest) bool { return c.alone })
+	return slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.alone })
 }
 
 // rejoin ends RunAlone if it is no longer needed.
-func (c *contest) rejoin(now time.Duration) {
+func (c *vipState) rejoin(now time.Duration) {
 	if !c.alone {
 		return
 	}

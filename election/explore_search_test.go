@@ -12,7 +12,7 @@ import (
 // of one heartbeat. Without a fault, each message arrives within its tick, in the order of sending. A fault is one of:
 //
 //   - A message is lost, or it is held back. One message at a time is held back, and it arrives in any later tick.
-//   - Between two ticks, a link is cut, a node is cut off, or the network is mended.
+//   - Between two ticks, a link is cut, a node is cut off, or the network is repaired.
 //   - A process is killed and starts again, with any of the scenario's flags. Its fence stays open.
 //   - A process is paused until any later tick.
 //   - A process gets one of the scenario's commands.

@@ -7,7 +7,7 @@ import (
 )
 
 // afterLosing hands a VIP over in a group of that size and loses the messages of those numbers, counted from
-// the first on, and tells when the heir held, when the old holder knew, and what was lost.
+// the first on, and tells when the successor held, when the old holder knew, and what was lost.
 func afterLosing(t *testing.T, profile string, replicas int, numbers ...int) (held, known time.Duration, what string) {
 	t.Helper()
 	w := newWorld(7, replicas, []string{vip}, Profiles[profile])
@@ -20,9 +20,9 @@ func afterLosing(t *testing.T, profile string, replicas int, numbers ...int) (he
 		t.Fatalf("%d hold\n%s", len(holders), w.report())
 	}
 	holder := holders[0]
-	heir := w.nodes[0]
-	if heir == holder {
-		heir = w.nodes[1]
+	successor := w.nodes[0]
+	if successor == holder {
+		successor = w.nodes[1]
 	}
 	holder.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 	w.run(time.Millisecond)
@@ -41,29 +41,32 @@ func afterLosing(t *testing.T, profile string, replicas int, numbers ...int) (he
 		return false
 	}
 	var err error
-	holder.do(func(m *Machine, now time.Duration) (r Ready) { r, err = m.HandOver(now, vip, heir.cfg.ID); return r })
+	holder.do(func(m *Machine, now time.Duration) (r Ready) {
+		r, err = m.HandOver(now, vip, successor.cfg.ID)
+		return r
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	begun, gains := w.now, w.gains
 	for w.now-begun < 2*w.timing.Lease && w.broken == "" && (held == 0 || known == 0) {
 		w.run(100 * time.Microsecond)
-		if got := w.holders(vip); held == 0 && len(got) == 1 && got[0] == heir {
+		if got := w.holders(vip); held == 0 && len(got) == 1 && got[0] == successor {
 			held = w.now - begun
 		}
-		if holder.m.Status()[0].Holder == heir.cfg.ID && known == 0 {
+		if holder.m.Status()[0].Holder == successor.cfg.ID && known == 0 {
 			known = w.now - begun
 		}
 	}
 	w.run(3 * w.timing.Lease)
-	if got := w.holders(vip); w.broken != "" || held == 0 || known == 0 || len(got) != 1 || got[0] != heir || w.gains != gains+1 {
+	if got := w.holders(vip); w.broken != "" || held == 0 || known == 0 || len(got) != 1 || got[0] != successor || w.gains != gains+1 {
 		t.Fatalf("%s, %d replicas, lost%s: %s, %d hold, %d gained\n%s", profile, replicas, what, w.broken, len(got), w.gains-gains, w.report())
 	}
 	return held, known, what
 }
 
 // TestHandOverWaitsForNoSingleMessage: whichever of its first messages is lost, or two of
-// them, the heir holds some tens of milliseconds later, in every profile.
+// them, the successor holds some tens of milliseconds later, in every profile.
 func TestHandOverWaitsForNoSingleMessage(t *testing.T) {
 	const first = 16 // to one receiver each, as many as a hand-over has in a group of five
 	for profile, timing := range Profiles {

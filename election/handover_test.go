@@ -14,12 +14,12 @@ func (w *world) handOver(vip string) {
 		return
 	}
 	h := holders[0]
-	heir := w.nodes[w.rand.IntN(len(w.nodes))]
+	successor := w.nodes[w.rand.IntN(len(w.nodes))]
 	h.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 	w.after(time.Millisecond+w.upTo(w.timing.Lease/2), func() {
 		h.do(func(m *Machine, now time.Duration) Ready {
-			r, err := m.HandOver(now, vip, heir.cfg.ID)
-			w.logf("%s: hands %s over to %s: %v", h.cfg.ID, vip, heir.cfg.ID, err)
+			r, err := m.HandOver(now, vip, successor.cfg.ID)
+			w.logf("%s: hands %s over to %s: %v", h.cfg.ID, vip, successor.cfg.ID, err)
 			return r
 		})
 	})
@@ -49,20 +49,23 @@ func (w *world) other(n *node) *node {
 	}
 }
 
-// A hand-over takes two journeys of messages and goes to the heir and nobody else.
-func TestHandOverGoesToTheHeirAtOnce(t *testing.T) {
+// A hand-over takes two journeys of messages and goes to the successor and nobody else.
+func TestHandOverGoesToTheSuccessorAtOnce(t *testing.T) {
 	for seed := uint64(1); seed <= 500; seed++ {
 		w, holder := calm(t, seed)
-		heir := w.other(holder)
+		successor := w.other(holder)
 		holder.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 		w.run(time.Millisecond)
 		var err error
-		holder.do(func(m *Machine, now time.Duration) (r Ready) { r, err = m.HandOver(now, vip, heir.cfg.ID); return r })
+		holder.do(func(m *Machine, now time.Duration) (r Ready) {
+			r, err = m.HandOver(now, vip, successor.cfg.ID)
+			return r
+		})
 		gains := w.gains
-		// A journey is at most 350 µs. Where two voters make no quorum, the heir's request may
+		// A journey is at most 350 µs. Where two voters make no quorum, the successor's request may
 		// reach the third before the release does, and is made again.
 		w.run(map[int]time.Duration{3: 1500 * time.Microsecond, 5: w.timing.Spread}[len(w.nodes)])
-		if got := w.holders(vip); err != nil || len(got) != 1 || got[0] != heir {
+		if got := w.holders(vip); err != nil || len(got) != 1 || got[0] != successor {
 			t.Fatalf("seed %d: %v, %d hold\n%s", seed, err, len(got), w.report())
 		}
 		w.run(10 * w.timing.Lease)
@@ -72,24 +75,24 @@ func TestHandOverGoesToTheHeirAtOnce(t *testing.T) {
 	}
 }
 
-// With losses it is said again; and an heir that dies is not waited for long.
+// With losses it is said again; and a successor that dies is not waited for long.
 func TestHandOverWithLossAndDeath(t *testing.T) {
 	inherited := 0
 	const seeds = 1000
 	for seed := uint64(1); seed <= seeds; seed++ {
 		w, holder := calm(t, seed)
-		heir := w.other(holder)
+		successor := w.other(holder)
 		holder.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 		w.run(time.Millisecond)
 		dies := seed%4 == 0
 		if dies {
-			heir.kill(true)
+			successor.kill(true)
 		} else {
 			w.faults = faults{loss: 0.4, double: 0.2, late: 0.2, lateBy: 20 * time.Millisecond}
 		}
-		holder.do(func(m *Machine, now time.Duration) Ready { r, _ := m.HandOver(now, vip, heir.cfg.ID); return r })
+		holder.do(func(m *Machine, now time.Duration) Ready { r, _ := m.HandOver(now, vip, successor.cfg.ID); return r })
 		w.run(w.timing.Lease / 2)
-		if got := w.holders(vip); !dies && len(got) == 1 && got[0] == heir {
+		if got := w.holders(vip); !dies && len(got) == 1 && got[0] == successor {
 			inherited++
 		}
 		w.faults = faults{}
@@ -105,7 +108,7 @@ func TestHandOverWithLossAndDeath(t *testing.T) {
 
 func TestHandOverIsRefused(t *testing.T) {
 	w, holder := calm(t, 1)
-	heir := w.other(holder)
+	successor := w.other(holder)
 	refused := func(n *node, to, want string) {
 		t.Helper()
 		_, err := n.m.HandOver(n.clock(), vip, to)
@@ -113,21 +116,21 @@ func TestHandOverIsRefused(t *testing.T) {
 			t.Errorf("from %s to %s: %v, want %q", n.cfg.ID, to, err, want)
 		}
 	}
-	refused(heir, holder.cfg.ID, "not held here")
-	refused(holder, heir.cfg.ID, "has not recently reported") // nothing was offered
-	heir.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, false, "link down") })
+	refused(successor, holder.cfg.ID, "not held here")
+	refused(holder, successor.cfg.ID, "has not recently reported") // nothing was offered
+	successor.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, false, "link down") })
 	holder.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 	w.run(time.Millisecond)
-	refused(holder, heir.cfg.ID, "has not recently reported")
+	refused(holder, successor.cfg.ID, "has not recently reported")
 	refused(holder, holder.cfg.ID, "has not recently reported")
 	refused(holder, "nobody", "has not recently reported")
 	if w.holders(vip)[0] != holder {
 		t.Error("it was given up all the same")
 	}
-	heir.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, true, "") })
+	successor.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, true, "") })
 	holder.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 	w.run(w.timing.Lease * 11 / 10)
-	refused(holder, heir.cfg.ID, "has not recently reported") // it is too long ago
+	refused(holder, successor.cfg.ID, "has not recently reported") // it is too long ago
 }
 
 // A caller that keeps its lease when it is told to let go makes two holders, and the

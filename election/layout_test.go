@@ -57,7 +57,7 @@ func TestMovesEndEven(t *testing.T) {
 	}
 }
 
-func TestTheBestHeirHasTheFewestOfThePool(t *testing.T) {
+func TestTheBestSuccessorHasTheFewestOfThePool(t *testing.T) {
 	l := Layout{
 		Holders: map[string]string{"1": "a", "2": "b", "3": "c", "4": "c", "5": "a", "spare": "a"},
 		Pools:   [][]string{{"1", "2"}, {"3"}, {"4"}, {"5"}},

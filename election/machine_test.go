@@ -70,7 +70,7 @@ func anyMessage(t *rapid.T) Message {
 			Kind: Kind(rapid.Uint8Max(12).Draw(t, "kind")), VIP: rapid.SampledFrom([]string{vip, "192.0.2.11"}).Draw(t, "vip"),
 			Term: rapid.OneOf(rapid.Uint64Max(5), rapid.Just[uint64](1<<64-1), rapid.Just[uint64](MaxTerm)).Draw(t, "term"),
 			Sent: time.Duration(rapid.Int64Range(-1e6, 1e9).Draw(t, "sent")), Wait: time.Duration(rapid.Int64().Draw(t, "wait")), For: rapid.Uint64Range(0, 2).Draw(t, "for"),
-			Heir: rapid.SampledFrom([]string{"", "n1", "n2"}).Draw(t, "heir"),
+			Successor: rapid.SampledFrom([]string{"", "n1", "n2"}).Draw(t, "heir"),
 		})
 	}
 	return msg
@@ -82,7 +82,7 @@ func TestMachineUnderAnyInput(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := config("n1", 3)
 		m, _ := New(cfg, 0)
-		twin, _ := New(cfg, 0)
+		duplicate, _ := New(cfg, 0)
 		var now time.Duration
 		var term uint64
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -108,7 +108,7 @@ func TestMachineUnderAnyInput(t *testing.T) {
 				act = func(m *Machine) Ready { return m.Step(now, msg) }
 			}
 			r := act(m)
-			if other := act(twin); !reflect.DeepEqual(r, other) {
+			if other := act(duplicate); !reflect.DeepEqual(r, other) {
 				t.Fatalf("equal input gave\n%+v\n%+v", r, other)
 			}
 			for _, l := range r.Leases {
@@ -116,12 +116,12 @@ func TestMachineUnderAnyInput(t *testing.T) {
 					t.Fatalf("lease until %v at %v is longer than the span", l.Until, now)
 				}
 			}
-			if got := m.contests[0].term; got < term || got > MaxTerm+1 {
+			if got := m.vipStates[0].term; got < term || got > MaxTerm+1 {
 				t.Fatalf("term went from %d to %d", term, got)
 			}
-			term = m.contests[0].term
+			term = m.vipStates[0].term
 			m.Tick(now)
-			twin.Tick(now)
+			duplicate.Tick(now)
 			if m.Next() <= now {
 				t.Fatalf("after Tick(%v) the next is due at %v", now, m.Next())
 			}

@@ -21,7 +21,7 @@ type Memory struct {
 // Memory returns what the caller should pass to the next run, as Config.Earlier.
 func (m *Machine) Memory() (memory Memory) {
 	memory.Reach = map[string]Reach{}
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		if c.reach != Withheld {
 			memory.Reach[c.vip] = c.reach
 		}

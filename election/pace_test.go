@@ -26,8 +26,8 @@ func (w *world) roll(n *node, change func(*Config)) (gap time.Duration) {
 		n.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) })
 		watch(time.Millisecond)
 		n.do(func(m *Machine, now time.Duration) (r Ready) {
-			if heirs := Healthiest(m.Accepted(vip, now-2*time.Millisecond)); len(heirs) > 0 {
-				r, _ = m.HandOver(now, vip, heirs[w.rand.IntN(len(heirs))])
+			if successors := Healthiest(m.Accepted(vip, now-2*time.Millisecond)); len(successors) > 0 {
+				r, _ = m.HandOver(now, vip, successors[w.rand.IntN(len(successors))])
 			}
 			return r
 		})

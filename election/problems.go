@@ -16,7 +16,7 @@ func (m *Machine) abstainReason() string {
 		return "it has resigned"
 	case m.last < m.voteFrom || m.unsure():
 		return "it waits for any votes that it cast before to expire"
-	case ms.twin.count >= 3 && m.last-ms.twin.heard <= m.memberTimeout(), m.last < m.namelessUntil:
+	case ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout(), m.last < m.namelessUntil:
 		return "another member has its name"
 	case !m.seated(m.cfg.ID):
 		return "there are more gateways than --replicas"
@@ -80,7 +80,7 @@ func (m *Machine) Problems() []string {
 			"or stop the extra gateway; if it replaces a dead voter, that voter is forgotten after %v",
 			strings.Join(surplus, ", "), m.cfg.Replicas, strings.Join(ms.seats, ", "), m.cfg.Forget)
 	}
-	if ms.twin.count >= 3 && m.last-ms.twin.heard <= m.memberTimeout() {
+	if ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout() {
 		add("member %s: another member has the same name: both abstain; give every node its own --node-name", m.cfg.ID)
 	}
 	for _, id := range m.Unchanged() {
@@ -95,7 +95,7 @@ func (m *Machine) Problems() []string {
 	if m.outnumbered() {
 		add("member %s: its --replicas or --timing differs from the majority's, so it abstains; correct its configuration", m.cfg.ID)
 	}
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		if m.last < c.takenUntil() {
 			add("VIP %s: is held by member %s, which counts other voters than %s: give every member the same --replicas, --members and --join", c.vip, c.rival.id, m.cfg.ID)
 		}

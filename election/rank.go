@@ -31,7 +31,7 @@ func ranksBefore(vip, a, b string) bool {
 func (m *Machine) firstChoice(vip string) string {
 	given := map[string]int{}
 	choice := ""
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		choice = ""
 		for _, id := range m.members.seats {
 			if m.fresh(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {

@@ -13,19 +13,19 @@ const (
 	Answered
 )
 
-// reachTexts go into the field Heir, because a member of 0.7.0 refuses a new field. Its heartbeats mean Announced.
+// reachTexts go into the field Successor, because a member of 0.7.0 refuses a new field. Its heartbeats mean Announced.
 var reachTexts = [...]string{Withheld: "-", Announced: "", Answered: "+"}
 
 // SetReach records a finding of the holder. Its heartbeats overwrite that of the other members.
 func (m *Machine) SetReach(vip string, reach Reach) {
-	if c := m.contest(vip); c != nil {
+	if c := m.vipState(vip); c != nil {
 		c.reach = reach
 	}
 }
 
-func (c *contest) learnReach(heartbeat Entry) {
+func (c *vipState) learnReach(heartbeat Entry) {
 	for reach, text := range reachTexts {
-		if text == heartbeat.Heir && c.reach != Reach(reach) {
+		if text == heartbeat.Successor && c.reach != Reach(reach) {
 			c.reach, c.m.out.occupants = Reach(reach), true
 		}
 	}

@@ -18,7 +18,7 @@ const reasonRival = "another gateway holds it"
 
 // rival is another holder of a VIP than the one that this member's voters have elected.
 type rival struct {
-	tenure
+	leadership
 	foreign bool          // it counts other voters
 	sent    time.Duration // Entry.Sent of its latest heartbeat
 	since   time.Duration
@@ -55,29 +55,29 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 	if msg.From == m.cfg.ID {
 		return
 	}
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		if c.rival.id == msg.From && c.rival.incarnation != msg.Incarnation {
 			c.rival.until = min(c.rival.until, now)
 		}
 	}
 	for _, e := range msg.Entries {
-		c := m.contest(e.VIP)
+		c := m.vipState(e.VIP)
 		switch {
 		case c == nil:
 		case e.Kind == Heartbeat && (foreign || c.stage == holding):
 			c.onRival(now, msg, e, foreign)
 		case e.Kind == Release && c.rival.by(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
 			c.rival.until = min(c.rival.until, now)
-		case e.Kind == Refuse && e.Heir == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.since:
+		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.since:
 			c.resign(now, reasonRival)
 		}
 	}
 }
 
-func (c *contest) onRival(now time.Duration, msg Message, e Entry, foreign bool) {
-	other := tenure{msg.From, msg.Incarnation, e.Term}
+func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool) {
+	other := leadership{msg.From, msg.Incarnation, e.Term}
 	r := &c.rival
-	if c.isReleased(other) || (r.tenure == other && e.Sent <= r.sent) {
+	if c.isReleased(other) || (r.leadership == other && e.Sent <= r.sent) {
 		return
 	}
 	if now >= r.until {
@@ -85,19 +85,19 @@ func (c *contest) onRival(now time.Duration, msg Message, e Entry, foreign bool)
 		c.beatDue = c.stage == holding // gives the rival something to object to
 	}
 	lease := min(msg.Timing.Lease, maxLease)
-	*r = rival{tenure: other, foreign: foreign, sent: e.Sent, since: r.since, until: now + lease}
+	*r = rival{leadership: other, foreign: foreign, sent: e.Sent, since: r.since, until: now + lease}
 	switch {
 	case c.stage != holding:
 		c.abandon(now, reasonRival)
 	case foreign && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
 		c.resign(now, reasonRival)
 	case cmp.Or(cmp.Compare(c.m.cfg.Replicas, msg.Replicas), cmp.Compare(c.heldTerm, e.Term), cmp.Compare(msg.From, c.m.cfg.ID)) > 0:
-		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Heir: c.m.cfg.ID})
+		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Successor: c.m.cfg.ID})
 	}
 }
 
 // takenUntil returns until when a member with other voters is known to hold the VIP.
-func (c *contest) takenUntil() time.Duration {
+func (c *vipState) takenUntil() time.Duration {
 	if c.rival.foreign {
 		return c.rival.until
 	}
@@ -105,7 +105,7 @@ func (c *contest) takenUntil() time.Duration {
 }
 
 // outliveRival has the VIP announced when a rival has gone, because neighbours may have learnt the rival's MAC.
-func (c *contest) outliveRival(now time.Duration) {
+func (c *vipState) outliveRival(now time.Duration) {
 	if c.rival.until == 0 || now < c.rival.until {
 		return
 	}

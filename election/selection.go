@@ -16,7 +16,7 @@ func (s Selection) Admits(vip, member string) bool {
 // Select sets the selection. This member gets no connections of a VIP that it may not hold.
 func (m *Machine) Select(s Selection) {
 	m.selection = s
-	for _, c := range m.contests {
+	for _, c := range m.vipStates {
 		if c.stage != holding && !s.Admits(c.vip, m.cfg.ID) {
 			c.filled = false
 		}

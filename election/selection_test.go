@@ -86,7 +86,7 @@ func TestAStandbyDoesNotWaitForExcludedMembers(t *testing.T) {
 		w := newGrouped(seed, "cloud")
 		for _, n := range []*node{w.nodes[4], w.nodes[3]} { // one of the two ranks behind an excluded member
 			n.m.Filled(n.clock(), tenantVIP)
-			if wait := n.m.contest(tenantVIP).stagger(); wait > w.timing.Spread/2 {
+			if wait := n.m.vipState(tenantVIP).stagger(); wait > w.timing.Spread/2 {
 				t.Fatalf("seed %d: %s waits %v, although it is the only standby", seed, n.cfg.ID, wait)
 			}
 			w.linkDown["n4"] = true

@@ -38,8 +38,8 @@ func (e Entry) size() int {
 			size += number
 		}
 	}
-	if e.Heir != "" {
-		size += 1 + textSize(e.Heir)
+	if e.Successor != "" {
+		size += 1 + textSize(e.Successor)
 	}
 	return size
 }

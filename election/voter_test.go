@@ -31,14 +31,14 @@ func newBench(t *testing.T) *bench {
 
 func (b *bench) pass(d time.Duration) string {
 	b.now += d
-	return spell(b.m.Tick(b.now))
+	return period(b.m.Tick(b.now))
 }
 
 func (b *bench) say(from string, incarnation uint64, entries ...Entry) string {
 	for i := range entries {
 		entries[i].VIP = vip
 	}
-	return spell(b.m.Step(b.now, Message{From: from, Incarnation: incarnation, Replicas: 3, Timing: Profiles["default"], Entries: entries}))
+	return period(b.m.Step(b.now, Message{From: from, Incarnation: incarnation, Replicas: 3, Timing: Profiles["default"], Entries: entries}))
 }
 
 func (b *bench) want(what, got, want string) {
@@ -48,8 +48,8 @@ func (b *bench) want(what, got, want string) {
 	}
 }
 
-// spell is a Ready in short: gains, losses and entries, in order.
-func spell(r Ready) string {
+// period is a Ready in short: gains, losses and entries, in order.
+func period(r Ready) string {
 	var words []string
 	for _, l := range r.Leases {
 		if l.Until == 0 {
@@ -83,7 +83,7 @@ func TestVoterVotesOncePerTerm(t *testing.T) {
 	b.want("in the next", b.say("n3", 1, Entry{Kind: Vote, Term: 4, Sent: 1}), "n3 grant 4")
 }
 
-func TestReleaseFreesExactlyTheTenure(t *testing.T) {
+func TestReleaseFreesExactlyTheLeadership(t *testing.T) {
 	b := newBench(t)
 	b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 1})
 	for name, release := range map[string]string{
@@ -104,7 +104,7 @@ func TestVoterDoesNotStandWhileBound(t *testing.T) {
 	b := newBench(t)
 	b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 1})
 	b.pass(95 * time.Millisecond)
-	b.m.contest(vip).boundUntil = b.now // its promise ends a moment before it misses the holder
+	b.m.vipState(vip).boundUntil = b.now // its promise ends a moment before it misses the holder
 	b.want("vote for the next", b.say("n3", 1, Entry{Kind: Vote, Term: 4, Sent: 1}), "n3 grant 4")
 	b.say("n2", 1, Entry{Kind: Release, Term: 3})
 	for range 9 {
@@ -121,7 +121,7 @@ func TestOldHeartbeatDoesNotProlongPromise(t *testing.T) {
 	b.want("doubled", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 20}), "")
 	b.want("overtaken", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 19}), "")
 	b.pass(10 * time.Millisecond)
-	if c := b.m.contest(vip); b.now < c.boundUntil {
+	if c := b.m.vipState(vip); b.now < c.boundUntil {
 		t.Errorf("a lease after the heartbeat it is still bound for %v", c.boundUntil-b.now)
 	}
 }
@@ -129,13 +129,13 @@ func TestOldHeartbeatDoesNotProlongPromise(t *testing.T) {
 // elect makes the bench's machine the holder, with n2's vote.
 func (b *bench) elect() uint64 {
 	b.t.Helper()
-	c := b.m.contest(vip)
+	c := b.m.vipState(vip)
 	for range 1000 {
 		if c.stage == holding {
 			return c.heldTerm
 		}
 		b.pass(time.Millisecond)
-		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
+		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
 		b.say("n2", 1, Entry{Kind: Grant, Term: c.bid, Sent: b.now, For: 1})
 	}
 	b.t.Fatalf("not elected: %+v", b.m.Status())
@@ -143,8 +143,8 @@ func (b *bench) elect() uint64 {
 }
 
 // An answer renews a lease only if the promise in it was made to this life, in this
-// tenure, on something that was asked.
-func TestHolderCountsOnlyPromisesOfItsTenure(t *testing.T) {
+// leadership, on something that was asked.
+func TestHolderCountsOnlyPromisesOfItsLeadership(t *testing.T) {
 	b := newBench(t)
 	first := b.elect()
 	b.m.Resign(b.now, vip, "asked to")
@@ -157,7 +157,7 @@ func TestHolderCountsOnlyPromisesOfItsTenure(t *testing.T) {
 		"what was not asked yet":    {Kind: Ack, Term: term, Sent: b.now + 1, For: 1},
 		"a vote that is not on":     {Kind: Grant, Term: term, Sent: b.now, For: 1},
 		"term zero":                 {Kind: Ack, Sent: b.now, For: 1},
-		"a favour, which is no ack": {Kind: Favour, Term: term, Sent: b.now, For: 1},
+		"a favour, which is no ack": {Kind: PreVoteGranted, Term: term, Sent: b.now, For: 1},
 	} {
 		b.say("n2", 1, e)
 		if got := b.m.Status()[0].Until; got != until {
@@ -179,10 +179,10 @@ func TestBidStartsWithoutOldPromises(t *testing.T) {
 	b := newBench(t)
 	b.elect()
 	b.m.Resign(b.now, vip, "asked to")
-	c := b.m.contest(vip)
+	c := b.m.vipState(vip)
 	for c.stage != bidding {
 		b.pass(time.Millisecond)
-		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
+		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
 	}
 	if len(c.acked) != 1 {
 		t.Errorf("a new bid starts with the promises %v", c.acked)
@@ -204,12 +204,12 @@ func TestHolderRefusedByNewerTermKeepsHolding(t *testing.T) {
 }
 
 // Another live member with this one's name: both abstain.
-func TestTwinsAbstain(t *testing.T) {
+func TestDuplicatesAbstain(t *testing.T) {
 	b := newBench(t)
 	b.elect()
 	for b.now < 12*Profiles["default"].Lease {
 		b.pass(10 * time.Millisecond)
-		b.say("n2", 1, Entry{Kind: Ack, Term: b.m.contest(vip).heldTerm, Sent: b.now, For: 1})
+		b.say("n2", 1, Entry{Kind: Ack, Term: b.m.vipState(vip).heldTerm, Sent: b.now, For: 1})
 		b.say("n1", 77)
 	}
 	if st := b.m.Status()[0]; st.Role != Abstaining || !strings.Contains(strings.Join(b.m.Problems(), "\n"), "same name") {
@@ -229,10 +229,10 @@ func TestRestartWaitsOutLongerLeaseOfOthers(t *testing.T) {
 // A candidacy that fails frees the votes it got, or they would be lost for a lease.
 func TestFailedCandidateReleasesItsVoters(t *testing.T) {
 	b := newBench(t)
-	c := b.m.contest(vip)
+	c := b.m.vipState(vip)
 	for c.stage != bidding {
 		b.pass(time.Millisecond)
-		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
+		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
 	}
 	bid := c.bid
 	b.want("refusal by a newer term", b.say("n3", 1, Entry{Kind: Refuse, Term: bid + 3, For: 1}), fmt.Sprintf("release %d", bid))

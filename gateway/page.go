@@ -13,12 +13,12 @@ import (
 )
 
 // Page returns the handlers of the status page and of the event stream that keeps it current.
-func (r *Replica) Page() (document, events http.HandlerFunc) {
+func (r *Gateway) Page() (document, events http.HandlerFunc) {
 	return r.page.Document, r.page.Events
 }
 
 // pageView returns what the page shows. It runs at ordinary priority, so that it delays no packet or heartbeat.
-func (r *Replica) pageView(ctx context.Context) (v statuspage.View) {
+func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 	priority.Ordinary(func() {
 		snap, _ := r.view.Snapshot()
 		nodes := make([]string, 0, len(snap.Nodes))
@@ -32,7 +32,7 @@ func (r *Replica) pageView(ctx context.Context) (v statuspage.View) {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
-		v = statuspage.See(s, statuspage.Site{Spells: r.owner.Spells, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
+		v = statuspage.See(s, statuspage.Site{Periods: r.owner.Periods, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
 	})
 	return v
 }

@@ -15,7 +15,7 @@ import (
 // another off. A file without any of the current keys is meant to do that, because a key has leaked.
 
 // othersKeys returns the news of the live gateways that have told their keys, by name.
-func (r *Replica) othersKeys() map[string]news.News {
+func (r *Gateway) othersKeys() map[string]news.News {
 	all := map[string]news.News{}
 	for _, m := range r.gossip.Members() {
 		if n := news.Of(m); m.Alive && len(n.Keys) > 0 {
@@ -56,7 +56,7 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 }
 
 // describeRotation names the gateways whose key files differ from this one's. That is a problem if a step is put off.
-func (r *Replica) describeRotation(s *host.Status, _ cluster.Plan) {
+func (r *Gateway) describeRotation(s *host.Status, _ cluster.Plan) {
 	state := r.keys.Load()
 	if state == nil {
 		return

@@ -31,12 +31,12 @@ func newSplitter(log *slog.Logger) *splitter {
 	return s
 }
 
-func (r *Replica) keepSplitting(ctx context.Context) error {
+func (r *Gateway) keepSplitting(ctx context.Context) error {
 	return r.splitter.loop.RunOn(ctx, r.host.Changes(ctx, layer2.Settings))
 }
 
 // splitProblems reports missing filters only with routed VIPs. The relay of other VIPs carries traffic for milliseconds.
-func (r *Replica) splitProblems() []cluster.Problem {
+func (r *Gateway) splitProblems() []cluster.Problem {
 	err := r.splitter.loop.Err()
 	if err == nil || !slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
 		return nil

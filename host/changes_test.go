@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// An heir that cannot be read must not become any heir.
+// A successor that cannot be read must not become any successor.
 func TestAHandOverThatCannotBeReadIsRefused(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/handover?vip=192.0.2.10&to=gw%", nil)
 	r.Header.Set(HandoverHeader, "1")

@@ -17,10 +17,10 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// CollectFacts collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again
+// CollectFacts collects the facts about this host for the doctor. It scans for conflicts again, and probes the kernel again
 // for the features that the rules need.
-func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status func(context.Context) Status) doctor.Host {
-	clash.scanAtDefaultPriority(ctx)
+func CollectFacts(ctx context.Context, conflict *Conflicts, filter *Filter, status func(context.Context) Status) doctor.Host {
+	conflict.scanAtDefaultPriority(ctx)
 	s := status(ctx)
 	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()

@@ -44,7 +44,7 @@ func TestOnlyWhatWasDroppedLatelyIsToldOf(t *testing.T) {
 }
 
 // A new pod's first packets are lost where its network gives it rules some moments late.
-func TestWhatAnotherTryMendsIsNoFault(t *testing.T) {
+func TestWhatAnotherTryRepairsIsNoFault(t *testing.T) {
 	var l loss
 	now := time.Now()
 	for i, step := range []struct {

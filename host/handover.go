@@ -32,7 +32,7 @@ const HandoverHeader = "Sallyport-Handover"
 // serveHandover serves POST /handover?vip=ADDR&to=NAME.
 func serveHandover(p handoverProgram) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := r.ParseForm(); err != nil { // with a malformed "to" ignored, any gateway could become the heir
+		if err := r.ParseForm(); err != nil { // with a malformed "to" ignored, any gateway could become the successor
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}

@@ -17,7 +17,7 @@ const (
 // because the kubelet's probes must always get through.
 type limitedListener struct {
 	net.Listener
-	places *semaphore.Places
+	places *semaphore.Semaphore
 }
 
 func limitConnections(l net.Listener) net.Listener {
@@ -35,7 +35,7 @@ func (s limitedListener) Accept() (net.Conn, error) {
 		if !ok || from.IP.IsLoopback() || from.IP.Equal(conn.LocalAddr().(*net.TCPAddr).IP) {
 			return conn, nil
 		}
-		if leave := s.places.Take(from.AddrPort().Addr()); leave != nil {
+		if leave := s.places.Acquire(from.AddrPort().Addr()); leave != nil {
 			return &countedConn{Conn: conn, leave: leave}, nil
 		}
 		conn.Close()

@@ -13,8 +13,8 @@ import (
 func (v *View) AddOutside(hosts cluster.Outside) { v.outside = hosts }
 
 type joinedNodes struct {
-	nodes   []cluster.Node
-	clashes []cluster.Problem
+	nodes     []cluster.Node
+	conflicts []cluster.Problem
 }
 
 // withOutside returns the same slice of nodes while they stay the same, which keeps other Memos cheap. The caller holds mu.
@@ -23,10 +23,10 @@ func (v *View) withOutside(s cluster.Snapshot) cluster.Snapshot {
 		return s
 	}
 	joined := v.joined.Of(func() (j joinedNodes) {
-		j.nodes, j.clashes = v.outside.Join(s.Nodes)
+		j.nodes, j.conflicts = v.outside.Join(s.Nodes)
 		return j
 	}, s.Nodes)
 	s.Nodes = joined.nodes
-	s.Problems = append(slices.Clip(s.Problems), joined.clashes...)
+	s.Problems = append(slices.Clip(s.Problems), joined.conflicts...)
 	return s
 }

@@ -72,9 +72,9 @@ func Preflight(ctx context.Context, plan Planned, log *slog.Logger) (doctor.Repo
 	if err != nil {
 		return doctor.Report{}, err
 	}
-	clashes := NewClashes(plan.Tunnel.Marks, plan.Zone, tunnels, log)
-	clashes.scan(ctx)
-	p.agent.Problems, p.agent.Kernel = clashes.Problems(), readKernel()
+	conflicts := NewConflicts(plan.Tunnel.Marks, plan.Zone, tunnels, log)
+	conflicts.scan(ctx)
+	p.agent.Problems, p.agent.Kernel = conflicts.Problems(), readKernel()
 	p.agent.Kernel.Missing = missing
 	if !hasVXLAN {
 		p.fail(cluster.Object{Name: "Linux " + p.agent.Kernel.Release}, "has no VXLAN driver", "install the module vxlan, or build the kernel with CONFIG_VXLAN")
@@ -210,23 +210,23 @@ func (p *preflight) checkRouted(v vip.VIP) {
 
 // checkSegment checks the interfaces of a resolved VIP, and that no other host answers for it.
 func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP) error {
-	ends, err := h.Ends(v)
+	interfaceAddrs, err := h.InterfaceAddrs(v)
 	if err != nil {
 		return err
 	}
-	for i, end := range ends {
-		link, err := net.InterfaceByIndex(end.Index)
+	for i, interfaceAddr := range interfaceAddrs {
+		link, err := net.InterfaceByIndex(interfaceAddr.Index)
 		if err != nil {
-			return fmt.Errorf("read interface %s: %w", end.Interface, err)
+			return fmt.Errorf("read interface %s: %w", interfaceAddr.Interface, err)
 		}
-		object := cluster.KindInterface.Named(end.Interface)
+		object := cluster.KindInterface.Named(interfaceAddr.Interface)
 		if link.Flags&net.FlagRunning == 0 {
 			p.fail(object, "is down, or has no carrier", "bring it up")
 			return nil
 		}
 		// The tunnel ends at the first end, and must leave IPv6 packets in it their minimum MTU.
 		needed := 1280
-		if end.Addr.Is6() {
+		if interfaceAddr.Addr.Is6() {
 			needed += tunnel.OverheadIPv6
 		}
 		if i == 0 && link.MTU < needed {

@@ -11,7 +11,7 @@ import (
 
 // atAnchors returns the callbacks and the crowded destinations as this host's kernel sees them: at the anchor of each
 // VIP that has one.
-func atAnchors(vips []tunnel.Way, callbacks []cluster.PlannedCallback, crowded []Crowded) ([]cluster.PlannedCallback, []Crowded) {
+func atAnchors(vips []tunnel.PolicyRoute, callbacks []cluster.PlannedCallback, crowded []Crowded) ([]cluster.PlannedCallback, []Crowded) {
 	anchors := map[netip.Addr]netip.Addr{}
 	for _, w := range vips {
 		if w.Anchor.IsValid() {
@@ -40,8 +40,8 @@ func atAnchors(vips []tunnel.Way, callbacks []cluster.PlannedCallback, crowded [
 const dhcpServer, dhcpClient = 67, 68
 
 // leaseRules let the host renew the DHCP lease of an anchor. All other packets to an anchor are the VIP's.
-func leaseRules(vips []tunnel.Way) []nf.Rule {
-	if !slices.ContainsFunc(vips, func(w tunnel.Way) bool { return w.Anchor.Is4() }) {
+func leaseRules(vips []tunnel.PolicyRoute) []nf.Rule {
+	if !slices.ContainsFunc(vips, func(w tunnel.PolicyRoute) bool { return w.Anchor.Is4() }) {
 		return nil
 	}
 	return []nf.Rule{{

@@ -10,15 +10,15 @@ import (
 
 func TestAnAnchorStandsForItsVIPOnThePartnersSide(t *testing.T) {
 	vip, anchor := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("10.0.255.7")
-	ways, err := tunnel.DefaultConfig().Ways([]tunnel.Remote{{VIP: vip, Inside: vip}})
+	policyRoutes, err := tunnel.DefaultConfig().PolicyRoutes([]tunnel.Remote{{VIP: vip, Inside: vip}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ways[0].Anchor = anchor
+	policyRoutes[0].Anchor = anchor
 	cfg := Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: nf.Ports{First: 30000, Last: 32767}}
 	cfg.Crowded = []Crowded{{VIP: vip, To: Destination{Addr: netip.MustParseAddr("203.0.113.5"), Port: 443, Protocol: 6}, Percent: 50}}
 	plan := calledBack()
-	table := Table(cfg, false, plan, ways)
+	table := Table(cfg, false, plan, policyRoutes)
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}

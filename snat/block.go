@@ -20,7 +20,7 @@ type blockRules struct {
 
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
-func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way, down nf.Masked) (b blockRules) {
+func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, down nf.Masked) (b blockRules) {
 	for _, w := range vips {
 		block, has := plan.Blocks[w.VIP]
 		if !has {
@@ -66,7 +66,7 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way, dow
 
 // sourceRules returns all SNAT rules of a VIP, beginning with those of reservePorts. With a block, a map has the address of
 // each route, so the number of rules does not depend on the addresses in use.
-func sourceRules(cfg Config, plan cluster.Plan, w tunnel.Way, reserve []nf.Rule) []nf.Rule {
+func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
 	if _, has := plan.Blocks[w.VIP]; !has {
 		return slices.Concat(reserve, relieve(cfg, w.Source(), plan.Callbacks), translate(cfg, w.Source()))
 	}

@@ -16,7 +16,7 @@ type closedRules struct {
 	chains                  []nf.Chain
 }
 
-func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.Way) (c closedRules) {
+func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c closedRules) {
 	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	down := cfg.ReplyMark()
 	rules := []nf.Rule{

@@ -7,7 +7,7 @@ import (
 
 // outwardChains give a packet to a partner its VIP's fwmark, which selects the VIP's outward table. The packet has the
 // fwmark only while it is routed, because an agent on this host would take it for a steered packet.
-func outwardChains(cfg Config, v6 bool, vips []tunnel.Way) (chains []nf.Chain) {
+func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
 	mark := nf.GotoByConnMark{Mask: none.Mask, To: map[uint32]string{}}

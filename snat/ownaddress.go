@@ -11,7 +11,7 @@ import (
 // ownAddressRules let pods reach an address of the holder that its Node does not list, such as a floating one. The
 // connection is SNATed on its way in, as if that address were on another node. The host then replies to the VIP, and that
 // destination tells its replies from those to other clients.
-func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.Way) (output []nf.Rule, chains []nf.Chain) {
+func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (output []nf.Rule, chains []nf.Chain) {
 	if len(vips) == 0 {
 		return nil, nil
 	}

@@ -117,12 +117,12 @@ func TestLimitsAndUsersCountByPod(t *testing.T) {
 // The listing has only what restrictions and limits add to the table.
 func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 	cfg := Config{Tunnel: tunnel.DefaultConfig(), Zone: 7}
-	ways, err := cfg.Tunnel.Ways([]tunnel.Remote{{VIP: sharedVIP, Inside: sharedVIP}})
+	policyRoutes, err := cfg.Tunnel.PolicyRoutes([]tunnel.Remote{{VIP: sharedVIP, Inside: sharedVIP}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	plan := tenantsPlan()
-	plain := Table(cfg, false, plan, ways)
+	plain := Table(cfg, false, plan, policyRoutes)
 	plan.Routes[0].Limits.Megabits = 30
 	cfg.Restricts = true
 	cfg.Restrictions = []Restriction{
@@ -130,13 +130,13 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 		{Pod: podOf(&plan.Pods[0]), Resource: Resource{VIP: sharedVIP, To: sharedAPI}},
 		{Pod: podOf(&plan.Pods[1]), Route: "batch"},
 	}
-	table := Table(cfg, false, plan, ways)
+	table := Table(cfg, false, plan, policyRoutes)
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
 	golden(t, "testdata/restrictions.txt", nf.Table{Name: TableName, Sets: table.Sets[len(plain.Sets):], Chains: table.Chains[len(plain.Chains):]}.Listing())
 	cfg.WithoutRates = true
-	if listing := Table(cfg, false, plan, ways).Listing(); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
+	if listing := Table(cfg, false, plan, policyRoutes).Listing(); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
 		t.Errorf("a kernel without rates gets these rules:\n%s", listing)
 	}
 }

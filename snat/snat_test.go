@@ -89,11 +89,11 @@ func TestTable(t *testing.T) {
 		{"testdata/callbacks.txt", calledBack(), both, nf.Ports{}},
 		{"testdata/ipv6.txt", six(), []tunnel.Remote{{VIP: c6, Inside: c6}}, nf.Ports{First: 30000, Last: 32767}},
 	} {
-		ways, err := tunnel.DefaultConfig().Ways(c.ends)
+		policyRoutes, err := tunnel.DefaultConfig().PolicyRoutes(c.ends)
 		if err != nil {
 			t.Fatal(err)
 		}
-		table := Table(Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: c.nodePorts}, slices.Equal(c.plan.VIPs, six().VIPs), c.plan, ways)
+		table := Table(Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: c.nodePorts}, slices.Equal(c.plan.VIPs, six().VIPs), c.plan, policyRoutes)
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
@@ -109,7 +109,7 @@ func TestNoUDPFlowGetsTheTunnelsPort(t *testing.T) {
 			for _, port := range []uint16{500, 1024, 4793, 29999, 31000, 51820, 65535} {
 				cfg := Config{Tunnel: tunnel.Config{Port: port}, NodePorts: nodePorts, Crowded: crowded}
 				reserve, _ := reservePorts(cfg, vip, callbacks)
-				for _, r := range sourceRules(cfg, cluster.Plan{Callbacks: callbacks}, tunnel.Way{Remote: tunnel.Remote{VIP: vip}}, reserve) {
+				for _, r := range sourceRules(cfg, cluster.Plan{Callbacks: callbacks}, tunnel.PolicyRoute{Remote: tunnel.Remote{VIP: vip}}, reserve) {
 					if len(r.Match.Protocol) > 0 && r.Match.Protocol[0] != "udp" {
 						continue
 					}
@@ -154,12 +154,12 @@ func TestTranslateUsesNoNodePort(t *testing.T) {
 func TestNoPlanChangesAChainThatSetsTheZone(t *testing.T) {
 	cfg := Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NamesPort: 7966, HealthPort: 7967}
 	vip := netip.MustParseAddr("192.0.2.10")
-	ways, err := cfg.Tunnel.Ways([]tunnel.Remote{{VIP: vip, Inside: vip}})
+	policyRoutes, err := cfg.Tunnel.PolicyRoutes([]tunnel.Remote{{VIP: vip, Inside: vip}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	settingTheZone := func(plan cluster.Plan) []nf.Chain {
-		return slices.DeleteFunc(Table(cfg, false, plan, ways).Chains, func(c nf.Chain) bool {
+		return slices.DeleteFunc(Table(cfg, false, plan, policyRoutes).Chains, func(c nf.Chain) bool {
 			return !slices.ContainsFunc(c.Rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Zone); return is })
 		})
 	}

@@ -39,22 +39,22 @@ func TestWhoHasToWaitForAnAgentThatDoesNotCome(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		view cluster.Snapshot
-		pod  Newcomer
+		pod  StartingPod
 		want bool
 	}{
-		{"a namespace that no route admits", everything(), Newcomer{"kube-system", "dns", "u1"}, false},
-		{"a namespace that is newer than the view", everything(), Newcomer{"new", "a", "u1"}, true},
-		{"a new pod where one may be selected", everything(), Newcomer{"shop", "a", "u1"}, true},
-		{"a pod that was selected", everything(), Newcomer{"shop", "paying", "u-paying"}, true},
-		{"a pod that was not", everything(), Newcomer{"shop", "browsing", "u-browsing"}, false},
-		{"another pod of its name", everything(), Newcomer{"shop", "browsing", "u2"}, true},
-		{"a runtime that gives no UID", everything(), Newcomer{"shop", "browsing", ""}, true},
-		{"a route for every namespace", everybody, Newcomer{"kube-system", "dns", "u1"}, true},
-		{"a route that fails open", nobody, Newcomer{"shop", "paying", "u-paying"}, false},
-		{"a pod that was blocked", forbidden, Newcomer{"shop", "paying", "u-paying"}, true},
-		{"its neighbour", forbidden, Newcomer{"shop", "browsing", "u-browsing"}, false},
-		{"a new pod of a namespace with a wrong annotation", typo, Newcomer{"kube-system", "dns", "u1"}, true},
-		{"no route", cluster.Snapshot{}, Newcomer{"shop", "a", "u1"}, false},
+		{"a namespace that no route admits", everything(), StartingPod{"kube-system", "dns", "u1"}, false},
+		{"a namespace that is newer than the view", everything(), StartingPod{"new", "a", "u1"}, true},
+		{"a new pod where one may be selected", everything(), StartingPod{"shop", "a", "u1"}, true},
+		{"a pod that was selected", everything(), StartingPod{"shop", "paying", "u-paying"}, true},
+		{"a pod that was not", everything(), StartingPod{"shop", "browsing", "u-browsing"}, false},
+		{"another pod of its name", everything(), StartingPod{"shop", "browsing", "u2"}, true},
+		{"a runtime that gives no UID", everything(), StartingPod{"shop", "browsing", ""}, true},
+		{"a route for every namespace", everybody, StartingPod{"kube-system", "dns", "u1"}, true},
+		{"a route that fails open", nobody, StartingPod{"shop", "paying", "u-paying"}, false},
+		{"a pod that was blocked", forbidden, StartingPod{"shop", "paying", "u-paying"}, true},
+		{"its neighbour", forbidden, StartingPod{"shop", "browsing", "u-browsing"}, false},
+		{"a new pod of a namespace with a wrong annotation", typo, StartingPod{"kube-system", "dns", "u1"}, true},
+		{"no route", cluster.Snapshot{}, StartingPod{"shop", "a", "u1"}, false},
 	} {
 		if got := maybeSteered(c.view, c.pod); got != c.want {
 			t.Errorf("%s: waits is %t", c.name, got)
@@ -68,15 +68,15 @@ func TestAdmit(t *testing.T) {
 	if err := savedview.Save(view, everything()); err != nil {
 		t.Fatal(err)
 	}
-	free := Newcomer{"kube-system", "dns", "u1"}
+	free := StartingPod{"kube-system", "dns", "u1"}
 	for _, c := range []struct {
 		name, patience, view string
-		pod                  Newcomer
+		pod                  StartingPod
 		admitted             bool
 	}{
 		{"soon after the boot", "8760h", view, free, false},
 		{"later", "0s", view, free, true},
-		{"later, one that may be selected", "0s", view, Newcomer{"shop", "a", "u"}, false},
+		{"later, one that may be selected", "0s", view, StartingPod{"shop", "a", "u"}, false},
 		{"later, with no view saved", "0s", view + "-not", free, false},
 		{"a configuration of an older agent", "", "", free, false},
 	} {
@@ -135,7 +135,7 @@ func TestAPodThatNothingSteersGetsNoNetworkOfBefore(t *testing.T) {
 	}
 	l, _ := linkIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
 	l.Wait, l.Patience = "0s", "0s"
-	free := Newcomer{"kube-system", "dns", "u1"}
+	free := StartingPod{"kube-system", "dns", "u1"}
 	if err := l.Admit(free); err != nil {
 		t.Errorf("the same network: %v", err)
 	}

@@ -53,7 +53,7 @@ func TestWithoutTheAgentAPodStartsOnlyAtAnAddressThatIsHeld(t *testing.T) {
 		{"the subnet of the pods' bridge", "shop", "new", "10.88.0.9", true},
 		{"a family without a route", "shop", "new", "2001:db8::9", true},
 	} {
-		if err := link.CheckAddrs(Newcomer{c.namespace, c.uid, c.uid}, at(c.addr)); (err == nil) != c.starts {
+		if err := link.CheckAddrs(StartingPod{c.namespace, c.uid, c.uid}, at(c.addr)); (err == nil) != c.starts {
 			t.Errorf("%s: the error is %v", c.name, err)
 		}
 	}

@@ -80,8 +80,8 @@ type View struct {
 }
 
 // Follow adds the connections that the view's rules will mark.
-func (c *Marks) Follow(v View, ways []tunnel.Way) {
-	m := c.Get().With(c.Layout, v.Plan, ways)
+func (c *Marks) Follow(v View, policyRoutes []tunnel.PolicyRoute) {
+	m := c.Get().With(c.Layout, v.Plan, policyRoutes)
 	c.called = c.called || hasCallbacks(v.Routes)
 	if c.called {
 		m.Callees = cluster.SortedAddrs(append(cluster.AddrsOf(v.Pods), m.Callees...))
@@ -100,12 +100,12 @@ func (c *Marks) Begun() bool { return c.marked.Load() != nil }
 // Inherit takes the first view, and adds the connections that an earlier agent has marked with the inherited slots. No
 // view says which pods were once selected, so it looks for their connections. These have a VIP's mark, leave the cluster,
 // and are not masqueraded. After an error, the ct marks of all pods count.
-func (c *Marks) Inherit(saved, v View, ways []tunnel.Way, inherited tunnel.Marks) error {
+func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inherited tunnel.Marks) error {
 	var m steer.Marked
 	for _, slot := range inherited.Given {
 		m.Values = append(m.Values, inherited.Value(slot))
 	}
-	m = m.With(c.Layout, v.Plan, ways).With(c.Layout, saved.Plan, nil)
+	m = m.With(c.Layout, v.Plan, policyRoutes).With(c.Layout, saved.Plan, nil)
 	pods := cluster.SortedAddrs(cluster.AddrsOf(slices.Concat(saved.Pods, v.Pods)))
 	if c.called = hasCallbacks(saved.Routes); c.called {
 		m.Callees = pods

@@ -93,7 +93,7 @@ func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
 }
 
 // Begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
-func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Way) []tunnel.Way {
+func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
 	d.caught, d.loaded = steer.NewCaught(), d.Catch != nil && d.Catch.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -102,13 +102,13 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Wa
 	if d.marksClash() {
 		return nil
 	}
-	return ways
+	return policyRoutes
 }
 
 func (d *Plane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
 
 // Adapt takes one address family's complete table, and what it was made from.
-func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
+func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
 	if d.loaded {
 		d.caught.Add(t.IPv6, plan, h, hairpin, r)
 		d.caught.AddRouteless(routeless)
@@ -127,8 +127,8 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.loaded {
 		return false
 	}
-	hold := cluster.NewHold(snap, d.cfg.Node, true, pods, d.cfg.PodRanges)
-	return len(hold.Ranges)+len(hold.Known) > 0
+	unknownPodRanges := cluster.NewUnknownPodRanges(snap, d.cfg.Node, true, pods, d.cfg.PodRanges)
+	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
 // Apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It

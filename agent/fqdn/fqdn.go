@@ -38,7 +38,7 @@ type Config struct {
 	Store    store.Config
 	// AliasFile keeps the aliases over a restart.
 	AliasFile string
-	Tables    *nft.Keeper // of the queue
+	Tables    *nft.TableReconciler // of the queue
 	MarkOf    ctmark.Reader
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *holderapi.Client
@@ -138,16 +138,16 @@ func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []n
 	s.bypass.learn(local, inspected)
 }
 
-// Serve follows the holders and inspects responses until the context ends. It calls mend when other software changes the
+// Serve follows the holders and inspects responses until the context ends. It calls repair when other software changes the
 // queue's table.
-func (s *Service) Serve(ctx context.Context, mend func(what string)) error {
+func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.Run(ctx, s.follow) })
 	select {
 	case <-ctx.Done():
 	case <-s.needed:
 		g.Go(func() error { return s.listening.RunNow(ctx) })
-		g.Go(func() error { return s.cfg.Tables.Watch(ctx, s.Log, mend) })
+		g.Go(func() error { return s.cfg.Tables.Watch(ctx, s.Log, repair) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.listener.Seen) })
 	}
 	return g.Wait()

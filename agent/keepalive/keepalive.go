@@ -31,16 +31,16 @@ const promptPause = 2 * time.Second
 // Prompter prompts the connections of one node.
 type Prompter struct {
 	// Wanted returns the plan and the ways of the last apply.
-	Wanted func() (cluster.Plan, []tunnel.Way)
+	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
 	// FailedOver is told of each VIP whose holder has failed. It must not block.
 	FailedOver func(vip netip.Addr)
 	// Ticketed gets the holders' tickets, which arrive on the socket of the notices. It must not block.
 	Ticketed func(vip netip.Addr, ticket []byte)
 	// Applied is closed after the first apply.
-	Applied  <-chan struct{}
-	Tender   *Tender
-	StateDir string
-	Log      *slog.Logger
+	Applied          <-chan struct{}
+	TimeoutRefresher *TimeoutRefresher
+	StateDir         string
+	Log              *slog.Logger
 
 	stale sync.Map // see FoundStale
 }
@@ -62,19 +62,19 @@ func (p *Prompter) Run(ctx context.Context) error {
 	})
 	rounds.Failure = "cannot recover young connections after a failover"
 	heard := func(inside netip.Addr) { // the zero address stands for all VIPs
-		_, ways := p.Wanted()
-		for _, way := range ways {
-			if way.Inside == inside || !inside.IsValid() {
-				failedOver.Store(way.Mark, true)
+		_, policyRoutes := p.Wanted()
+		for _, policyRoute := range policyRoutes {
+			if policyRoute.Inside == inside || !inside.IsValid() {
+				failedOver.Store(policyRoute.Mark, true)
 				rounds.Kick()
-				p.FailedOver(way.VIP)
+				p.FailedOver(policyRoute.VIP)
 			}
 		}
 	}
 	ticketed := func(inside netip.Addr, ticket []byte) {
-		_, ways := p.Wanted()
-		if i := slices.IndexFunc(ways, func(way tunnel.Way) bool { return way.Inside == inside }); i >= 0 {
-			p.Ticketed(ways[i].VIP, ticket)
+		_, policyRoutes := p.Wanted()
+		if i := slices.IndexFunc(policyRoutes, func(policyRoute tunnel.PolicyRoute) bool { return policyRoute.Inside == inside }); i >= 0 {
+			p.Ticketed(policyRoutes[i].VIP, ticket)
 		}
 	}
 	var listeners sync.WaitGroup
@@ -119,7 +119,7 @@ func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error
 		return nil
 	}
 	young, err := conntrack.Filter{Sources: pods}.Dump(func(e *conntrack.Entry) bool {
-		return e.Promptable() && e.Zone == 0 && marks[e.Mark&p.Tender.mask]
+		return e.Promptable() && e.Zone == 0 && marks[e.Mark&p.TimeoutRefresher.mask]
 	})
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func (p *Prompter) Prompt(ctx context.Context, young []conntrack.Entry) error {
 		return err
 	}
 	for i := range young {
-		p.Tender.Add(young[i].Original)
+		p.TimeoutRefresher.Add(young[i].Original)
 	}
 	sent, err := prompt.Send(ctx, young)
 	p.Log.Debug("prompted young connections after a failover", "connections", len(young), "prompted", sent)

@@ -123,7 +123,7 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if err := r.whileAbandoned(
-		func() error { return r.Fence.RemoveAbandoned(relay.StandingName) },
+		func() error { return r.Fence.RemoveAbandoned(relay.RoutedRelayName) },
 		func() error { return segment.Remove(segment.Gateway) },
 		r.removeHandoverRelay,
 		grosplit.Remove,

@@ -20,7 +20,7 @@ type relayUse struct {
 // relayNeeded reports whether the host has a relay of routed VIPs that was in use within RelayGrace. Packets for a VIP
 // whose holder does not answer are no use: they may be meant for the address's next owner.
 func (r *Remover) relayNeeded(now time.Time) (bool, error) {
-	if tables, err := r.Fence.Tables(relay.StandingName); err != nil || len(tables) == 0 {
+	if tables, err := r.Fence.Tables(relay.RoutedRelayName); err != nil || len(tables) == 0 {
 		return false, err
 	}
 	answering, err := r.segmentNeighbours()

@@ -20,29 +20,29 @@ type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
-	latest   map[sighting][]conntrack.Tuple
+	latest   map[observation][]conntrack.Tuple
 	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
 	// doubtful means that the last dump has caused a note, or that a flow without ports has begun since.
 	doubtful bool
 }
 
-// sighting is the state in which a connection was observed.
-type sighting struct {
+// observation is the state in which a connection was observed.
+type observation struct {
 	mark     uint32
 	answered bool
 }
 
-// latestKept is how many connections are kept for each sighting.
+// latestKept is how many connections are kept for each observation.
 const latestKept = 16
 
 // New returns a Watch that has observed nothing.
 func New(markOf ctmark.Reader) *Watch {
-	return &Watch{markOf: markOf, latest: map[sighting][]conntrack.Tuple{}}
+	return &Watch{markOf: markOf, latest: map[observation][]conntrack.Tuple{}}
 }
 
 // Observe takes a conntrack entry of a selected pod.
 func (w *Watch) Observe(e *conntrack.Entry) {
-	seen := sighting{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
+	seen := observation{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
 	if seen.mark == 0 {
 		return
 	}

@@ -65,7 +65,7 @@ type Config struct {
 type View struct {
 	cluster.Snapshot // this node's part
 	Plan             cluster.Plan
-	Ways             []tunnel.Way
+	PolicyRoutes     []tunnel.PolicyRoute
 	IPv6             bool // whether the node has IPv6 rules, which go with the last IPv6 route
 	// Damaged means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
 	Damaged bool
@@ -73,15 +73,15 @@ type View struct {
 
 // Sweeper remembers what has changed since the last sweep that succeeded. Only the apply may use it.
 type Sweeper struct {
-	cfg      Config
-	change   verdict.Change
-	pods     []cluster.Pod         // that change.Owners was built from
-	ways     map[uint32]tunnel.Way // of the last sweep
-	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
-	adopted  []batch               // connections that are to be prompted or asked about, the oldest first
-	watched  watched
-	revokes  bool     // a namespace may have lost a permission since the last sweep
-	lost     sync.Map // the tuples of connections that a holder lacks
+	cfg          Config
+	change       verdict.Change
+	pods         []cluster.Pod                 // that change.Owners was built from
+	policyRoutes map[uint32]tunnel.PolicyRoute // of the last sweep
+	connects     []batch                       // unanswered TCP connections that are to be judged again, the oldest first
+	adopted      []batch                       // connections that are to be prompted or asked about, the oldest first
+	watched      watched
+	revokes      bool     // a namespace may have lost a permission since the last sweep
+	lost         sync.Map // the tuples of connections that a holder lacks
 }
 
 // batch has the connections that a later sweep takes up.
@@ -107,7 +107,7 @@ func (s *Sweeper) Sweep(v View) error {
 	c := &s.change
 	over := c.Owners.Over(c.Former)
 	scope := Scope{
-		Everything: c.Former == nil || s.revokes || !maps.Equal(s.ways, c.Ways) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
+		Everything: c.Former == nil || s.revokes || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
 		Sources:    append(c.Edited(), over...),
 	}
 	if v.Damaged {
@@ -148,7 +148,7 @@ func (s *Sweeper) Sweep(v View) error {
 	}
 	c.Before = v.Plan
 	c.Former = cluster.Owners{}
-	s.ways, s.revokes = c.Ways, false
+	s.policyRoutes, s.revokes = c.PolicyRoutes, false
 	return nil
 }
 
@@ -176,9 +176,9 @@ func (s *Sweeper) follow(v View) {
 	c.After = v.Plan
 	permissions, revokes := c.Permissions.Next(v.Snapshot)
 	c.Permissions, s.revokes = permissions, s.revokes || revokes
-	c.Ways = make(map[uint32]tunnel.Way, len(v.Ways))
-	for _, w := range v.Ways {
-		c.Ways[w.Mark] = w
+	c.PolicyRoutes = make(map[uint32]tunnel.PolicyRoute, len(v.PolicyRoutes))
+	for _, w := range v.PolicyRoutes {
+		c.PolicyRoutes[w.Mark] = w
 	}
 	if c.Routes.Follow(v.Plan, time.Now()) {
 		time.AfterFunc(verdict.DeletionGrace, s.cfg.Reapply)
@@ -194,7 +194,7 @@ func (s *Sweeper) endConnects(v View) error {
 	c := s.change
 	c.Before = cluster.Plan{} // an earlier change has concerned them
 	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
-		judged := map[verdict.Fate][]conntrack.Entry{}
+		judged := map[verdict.Verdict][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.connects[0].tuples, func(e *conntrack.Entry) {
 			f := verdict.Of(&c, e)
 			judged[f] = append(judged[f], *e)
@@ -242,7 +242,7 @@ func (s *Sweeper) restore() error {
 			if f := verdict.IfLost(c, e); f == verdict.Prompt && e.Promptable() {
 				open = append(open, *e)
 			} else if f != verdict.Keep {
-				vip := c.Ways[c.MarkOf(e)].VIP
+				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
 				doubted[vip] = append(doubted[vip], *e)
 			}
 		}); err != nil {
@@ -270,7 +270,7 @@ func (s *Sweeper) settleLost(v View) error {
 	if len(tuples) == 0 {
 		return nil
 	}
-	judged := map[verdict.Fate][]conntrack.Entry{}
+	judged := map[verdict.Verdict][]conntrack.Entry{}
 	err := conntrack.LookUp(tuples, func(e *conntrack.Entry) {
 		f := verdict.IfLost(&s.change, e)
 		judged[f] = append(judged[f], *e)

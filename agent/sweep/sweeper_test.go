@@ -83,7 +83,7 @@ func stateOf(t *testing.T, e conntrack.Entry) string {
 
 func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 	oldMark := testedMarks.Value(1)
-	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: oldMark}, {Remote: tunnel.Remote{VIP: newVIP}, Mark: testedMarks.Value(2)}}
+	policyRoutes := []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: oldMark}, {Remote: tunnel.Remote{VIP: newVIP}, Mark: testedMarks.Value(2)}}
 	netns.Test(t)
 	marks := &ctmark.Marks{Layout: testedMarks}
 	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
@@ -96,8 +96,8 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: "a", Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, Ways: ways}))
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}))
 	}
 	apply(oldVIP, "203.0.113.0/25")
 	connects := []struct {
@@ -134,7 +134,7 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 	netns.Test(t)
 	mark := testedMarks.Value(1)
-	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	policyRoutes := []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
 	marks := &ctmark.Marks{Layout: testedMarks}
 	prompted := make(chan []conntrack.Entry, 1)
 	s := New(Config{
@@ -156,8 +156,8 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		return View{Snapshot: snap, Plan: plan, Ways: ways}
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		return View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}
 	}
 	before, after := view("a", "203.0.113.0/24", "1"), view("b", "203.0.113.0/25", "1")
 	must(t, s.Sweep(before))
@@ -186,7 +186,7 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 	netns.Test(t)
 	mark := testedMarks.Value(1)
-	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	policyRoutes := []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
 	marks := &ctmark.Marks{Layout: testedMarks}
 	// No route that the agent has seen has the first two destinations.
 	listed, orphan := open(t, 1, mark, established, to("198.51.100.1")), open(t, 2, mark, established, to("198.51.100.2"))
@@ -218,8 +218,8 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		return View{Snapshot: snap, Plan: plan, Ways: ways}
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		return View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}
 	}
 	before, after := view("a"), view("b")
 	must(t, s.Sweep(before))
@@ -270,7 +270,7 @@ func TestAHandshakeThatCompletesBeforeItsDeletionIsReset(t *testing.T) {
 
 func TestAConnectionEndsWithItsNamespacesPermission(t *testing.T) {
 	mark := testedMarks.Value(1)
-	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	policyRoutes := []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
 	netns.Test(t)
 	marks := &ctmark.Marks{Layout: testedMarks}
 	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
@@ -288,8 +288,8 @@ func TestAConnectionEndsWithItsNamespacesPermission(t *testing.T) {
 			Pods:       []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: annotation, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, Ways: ways}))
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}))
 	}
 	apply("a", paying)
 	connection := open(t, 1, mark)

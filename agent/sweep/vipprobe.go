@@ -48,17 +48,17 @@ func AnswersPings(ctx context.Context, addr netip.Addr) bool {
 }
 
 // Mark records the current ways, and sets Gone in those whose VIP is gone.
-func (p *VIPProbe) Mark(ways []tunnel.Way, vips []netip.Addr) {
+func (p *VIPProbe) Mark(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.former, p.current = nil, nil
-	for i, w := range ways {
+	for i, w := range policyRoutes {
 		if slices.Contains(vips, w.VIP) {
 			p.current = append(p.current, w.Inside)
 			continue
 		}
 		p.former = append(p.former, w.Inside)
-		ways[i].Gone = p.misses[w.Inside] >= goneAfterMisses
+		policyRoutes[i].Gone = p.misses[w.Inside] >= goneAfterMisses
 	}
 	maps.DeleteFunc(p.misses, func(a netip.Addr, _ int) bool { return !slices.Contains(p.former, a) })
 }

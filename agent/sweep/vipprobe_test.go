@@ -52,16 +52,16 @@ func TestVIPProbe(t *testing.T) {
 					now := looks[time.Since(begun)/pingEvery-1]
 					return a == former && strings.Contains(now, "f") || a == current && strings.Contains(now, "r")
 				}
-				ways := func() []tunnel.Way {
-					return []tunnel.Way{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: current, Inside: current}}}
+				policyRoutes := func() []tunnel.PolicyRoute {
+					return []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: current, Inside: current}}}
 				}
-				u.Mark(ways(), []netip.Addr{current})
+				u.Mark(policyRoutes(), []netip.Addr{current})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(looks))*pingEvery+time.Second)
 				defer cancel()
 				if err := u.Run(ctx); err != nil {
 					t.Fatal(err)
 				}
-				now := ways()
+				now := policyRoutes()
 				u.Mark(now, []netip.Addr{current})
 				if now[0].Gone != c.gone || now[1].Gone || told != c.told {
 					t.Errorf("gone: %t and %t, told %d times; want %t, false and %d", now[0].Gone, now[1].Gone, told, c.gone, c.told)

@@ -45,7 +45,7 @@ func (s *Sweeper) watch() error {
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
 			if verdict.Outlives(c, e) {
 				left.add(e.Original)
-				vip := c.Ways[c.MarkOf(e)].VIP
+				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
 				byVIP[vip] = append(byVIP[vip], *e)
 			}
 		}); err != nil {

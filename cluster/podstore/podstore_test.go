@@ -91,9 +91,9 @@ func TestAPodStaysUntilItIsDeleted(t *testing.T) {
 
 func TestPodsThatShareAnAddressAreShownTogether(t *testing.T) {
 	f := newFixture(t)
-	heir := pod(1)
-	heir.Addrs[0] = addr(8)
-	f.changes(heir)
+	successor := pod(1)
+	successor.Addrs[0] = addr(8)
+	f.changes(successor)
 	usurper := selected(pod(3))
 	usurper.Addrs[0] = addr(5)
 	f.changes(usurper)

@@ -37,7 +37,7 @@ func exampleLog(t *testing.T) (path string) {
 			{Addr: cart, Namespace: "shop", Name: "cart-0", UID: "a2b7c4d1-90ee-4f6b-8c11-5d3f7e6a0b92", Node: "n2"},
 		},
 	}, nil)
-	b := audit.Book{Gateway: name}
+	b := audit.Tracker{Gateway: name}
 	records := b.Holder(nil, vip, name, at("00:00:00.120"), d)
 	for _, x := range []struct {
 		kind  audit.Kind
@@ -48,7 +48,7 @@ func exampleLog(t *testing.T) (path string) {
 		{audit.Began, web, 43211, "14:03:06.512"}, {audit.Closed, web, 43211, "14:03:08.020"},
 		{audit.Began, cart, 50944, "15:10:42.31"}, {audit.Closed, cart, 50944, "15:10:44.87"},
 	} {
-		records = b.See(records, &audit.Sighting{
+		records = b.See(records, &audit.Observation{
 			Key: audit.KeyOf(x.pod, partner, x.port, 443, 6), Kind: x.kind, VIP: vip, Port: x.port, Route: 7, Replied: true, Over: x.kind == audit.Closed,
 		}, at(x.clock), d)
 	}

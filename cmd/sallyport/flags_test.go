@@ -60,7 +60,7 @@ func TestFlagsFromTheEnvironment(t *testing.T) {
 func TestPriorityOfATiming(t *testing.T) {
 	for _, c := range []struct {
 		flag, timing string
-		want         priority.Way
+		want         priority.Policy
 	}{
 		{"auto", "default", priority.Nice}, {"auto", "fast", priority.RealTime}, {"auto", "wan", priority.Nice},
 		{"nice", "fast", priority.Nice}, {"realtime", "wan", priority.RealTime}, {"high", "default", ""},

@@ -57,7 +57,7 @@ runs in an unprivileged pod that the route selects, so its connections are SNATe
 func (p *resolvedProxy) run(stop context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
-	doors, err := p.listen(ctx)
+	listeners, err := p.listen(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (p *resolvedProxy) run(stop context.Context) error {
 		accepting, stopAccepting := context.WithCancel(stop)
 		defer stopAccepting()
 		defer context.AfterFunc(ctx, stopAccepting)() // another goroutine of the group has failed
-		p.server.Run(accepting, doors...)
+		p.server.Run(accepting, listeners...)
 		return nil
 	})
 	return g.Wait()
@@ -113,23 +113,23 @@ func healthEndpoint(check func() error) http.HandlerFunc {
 }
 
 // listen opens all ports up front, so that a port in use fails the start.
-func (p *resolvedProxy) listen(ctx context.Context) ([]server.Door, error) {
-	var doors []server.Door
+func (p *resolvedProxy) listen(ctx context.Context) ([]server.Listener, error) {
+	var listeners []server.Listener
 	config := net.ListenConfig{KeepAliveConfig: server.KeepAlive}
-	for at, to := range p.doors {
+	for at, to := range p.listeners {
 		listener, err := config.Listen(ctx, "tcp", at)
 		if err != nil {
-			for _, d := range doors {
+			for _, d := range listeners {
 				d.Close()
 			}
 			return nil, fmt.Errorf("listen on %s: %w: give another port, or stop the process that uses it", at, err)
 		}
-		doors = append(doors, server.Door{Listener: listener, To: to})
+		listeners = append(listeners, server.Listener{Listener: listener, To: to})
 		serves := "HTTP CONNECT and SOCKS5"
 		if to != nil {
 			serves = to.String()
 		}
 		p.log.Info("listening", "address", listener.Addr().String(), "for", serves)
 	}
-	return doors, nil
+	return listeners, nil
 }

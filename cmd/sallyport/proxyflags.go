@@ -60,12 +60,12 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 
 // resolvedProxy is a proxy whose flags are valid, ready to run.
 type resolvedProxy struct {
-	server  *server.Server
-	view    *host.View
-	allowed func() (*proxy.Allowed, error)
-	http    string
-	doors   map[string]*proxy.Target // by listen address; nil: each client names its target
-	log     *slog.Logger
+	server    *server.Server
+	view      *host.View
+	allowed   func() (*proxy.Allowed, error)
+	http      string
+	listeners map[string]*proxy.Target // by listen address; nil: each client names its target
+	log       *slog.Logger
 }
 
 func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProxy, error) {
@@ -79,7 +79,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 		fail("--tunnels, --idle, --linger and --drain: give at least 1, 1s, 0s and 0s")
 	}
 	errs = append(errs, p.readSecrets(&cfg, log))
-	doors, err := p.doors()
+	listeners, err := p.listeners()
 	errs = append(errs, err)
 	internal, err := parsePrefixes("--internal-cidr", p.internal)
 	errs = append(errs, err)
@@ -102,7 +102,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	now.view = host.NewView(source, p.stateDir, "proxy", now.changed, log)
 	cfg.Allowed = now.get
 	now.server = server.New(cfg)
-	return &resolvedProxy{server: now.server, view: now.view, allowed: now.get, http: p.http, doors: doors, log: log}, nil
+	return &resolvedProxy{server: now.server, view: now.view, allowed: now.get, http: p.http, listeners: listeners, log: log}, nil
 }
 
 // readSecrets loads the users and the TLS certificate into cfg.
@@ -134,15 +134,15 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 	return errors.Join(errs...)
 }
 
-// doors returns the addresses to listen on, each with its fixed target (--forward) or nil.
-func (p *proxyFlags) doors() (map[string]*proxy.Target, error) {
-	doors := map[string]*proxy.Target{}
+// listeners returns the addresses to listen on, each with its fixed target (--forward) or nil.
+func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
+	listeners := map[string]*proxy.Target{}
 	at, _, err := net.SplitHostPort(p.listen)
 	if err != nil {
 		return nil, fmt.Errorf("--listen %s: give ADDRESS:PORT, or :PORT for all addresses", p.listen)
 	}
 	if p.users != "" || p.anyone {
-		doors[p.listen] = nil
+		listeners[p.listen] = nil
 	}
 	var errs []error
 	for _, forward := range p.forwards {
@@ -154,12 +154,12 @@ func (p *proxyFlags) doors() (map[string]*proxy.Target, error) {
 			continue
 		}
 		address := net.JoinHostPort(at, port)
-		if _, taken := doors[address]; taken {
+		if _, taken := listeners[address]; taken {
 			errs = append(errs, fmt.Errorf("--forward %s: port %s is used by another --forward or by --listen: give it a port of its own", forward, port))
 		}
-		doors[address] = &target
+		listeners[address] = &target
 	}
-	return doors, errors.Join(errs...)
+	return listeners, errors.Join(errs...)
 }
 
 // cluster returns the source that the route is read from.

@@ -11,9 +11,9 @@ import (
 type Anchors map[netip.Addr]netip.Addr
 
 // AnchorsOf returns the anchors of the ways that have one.
-func AnchorsOf(ways []tunnel.Way) Anchors {
+func AnchorsOf(policyRoutes []tunnel.PolicyRoute) Anchors {
 	anchors := Anchors{}
-	for _, w := range ways {
+	for _, w := range policyRoutes {
 		if w.Anchor.IsValid() {
 			anchors[w.Anchor] = w.VIP
 		}

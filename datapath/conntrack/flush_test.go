@@ -40,7 +40,7 @@ func flush(t *testing.T, l *conntrack.Listener) (both func() error) {
 	return func() error { return errors.Join(await.From(t, done), await.From(t, done)) }
 }
 
-// Whoever hands a VIP over tells the heir of all connections first: what happened before a
+// Whoever hands a VIP over tells the successor of all connections first: what happened before a
 // Flush has been handed on when it returns. It does not wait for something to happen.
 func TestFlushReturnsWhenAllIsHandedOn(t *testing.T) {
 	track(t)

@@ -19,7 +19,7 @@ import (
 //     zero, or if the last segments were retransmissions.
 //
 // Netlink can clear the flags, but the next packet inside the window sets them again, and netlink cannot change the
-// window or the count of retransmissions. So Tending has to correct the entries for as long as they live.
+// window or the count of retransmissions. So Refresh has to correct the entries for as long as they live.
 
 // TCP flags of an entry (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
 const (
@@ -29,7 +29,7 @@ const (
 	maxAckSet      = 0x20
 
 	staleFlags = unacknowledged | maxAckSet
-	// prolongable marks the liberal entries whose short timeout Tending may replace. Conntrack uses SACK_PERM only for the
+	// prolongable marks the liberal entries whose short timeout Refresh may replace. Conntrack uses SACK_PERM only for the
 	// window check, so the flag is free for this, and it outlives the process.
 	prolongable = sackPermitted
 )
@@ -52,7 +52,7 @@ func Unpin(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags}}, (*Entry).correction, "update")
 }
 
-// LetExpire keeps Tending from prolonging the entry of a connection that was reset. Conntrack leaves such an entry
+// LetExpire keeps Refresh from prolonging the entry of a connection that was reset. Conntrack leaves such an entry
 // established, with a short timeout, unless the RST has exactly the sequence number that it expects. The arguments and
 // the error are those of Unpin.
 func LetExpire(t Tuple, zone uint16) error {
@@ -77,14 +77,14 @@ func correct(corrections []Entry) error {
 	return w.update(corrections, (*Entry).correction)
 }
 
-// TendEvery returns how often Tending must run, a minute with the kernel's default timeouts.
-func (t Timeouts) TendEvery() time.Duration {
+// RefreshEvery returns how often Refresh must run, a minute with the kernel's default timeouts.
+func (t Timeouts) RefreshEvery() time.Duration {
 	return max(min(t.unacknowledged, t.retransmitted)/5, time.Second)
 }
 
-// Tending is one pass over the entries that are in the zone and have one of the marks under the mask. It clears the stale
+// Refresh is one pass over the entries that are in the zone and have one of the marks under the mask. It clears the stale
 // flags of liberal entries, and replaces the short timeout of an idle entry by that of an established connection.
-type Tending struct {
+type Refresh struct {
 	Timeouts Timeouts
 	Zone     uint16
 	Mask     uint32
@@ -97,12 +97,12 @@ type Tending struct {
 }
 
 // See takes an entry from a dump or a look-up.
-func (t *Tending) See(e *Entry) {
+func (t *Refresh) See(e *Entry) {
 	var idle time.Duration
 	if !t.Last { // a busy connection can wait for a later pass, and might close before the update
-		idle = t.Timeouts.TendEvery() / 10
+		idle = t.Timeouts.RefreshEvery() / 10
 	}
-	if c, must := t.Timeouts.tended(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
+	if c, must := t.Timeouts.refreshed(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
 		t.corrections = append(t.corrections, c)
 	}
 	if len(t.corrections) == chunkLen {
@@ -111,7 +111,7 @@ func (t *Tending) See(e *Entry) {
 }
 
 // Finish writes the remaining corrections, and returns the first error of the pass.
-func (t *Tending) Finish() error {
+func (t *Refresh) Finish() error {
 	if len(t.corrections) > 0 {
 		t.err = cmp.Or(t.err, correct(t.corrections))
 		t.corrections = t.corrections[:0]
@@ -124,19 +124,19 @@ func (e *Entry) MayExpireEarly() bool {
 	return e.TCPState == TCPEstablished && (e.tcpFlags&(beLiberal|promptFlags) != 0 || e.Timeout <= 5*time.Minute)
 }
 
-// tended returns the correction that an entry needs, or false if it needs none.
-func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
+// refreshed returns the correction that an entry needs, or false if it needs none.
+func (t Timeouts) refreshed(e *Entry, idle time.Duration) (Entry, bool) {
 	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 {
 		return Entry{}, false
 	}
 	if e.tcpFlags&beLiberal == 0 {
-		return t.tendedStrict(e, idle)
+		return t.refreshedStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
 	if e.replyAcked { // without maxAckSet, the old count would apply again
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
-	// A long timeout that runs out looks like a short one in the end. Tending sees it at least once between short and
+	// A long timeout that runs out looks like a short one in the end. Refresh sees it at least once between short and
 	// ending, and then lets the entry expire.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
@@ -152,10 +152,10 @@ func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
 	return c, c.change.mask != 0 || c.Timeout != 0
 }
 
-// tendedStrict is tended for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
+// refreshedStrict is refreshed for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
 // shorten its timeout wrongly: no data is in flight then, and nothing follows. An entry whose long timeout runs out
 // gets the flag of unacknowledged data, and so expires. The next packets clear that flag.
-func (t Timeouts) tendedStrict(e *Entry, idle time.Duration) (Entry, bool) {
+func (t Timeouts) refreshedStrict(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	c := Entry{Original: e.Original, Zone: e.Zone}
 	switch {
@@ -171,7 +171,7 @@ func (t Timeouts) tendedStrict(e *Entry, idle time.Duration) (Entry, bool) {
 // shortAndEnding returns the longer of the short timeouts, and the time left from which a long timeout is running out.
 func (t Timeouts) shortAndEnding() (short, ending time.Duration) {
 	short = max(t.unacknowledged, t.retransmitted)
-	return short, short + 2*t.TendEvery()
+	return short, short + 2*t.RefreshEvery()
 }
 
 // hasIdled reports whether an entry with a short timeout has seen no packet for idle, whichever short timeout its last

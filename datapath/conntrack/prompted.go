@@ -2,7 +2,7 @@ package conntrack
 
 // A pod answers each prompt (package prompt) with the same ACK, and the partner does not reply. Every conntrack on the
 // path takes the third such ACK for a retransmission, and cuts the timeout from days to minutes
-// (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Tending cannot reach. So a connection gets
+// (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Refresh cannot reach. So a connection gets
 // at most two prompts until its partner has sent again.
 //
 // The count is kept in the entry of the pod's node, and so outlives the agent. It takes two TCP flags that the kernel

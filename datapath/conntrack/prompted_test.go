@@ -12,19 +12,19 @@ func TestAConnectionTakesTwoPromptsUntilItsPartnerSends(t *testing.T) {
 	}
 	for what, flags := range map[string]uint8{"strict": 0, "liberal": liberal.value} {
 		e := Entry{TCPState: TCPEstablished, Status: SeenReply, Timeout: time.Hour, tcpFlags: flags}
-		tend := func() {
-			c, _ := defaultTimeouts().tended(&e, 0)
+		refresh := func() {
+			c, _ := defaultTimeouts().refreshed(&e, 0)
 			apply(&e, c)
 		}
 		for range 3 {
 			e.tcpFlags |= maxAckSet // the partner sends
 			e.replyAcked = true
-			tend()
+			refresh()
 			prompts := 0
 			for ; e.Promptable() && prompts < 10; prompts++ {
 				apply(&e, e.counted())
 				e.tcpFlags |= maxAckSet // the pod answers
-				tend()
+				refresh()
 			}
 			if prompts != 2 {
 				t.Errorf("a %s entry takes %d prompts, want 2", what, prompts)

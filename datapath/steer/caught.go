@@ -47,7 +47,7 @@ func NewCaught() *Caught {
 }
 
 // Add adds one address family's packets: those that Table, AddHairpin and Responses.Into act on.
-func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r Responses) {
+func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r Responses) {
 	const found = 1
 	// Calls to VIPs and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
 	var ofVIPs []netip.Prefix

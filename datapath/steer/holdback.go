@@ -22,7 +22,7 @@ type holdBack struct {
 	chains      []nf.Chain
 }
 
-func holdBackOf(plan cluster.Plan, h cluster.Hold) holdBack {
+func holdBackOf(plan cluster.Plan, h cluster.UnknownPodRanges) holdBack {
 	const found = 1
 	waits, only := cluster.Held(held, plan, found), cluster.Exclusive(exclusive, plan, found)
 	out := holdBack{sets: []nf.Set{{Name: known, Addrs: h.Known}}}

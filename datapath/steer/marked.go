@@ -30,7 +30,7 @@ const (
 )
 
 // With adds the connections that the rules of a plan mark.
-func (m Marked) With(marks tunnel.Marks, plan cluster.Plan, vips []tunnel.Way) Marked {
+func (m Marked) With(marks tunnel.Marks, plan cluster.Plan, vips []tunnel.PolicyRoute) Marked {
 	m.Values = append(slices.Clone(m.Values), Ended(marks).Value)
 	for _, v := range vips {
 		m.Values = append(m.Values, v.Mark)

@@ -44,7 +44,7 @@ func (r Responses) Queue(number uint16) nf.Queue {
 }
 
 // Into adds the rules to the agent's table. It adds none unless a route has a host name.
-func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
+func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges) {
 	hosts := plan.Hosts()
 	if len(hosts) == 0 {
 		return

@@ -34,12 +34,12 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 	entries := func(plan cluster.Plan) map[string]int {
 		retries := NewRetries(plan)
 		caught := NewCaught()
-		caught.Add(false, plan, cluster.Hold{}, cluster.Hairpin{}, Responses{})
+		caught.Add(false, plan, cluster.UnknownPodRanges{}, cluster.Hairpin{}, Responses{})
 		n := map[string]int{"retries": len(retries.Destinations) + len(retries.Except), "caught": len(caught.Except)}
 		for _, targets := range caught.Classes {
 			n["caught"] += len(nf.Flatten(targets))
 		}
-		for _, c := range Table(tunnel.DefaultConfig(), false, plan, cluster.Hold{}, nil, Marked{}).Classifiers {
+		for _, c := range Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}).Classifiers {
 			n[c.Name] = len(c.Except) + len(nf.Flatten(c.Others))
 			for _, targets := range c.Classes {
 				n[c.Name] += len(nf.Flatten(targets))
@@ -58,7 +58,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 
 func TestNothingTakesTheClustersOwnAddresses(t *testing.T) {
 	plan := tenants(3)
-	_, blocked := Blocked(Table(tunnel.DefaultConfig(), false, plan, cluster.Hold{}, nil, Marked{}))
+	_, blocked := Blocked(Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}))
 	for text, want := range map[string]bool{"172.16.2.7": false, "172.16.2.8": true, "10.1.0.255": false, "10.1.1.0": true, "192.0.2.10": false, "224.0.0.1": false} {
 		to := netip.MustParseAddr(text)
 		_, routed := plan.RouteOf(plan.Pods[0], cluster.Packet{Dst: to, Protocol: cluster.TCP, Port: 443})

@@ -67,8 +67,8 @@ func six() cluster.Plan {
 	}
 }
 
-func node() cluster.Hold {
-	return cluster.Hold{
+func node() cluster.UnknownPodRanges {
+	return cluster.UnknownPodRanges{
 		Told: []cluster.Resident{
 			{Namespace: "audit", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.12")}},
 			{Namespace: "shop", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("10.244.1.11")}},
@@ -124,28 +124,28 @@ func TestWithoutAnAgentEveryNameOfAWildcardIsDropped(t *testing.T) {
 func TestTable(t *testing.T) {
 	a, b, c6 := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11"), netip.MustParseAddr("2001:db8:2::10")
 	for _, c := range []struct {
-		file string
-		plan cluster.Plan
-		hold cluster.Hold
-		ends []tunnel.Remote
-		gone int // of the ends
+		file             string
+		plan             cluster.Plan
+		unknownPodRanges cluster.UnknownPodRanges
+		ends             []tunnel.Remote
+		gone             int // of the ends
 	}{
 		{"testdata/nothing.txt", cluster.Plan{}, node(), nil, 0},
 		{"testdata/two-vips.txt", plan(), node(), []tunnel.Remote{{VIP: a, Inside: a}, {VIP: b, Inside: netip.MustParseAddr("10.0.0.10")}}, 0},
-		{"testdata/a-vip-without-an-end.txt", plan(), cluster.Hold{}, []tunnel.Remote{{VIP: a, Inside: a}}, 0},
-		{"testdata/a-vip-that-is-gone.txt", cluster.Plan{}, cluster.Hold{}, []tunnel.Remote{{VIP: a, Inside: a}, {VIP: b, Inside: b}}, 1},
+		{"testdata/a-vip-without-an-end.txt", plan(), cluster.UnknownPodRanges{}, []tunnel.Remote{{VIP: a, Inside: a}}, 0},
+		{"testdata/a-vip-that-is-gone.txt", cluster.Plan{}, cluster.UnknownPodRanges{}, []tunnel.Remote{{VIP: a, Inside: a}, {VIP: b, Inside: b}}, 1},
 		{"testdata/exclusive.txt", lenient(0, 1), node(), []tunnel.Remote{{VIP: a, Inside: a}, {VIP: b, Inside: b}}, 0},
-		{"testdata/ipv6.txt", six(), cluster.Hold{}, []tunnel.Remote{{VIP: c6, Inside: c6}}, 0},
+		{"testdata/ipv6.txt", six(), cluster.UnknownPodRanges{}, []tunnel.Remote{{VIP: c6, Inside: c6}}, 0},
 		{"testdata/all-fail-open.txt", lenient(2, -1), node(), []tunnel.Remote{{VIP: a, Inside: a}, {VIP: b, Inside: b}}, 0},
 	} {
-		ways, err := tunnel.DefaultConfig().Ways(c.ends)
+		policyRoutes, err := tunnel.DefaultConfig().PolicyRoutes(c.ends)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i := range c.gone {
-			ways[i].Gone = true
+			policyRoutes[i].Gone = true
 		}
-		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.hold, ways, Marked{Callees: c.hold.Known, CalleeRanges: c.hold.Ranges})
+		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.unknownPodRanges, policyRoutes, Marked{Callees: c.unknownPodRanges.Known, CalleeRanges: c.unknownPodRanges.Ranges})
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
@@ -163,13 +163,13 @@ func TestTable(t *testing.T) {
 // The node whose address a route misuses may hold another VIP, and sends that VIP's replies from this address.
 func TestANodesTunnelPacketsAreNoCallsOfAVIP(t *testing.T) {
 	p := plan()
-	ways, err := tunnel.DefaultConfig().Ways([]tunnel.Remote{{VIP: p.VIPs[0], Inside: p.Peers[0]}})
+	policyRoutes, err := tunnel.DefaultConfig().PolicyRoutes([]tunnel.Remote{{VIP: p.VIPs[0], Inside: p.Peers[0]}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, ofNode := range []bool{false, true} {
-		ways[0].OfNode = ofNode
-		table := Table(tunnel.DefaultConfig(), false, p, node(), ways, Marked{})
+		policyRoutes[0].OfNode = ofNode
+		table := Table(tunnel.DefaultConfig(), false, p, node(), policyRoutes, Marked{})
 		if err := table.Validate(); err != nil {
 			t.Error(err)
 		}

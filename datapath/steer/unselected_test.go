@@ -14,7 +14,7 @@ func TestNotesOfCallersStayOutOfTheLastResorts(t *testing.T) {
 	p, pod := plan(), netip.MustParseAddr("10.244.1.12")
 	p.Routes[1].Exclusive = true
 	cfg := tunnel.Config{Device: "sally0", Marks: tunnel.Marks{Mask: 0xff}}
-	table := Table(cfg, false, p, cluster.Hold{Known: []netip.Addr{pod}}, nil, Marked{})
+	table := Table(cfg, false, p, cluster.UnknownPodRanges{Known: []netip.Addr{pod}}, nil, Marked{})
 	NoteUnselected(&table, cluster.Plan{Routes: p.Routes, Pods: []cluster.PlannedPod{{Addr: pod, Routes: []int{0, 1}}}})
 	for _, made := range []nf.Table{table, Fallback(table, cfg.Device), Guard(table, cfg)} {
 		if notes := strings.Contains(made.Listing(), "callers-of"); made.Validate() != nil || notes != (made.Name == TableName) {

@@ -10,7 +10,7 @@ import (
 // tunnel selects that table by the VIP's fwmark.
 
 // OutwardTable returns the outward table of a VIP.
-func (c Config) OutwardTable(w Way) int { return c.BypassTable() + w.Table - c.TableBase }
+func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
 
 // outwardPriority comes before all rules of an agent, which uses the same fwmarks.
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
@@ -32,16 +32,16 @@ func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask
 
 // Outward returns a plan without routes for the outward tables of one address family. A packet that has no route in its
 // table skips Sallyport's other rules, and follows the host's own routes.
-func (c Config) Outward(v6 bool, ways []Way) Plan {
+func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.Down() - 1}
-	if len(ways) == 0 {
+	if len(policyRoutes) == 0 {
 		return p
 	}
 	lookUp := c.outwardPriority()
 	past := c.Unmarked() + 1
 	bit := c.Marks.ErrorBit()
 	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true}}
-	for _, w := range ways {
+	for _, w := range policyRoutes {
 		table := c.OutwardTable(w)
 		p.Rules = append(p.Rules,
 			Rule{IPv6: v6, Table: table, Priority: lookUp, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask},

@@ -95,24 +95,24 @@ func TestTooManyVIPsNameTheCure(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "--mark-mask") || !strings.Contains(err.Error(), "3 VIPs") {
 		t.Errorf("error is %v", err)
 	}
-	if _, err := (Config{Marks: Marks{Mask: 0x300}}).Ways([]Remote{{vipA, vipA}, {vipB, vipB}, {local, local}}); err == nil {
+	if _, err := (Config{Marks: Marks{Mask: 0x300}}).PolicyRoutes([]Remote{{vipA, vipA}, {vipB, vipB}, {local, local}}); err == nil {
 		t.Error("more VIPs have ways than there are marks")
 	}
 }
 
-func ways(t *testing.T, cfg Config, ends ...Remote) []Way {
+func policyRoutes(t *testing.T, cfg Config, ends ...Remote) []PolicyRoute {
 	t.Helper()
-	ways, err := cfg.Ways(ends)
+	policyRoutes, err := cfg.PolicyRoutes(ends)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ways
+	return policyRoutes
 }
 
 func TestUp(t *testing.T) {
 	cfg := DefaultConfig()
 	inside := netip.MustParseAddr("10.0.0.10")
-	plan := cfg.Up(local, ways(t, cfg, Remote{VIP: vipB, Inside: vipB}, Remote{VIP: vipA, Inside: inside}))
+	plan := cfg.Up(local, policyRoutes(t, cfg, Remote{VIP: vipB, Inside: vipB}, Remote{VIP: vipA, Inside: inside}))
 	slots, err := cfg.Marks.Slots([]netip.Addr{vipA, vipB})
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestUp(t *testing.T) {
 
 func TestUpOfIPv6(t *testing.T) {
 	six := netip.MustParseAddr("2001:db8::10")
-	plan := DefaultConfig().Up(netip.MustParseAddr("2001:db8::1"), ways(t, DefaultConfig(), Remote{six, six}))
+	plan := DefaultConfig().Up(netip.MustParseAddr("2001:db8::1"), policyRoutes(t, DefaultConfig(), Remote{six, six}))
 	if got := fmt.Sprint(plan.Routes[0].Dst, plan.Routes[1].Dst); got != "::/0 2001:db8::10/128" {
 		t.Errorf("routes to %s", got)
 	}
@@ -153,7 +153,7 @@ func TestPlansKeepToTheirTables(t *testing.T) {
 		nodeOf[netip.AddrFrom4([4]byte{10, 244, 0, byte(i)})] = netip.AddrFrom4([4]byte{192, 0, 2, byte(i % 5)})
 	}
 	down := cfg.Downward(local, maps.All(nodeOf))
-	up := cfg.Up(local, ways(t, cfg, Remote{vipA, vipA}, Remote{vipB, vipB}))
+	up := cfg.Up(local, policyRoutes(t, cfg, Remote{vipA, vipA}, Remote{vipB, vipB}))
 	if up.LastTable >= down.FirstTable {
 		t.Errorf("tables %d-%d and %d-%d", up.FirstTable, up.LastTable, down.FirstTable, down.LastTable)
 	}

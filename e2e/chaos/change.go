@@ -11,8 +11,8 @@ import (
 )
 
 // changeRoutes lets routes come that are none of the traffic's business, some of them
-// bad, and changes those that it takes; the mend takes all of it back.
-func (w *world) changeRoutes() (mend func() error, err error) {
+// bad, and changes those that it takes; the repair takes all of it back.
+func (w *world) changeRoutes() (repair func() error, err error) {
 	const noise, broken = 20, "egressroute-broken.yaml"
 	err = errors.Join(
 		w.AddFakeRoutes(noise),
@@ -72,9 +72,9 @@ func (w *world) seenAs(ctx context.Context, pod string, at, want netip.Addr) err
 	})
 }
 
-// reinstall drains node j, ends its programs, and cleans up after them; the mend brings
+// reinstall drains node j, ends its programs, and cleans up after them; the repair brings
 // pods and programs back.
-func (w *world) reinstall(j int) (mend func() error, err error) {
+func (w *world) reinstall(j int) (repair func() error, err error) {
 	w.hangUp(j)
 	errs := []error{w.RemovePod(selected(j)), w.RemovePod(unselected(j)), w.endBoth(j)}
 	for _, r := range bothRoles {

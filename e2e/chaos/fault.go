@@ -121,7 +121,7 @@ func others(than Role) []Role {
 	return slices.DeleteFunc(slices.Clone(Roles), func(r Role) bool { return r == than })
 }
 
-// Step is faults that strike together, last, and are mended. Everything is whole before
+// Step is faults that strike together, last, and are repaired. Everything is whole before
 // the next one.
 type Step struct {
 	Number int // from 1

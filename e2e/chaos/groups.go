@@ -78,7 +78,7 @@ func (w *world) label(g group, nodes ...int) (err error) {
 }
 
 // relabel changes the label of some nodes of one group, and returns what restores it.
-func (w *world) relabel(g group, nodes ...int) (mend func() error, err error) {
+func (w *world) relabel(g group, nodes ...int) (repair func() error, err error) {
 	before := w.groupOf(nodes[0])
 	return func() error { return w.label(before, nodes...) }, w.label(g, nodes...)
 }

@@ -29,7 +29,7 @@ type lastingRun struct {
 	conditions *conditionOracle // nil without Options.Conditions
 
 	present  troubles
-	mends    map[int]func() error
+	repairs  map[int]func() error
 	lingered bool // a trouble of this episode lingers
 	scaled   int  // how often the Service was
 	retimed  int  // how often the timing has changed
@@ -42,7 +42,7 @@ func runLasting(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	r := &lastingRun{siteRun: s, present: troubles{}, mends: map[int]func() error{}}
+	r := &lastingRun{siteRun: s, present: troubles{}, repairs: map[int]func() error{}}
 	if o.Conditions {
 		if r.conditions, err = watchConditions(ctx, r.world.Lab, o.Out); err != nil {
 			return err
@@ -53,7 +53,7 @@ func runLasting(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	r.say("%s; seed %d, timing %s", r.site, o.Seed, o.Timing)
-	start := Turn{Operation: MendAll}
+	start := Turn{Operation: RepairAll}
 	err = r.world.await(ctx, wholeWithin, r.allReady(ctx)) // until its agent is ready, a node's pods are not steered
 	if err == nil {
 		if o.Conditions {
@@ -89,8 +89,8 @@ func runLasting(ctx context.Context, o Options) (err error) {
 }
 
 func (r *lastingRun) turn(ctx context.Context, t Turn) error {
-	for _, j := range t.Mend {
-		if err := r.mends[j](); err != nil {
+	for _, j := range t.Repair {
+		if err := r.repairs[j](); err != nil {
 			return fmt.Errorf("end the fault of %s: %w", placeName(j), err)
 		}
 		if r.present[j].takesVote { // the turn may take another vote
@@ -129,18 +129,18 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 	if err := r.world.falseAlarm(ctx); err != nil {
 		return errors.Join(err, r.refused())
 	}
-	if r.site.Limits && t.Operation != MendAll && r.present.mustFlow(r.site) { // after MendAll, status must have no problem
+	if r.site.Limits && t.Operation != RepairAll && r.present.mustFlow(r.site) { // after RepairAll, status must have no problem
 		if err := r.world.reachLimit(ctx); err != nil {
 			return errors.Join(err, r.refused())
 		}
 	}
-	if t.Operation == MendAll && r.site.usesARP() {
+	if t.Operation == RepairAll && r.site.usesARP() {
 		r.say("  a route is deleted and created again")
 		if err := r.gap(ctx); err != nil {
 			return err
 		}
 	}
-	if t.Operation == MendAll {
+	if t.Operation == RepairAll {
 		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), r.world.placed(ctx), r.world.separate, r.conditions.allReady, func() error { return r.world.content(ctx, r.site) }); err != nil {
 			return fmt.Errorf("all is well, but: %w", err)
 		}
@@ -208,7 +208,7 @@ func (r *lastingRun) strike(ctx context.Context, t Turn) (err error) {
 	}
 	r.present[t.Node] = t.Trouble
 	r.lingered = r.lingered || t.Trouble.lingers
-	r.mends[t.Node], err = t.Trouble.strike(ctx, r.world, t.Node)
+	r.repairs[t.Node], err = t.Trouble.strike(ctx, r.world, t.Node)
 	return err
 }
 
@@ -233,7 +233,7 @@ func (r *lastingRun) operate(ctx context.Context, t Turn) error {
 		return r.rollOut(ctx)
 	case BadRollout:
 		return r.rollOutTypo(ctx)
-	case MendAll:
+	case RepairAll:
 		if r.lingered || (r.site.FQDNs && t.Number > 0) { // any outage may fail a DNS query, which is reported for minutes
 			r.lingered = false
 			return r.restartAll(ctx)
@@ -242,7 +242,7 @@ func (r *lastingRun) operate(ctx context.Context, t Turn) error {
 	return nil
 }
 
-// handOver may be refused: the heir may be impaired, dead or a voter. The oracles judge what follows.
+// handOver may be refused: the successor may be impaired, dead or a voter. The oracles judge what follows.
 func (r *lastingRun) handOver(ctx context.Context, vip netip.Addr, to int) {
 	w := r.world
 	j, _, err := w.holder(ctx, vip)
@@ -308,7 +308,7 @@ func (r *lastingRun) rollOutTypo(ctx context.Context) error {
 	w := r.world
 	j := r.site.typoStopsAt()
 	r.present[j] = typo
-	r.mends[j] = func() error { return w.restartGateway(j) }
+	r.repairs[j] = func() error { return w.restartGateway(j) }
 	if err := w.end(lab.Gateway, j); err != nil {
 		return err
 	}

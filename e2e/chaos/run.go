@@ -139,7 +139,7 @@ func (r *run) say(format string, args ...any) {
 	fmt.Fprintln(r.Out, line)
 }
 
-// step strikes, waits, mends, and looks at everything after each.
+// step strikes, waits, repairs, and looks at everything after each.
 func (r *run) step(ctx context.Context, s Step) error {
 	w := r.world
 	r.now, r.booted = s, nil
@@ -153,13 +153,13 @@ func (r *run) step(ctx context.Context, s Step) error {
 		return err
 	}
 	r.say("%s; n%d holds", s, at[Holder])
-	mends := []func() error{relieve}
+	repairs := []func() error{relieve}
 	for _, f := range s.Faults {
-		mend, err := w.strike(ctx, f, at)
+		repair, err := w.strike(ctx, f, at)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f, err)
 		}
-		mends = append(mends, mend)
+		repairs = append(repairs, repair)
 		if f.Kind == PowerCut {
 			r.booted = append(r.booted, at[f.Role])
 		}
@@ -187,19 +187,19 @@ func (r *run) step(ctx context.Context, s Step) error {
 			return err
 		}
 	}
-	for _, mend := range mends {
-		if err := mend(); err != nil {
+	for _, repair := range repairs {
+		if err := repair(); err != nil {
 			return fmt.Errorf("end what was done: %w", err)
 		}
 	}
-	mended := time.Now()
+	repaired := time.Now()
 	if err := w.Heal(); err != nil {
 		return err
 	}
 	if err := w.whole(ctx, r.kept); err != nil {
 		return fmt.Errorf("all faults have ended, but not all is well: %w", err)
 	}
-	r.say("  whole %.1f s after its end", time.Since(mended).Seconds())
+	r.say("  whole %.1f s after its end", time.Since(repaired).Seconds())
 	return errors.Join(w.avoid(nil, at), r.check())
 }
 

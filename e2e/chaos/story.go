@@ -20,7 +20,7 @@ const (
 	MoveVIP      Operation = "a VIP is handed over"
 	GoodRollout  Operation = "a rollout"
 	BadRollout   Operation = "a rollout with a typo"
-	MendAll      Operation = "all faults end"
+	RepairAll    Operation = "all faults end"
 )
 
 // turnsPerEpisode is after how many turns all faults end.
@@ -29,7 +29,7 @@ const turnsPerEpisode = 6
 // Turn is one step of a story. It ends some troubles, and then has either a new trouble or an operation.
 type Turn struct {
 	Number    int   // from 1
-	Mend      []int // the nodes whose troubles end; 0 is the router
+	Repair    []int // the nodes whose troubles end; 0 is the router
 	Trouble   *Trouble
 	Operation Operation
 	Node      int          // that has the trouble, or gets the VIP
@@ -39,7 +39,7 @@ type Turn struct {
 
 func (t Turn) String() string {
 	var parts []string
-	for _, j := range t.Mend {
+	for _, j := range t.Repair {
 		parts = append(parts, fmt.Sprintf("the fault of %s ends", placeName(j)))
 	}
 	switch {
@@ -114,7 +114,7 @@ func outages(site Site) (turns []Turn) {
 			nodes = nodes[1:]
 		}
 		n := len(turns)
-		turns = append(turns, Turn{Number: n + 1, Trouble: trouble, Node: nodes[0], Also: nodes[1:]}, Turn{Number: n + 2, Mend: nodes, Operation: MendAll})
+		turns = append(turns, Turn{Number: n + 1, Trouble: trouble, Node: nodes[0], Also: nodes[1:]}, Turn{Number: n + 2, Repair: nodes, Operation: RepairAll})
 	}
 	return turns
 }
@@ -129,12 +129,12 @@ func Story(seed uint64, site Site) iter.Seq[Turn] {
 			lastOfEpisode := n%turnsPerEpisode == 0
 			for _, j := range slices.Sorted(maps.Keys(present)) {
 				if lastOfEpisode || present[j].stopsAll() || r.IntN(6) == 0 {
-					t.Mend = append(t.Mend, j)
+					t.Repair = append(t.Repair, j)
 					delete(present, j)
 				}
 			}
 			if lastOfEpisode {
-				t.Operation = MendAll
+				t.Operation = RepairAll
 			}
 			for t.Trouble == nil && t.Operation == "" {
 				t.draw(r, site, present)
@@ -177,7 +177,7 @@ func (t *Turn) draw(r *rand.Rand, site Site, present troubles) {
 	if site.Callbacks {
 		fitting = append(fitting, ScaleService)
 	}
-	if len(present) == 0 && len(t.Mend) == 0 {
+	if len(present) == 0 && len(t.Repair) == 0 {
 		fitting = append(fitting, GoodRollout)
 		if site.usesARP() {
 			fitting = append(fitting, BadRollout)

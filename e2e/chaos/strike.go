@@ -13,7 +13,7 @@ import (
 
 // strike carries a fault out on node j, and gives what ends it. What was done at the
 // switch the lab's Heal ends, for all faults at once.
-func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (mend func() error, err error) {
+func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (repair func() error, err error) {
 	nothing := func() error { return nil }
 	j, all := at[f.Role], w.Options.GatewayNodes
 	switch f.Kind {

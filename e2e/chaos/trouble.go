@@ -28,7 +28,7 @@ type Trouble struct {
 }
 
 // A striker causes a trouble at node j, and returns what ends it.
-type striker func(ctx context.Context, w *world, j int) (mend func() error, err error)
+type striker func(ctx context.Context, w *world, j int) (repair func() error, err error)
 
 // place is where a trouble strikes.
 type place int
@@ -132,9 +132,9 @@ func (w *world) sh(host, command string) error {
 }
 
 // shell runs the commands on the node.
-func shell(fault, mend string) striker {
+func shell(fault, repair string) striker {
 	return func(_ context.Context, w *world, j int) (func() error, error) {
-		return func() error { return w.sh(lab.NodeName(j), mend) }, w.sh(lab.NodeName(j), fault)
+		return func() error { return w.sh(lab.NodeName(j), repair) }, w.sh(lab.NodeName(j), fault)
 	}
 }
 
@@ -147,7 +147,7 @@ func atSwitch(rules string) striker {
 	}
 }
 
-// like causes a short fault, which lasts until it is mended.
+// like causes a short fault, which lasts until it is repaired.
 func like(kind Kind) striker {
 	return func(ctx context.Context, w *world, j int) (func() error, error) {
 		return w.strike(ctx, Fault{Kind: kind, Role: Holder}, map[Role]int{Holder: j})

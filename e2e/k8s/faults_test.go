@@ -11,7 +11,7 @@ import (
 )
 
 // faults are what happens to clusters. Each strikes under traffic, sees that what is to
-// go on does, and mends; the holder is the node that held the VIP before.
+// go on does, and repairs; the holder is the node that held the VIP before.
 var faults = []struct {
 	name   string
 	strike func(w *world, l *load, holder int)
@@ -72,9 +72,9 @@ func gatewayDeleted(w *world, l *load, holder int) {
 	s, err := w.status(lab.Gateway, holder)
 	w.must(err)
 	w.kubectl("delete", "pod", "-n", namespace, s.Name)
-	heir := w.holder(w.Lab.Others(holder)...)
+	successor := w.holder(w.Lab.Others(holder)...)
 	l.goesOn(w.everyNode()...)
-	w.reported(heir)
+	w.reported(successor)
 	w.healthy()
 	l.kept(w.everyNode()...)
 }
@@ -84,11 +84,11 @@ func gatewayDeleted(w *world, l *load, holder int) {
 func nodeReplaced(w *world, l *load, holder int) {
 	node, rest := lab.NodeName(holder), w.Lab.Others(holder)
 	w.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=1h")
-	heir := w.holder(rest...)
+	successor := w.holder(rest...)
 	l.goesOn(rest...)
 	w.kubectl("rollout", "status", "deployment", l.app.name, "--timeout=1h")
 	w.first(l.app, asVIP) // also of the pods that the drain moved elsewhere
-	w.reported(heir)
+	w.reported(successor)
 	w.kubectl("delete", "node", node)
 	l.goesOn(rest...)
 	w.must(errors.Join(w.KillOn(holder, cluster.Kubelet), w.StartOn(holder, cluster.Kubelet)))

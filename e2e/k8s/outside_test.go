@@ -22,12 +22,12 @@ func TestOutsideGateways(t *testing.T) {
 	nodes := d.everyNode()
 	var l *load
 	quiet := func() { d.prints("status", "3 of 3 gateways ready", "2 of 2 agents ready", "No problems.") }
-	cutHolder := func() (dead, heir int) {
+	cutHolder := func() (dead, successor int) {
 		dead = d.holder(dmzHosts...)
 		d.must(d.machines.CutPower(dead))
-		heir = d.holder(slices.DeleteFunc(slices.Clone(dmzHosts), func(j int) bool { return j == dead })...)
+		successor = d.holder(slices.DeleteFunc(slices.Clone(dmzHosts), func(j int) bool { return j == dead })...)
 		l.goesOn(nodes...)
-		return dead, heir
+		return dead, successor
 	}
 
 	d.step("install", func() {
@@ -88,8 +88,8 @@ func TestOutsideGateways(t *testing.T) {
 		d.prints("dashboard", "http://HOST:9871/")
 	})
 	d.step("power cut", func() {
-		dead, heir := cutHolder()
-		d.kubectl("wait", "egressroute/payments", "--for=jsonpath={.status.holder}="+hostName(heir), "--timeout=10m")
+		dead, successor := cutHolder()
+		d.kubectl("wait", "egressroute/payments", "--for=jsonpath={.status.holder}="+hostName(successor), "--timeout=10m")
 		d.prints("status", "2 of 3 gateways ready", "outside gateway "+hostName(dead)+": does not answer")
 		d.prints("doctor", "SILENT   gateway on "+hostName(dead))
 		d.must(d.machines.Boot(d.ctx, dead))
@@ -172,9 +172,9 @@ func TestOutsideGateways(t *testing.T) {
 		holder := d.holder(nodes...)
 		_, err := d.PowerCut(holder)
 		d.must(err)
-		heir := d.holder(3 - holder)
-		l.goesOn(heir)
-		l.kept(heir)
+		successor := d.holder(3 - holder)
+		l.goesOn(successor)
+		l.kept(successor)
 		d.noLeak()
 	})
 }

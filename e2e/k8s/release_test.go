@@ -119,14 +119,14 @@ func TestInstallToUninstall(t *testing.T) {
 		rest = w.Lab.Others(holder)
 		_, err := w.PowerCut(holder)
 		w.must(err)
-		heir := w.holder(rest...)
+		successor := w.holder(rest...)
 		l.goesOn(rest...)
-		w.reported(heir)
+		w.reported(successor)
 		w.missed(holder)
 		w.must(w.PowerOn(holder))
 		w.healthy()
-		if now := w.holder(w.everyNode()...); now != heir {
-			w.t.Errorf("n%d took over from n%d when n%d came back: a holder is to stay", now, heir, holder)
+		if now := w.holder(w.everyNode()...); now != successor {
+			w.t.Errorf("n%d took over from n%d when n%d came back: a holder is to stay", now, successor, holder)
 		}
 		w.back(l.app, shop)
 		w.seen(l.app, asVIP)

@@ -17,7 +17,7 @@ func (l *Lab) PowerCut(j int) (time.Time, error) {
 }
 
 // Halt is a PowerCut for who measures the failover: the programs stand still, and end with the lab. While a program
-// ends, the kernel holds its lock of all interfaces for each BPF link (tcx_link_release). In a lab that is the heir's
+// ends, the kernel holds its lock of all interfaces for each BPF link (tcx_link_release). In a lab that is the successor's
 // kernel too, and its claim would wait.
 func (l *Lab) Halt(j int) (time.Time, error) {
 	var errs []error

@@ -163,13 +163,13 @@ func (g *Gossip) noteLine(text string) (known bool) {
 func (g *Gossip) isMemberAt(ip netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	p := g.book.byIP(ip)
+	p := g.addressBook.byIP(ip)
 	return p != nil && p.name != ""
 }
 
 func (g *Gossip) noteNoUDP(name string) {
 	g.mu.Lock()
-	p := g.book.byName[name]
+	p := g.addressBook.byName[name]
 	var addr netip.AddrPort
 	if p != nil {
 		addr = p.addr

@@ -26,7 +26,7 @@ func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 		"Was able to connect to n2 over TCP but UDP probes failed, network may be misconfigured":         {"Member n2", Unreachable},
 	} {
 		g := quiet(t)
-		g.book.learn("n2", addrB, time.Now())
+		g.addressBook.learn("n2", addrB, time.Now())
 		if !g.noteLine(line) {
 			t.Errorf("not known: %s", line)
 		}
@@ -115,7 +115,7 @@ func quiet(t *testing.T) *Gossip {
 func TestAMembersEmptyStreamIsNoOtherProtocol(t *testing.T) {
 	for from, want := range map[string]int{"10.0.0.2:40000": 0, "10.0.0.9:40000": 1} {
 		g := quiet(t)
-		g.book.learn("n2", addrB, time.Now())
+		g.addressBook.learn("n2", addrB, time.Now())
 		if !g.noteLine(`discarding stream with unacceptable label "": from=`+from) || len(g.problems) != want {
 			t.Errorf("an empty stream from %s gives %d problems, want %d", from, len(g.problems), want)
 		}

@@ -68,7 +68,7 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 func TestAJoinAddressOutlivesThePeers(t *testing.T) {
 	self := netip.MustParseAddrPort("10.55.0.1:7946")
 	joined, only := netip.MustParseAddrPort("10.55.0.2:7946"), netip.MustParseAddrPort("10.55.0.3:7946")
-	b, now := newBook("n0", self, nil), time.Now()
+	b, now := newAddressBook("n0", self, nil), time.Now()
 	b.addJoin(joined, now)
 	b.resolved(peersHost, []netip.AddrPort{self, joined, only}, now)
 	b.forget(now.Add(2 * forgetAfter))
@@ -85,7 +85,7 @@ func TestAJoinAddressOutlivesThePeers(t *testing.T) {
 func TestEachNewAddressIsReportedOnce(t *testing.T) {
 	at := netip.MustParseAddrPort
 	added := 0
-	b := newBook("n0", at("192.0.2.1:7964"), func() { added++ })
+	b := newAddressBook("n0", at("192.0.2.1:7964"), func() { added++ })
 	for range 2 {
 		b.resolved(peersHost, []netip.AddrPort{b.addr, at("192.0.2.2:7964")}, time.Now())
 		b.learn("n2", at("192.0.2.3:7964"), time.Now())

@@ -47,7 +47,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 			tasks.Go(func() { g.join(list, addr) })
 		}
 		// A member that restarted on another address sees the others. But they refused it while its old address still
-		// counted as alive, and do not know where to look; this frame tells them. An elder namesake answers the frame,
+		// counted as alive, and do not know where to look; this frame tells them. An elder duplicate answers the frame,
 		// which keeps this member muted.
 		_ = g.broadcast(presence, nil)
 		g.logProblems(told)
@@ -60,11 +60,11 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.book.forget(now)
+	g.addressBook.forget(now)
 	g.names.forget(now)
 	g.proofs.forget(now)
 	var addrs []netip.AddrPort
-	for _, p := range g.book.sorted() {
+	for _, p := range g.addressBook.sorted() {
 		if !p.alive() && !p.joining {
 			p.joining = true
 			addrs = append(addrs, p.addr)
@@ -89,7 +89,7 @@ func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if p := g.book.peers[addr]; p != nil {
+	if p := g.addressBook.peers[addr]; p != nil {
 		p.joining = false
 		p.joinFailure = joinCause(err)
 	}
@@ -98,7 +98,7 @@ func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 func (g *Gossip) isAlive(addr netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.book.isAlive(addr)
+	return g.addressBook.isAlive(addr)
 }
 
 // joinCause returns why a join failed, without the ports and durations that make every error text different.
@@ -166,7 +166,7 @@ func (g *Gossip) noteResolved(host string, port uint16, ips []netip.Addr, err er
 	for i, ip := range ips {
 		addrs[i] = unmap(netip.AddrPortFrom(ip, port))
 	}
-	g.book.resolved(host, addrs, now)
+	g.addressBook.resolved(host, addrs, now)
 }
 
 // peersHost is the pseudo host name under which the book keeps the addresses of SetPeers.

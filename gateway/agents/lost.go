@@ -39,7 +39,7 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 		return nil, err
 	}
 	held := p.env.Held()
-	anchors := conntrack.AnchorsOf(p.env.Ways)
+	anchors := conntrack.AnchorsOf(p.env.PolicyRoutes)
 	priority.Ordinary(func() {
 		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {

@@ -36,11 +36,11 @@ const (
 	Present                 // a dump of the table listed it
 )
 
-// Kind of a Sighting.
+// Kind of a Observation.
 type Kind uint8
 
-// Sighting is one report of the kernel about a connection: an event, or an entry of a dump.
-type Sighting struct {
+// Observation is one report of the kernel about a connection: an event, or an entry of a dump.
+type Observation struct {
 	Key
 	Kind  Kind
 	ID    uint32 // distinguishes the connection from an earlier one with the same key
@@ -124,7 +124,7 @@ func (d *Directory) Concerns(route uint16) bool {
 	return ok
 }
 
-// pod returns the pod that has the address. Only the Book's goroutine may call it, because it builds byAddr.
+// pod returns the pod that has the address. Only the Tracker's goroutine may call it, because it builds byAddr.
 func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {
 	i, found := slices.BinarySearchFunc(d.selected, addr, func(p cluster.PlannedPod, a netip.Addr) int { return p.Addr.Compare(a) })
 	if found {

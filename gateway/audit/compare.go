@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Missing is a connection that the book has and a dump of the table did not list.
+// Missing is a connection that the tracker has and a dump of the table did not list.
 type Missing struct {
 	key Key
 	id  uint32
 }
 
-// Compare reconciles the book with a dump of the table. It enters the connections that the book lacks. If first is
+// Compare reconciles the tracker with a dump of the table. It enters the connections that the tracker lacks. If first is
 // true, it does not record those that have closed already: that was an earlier run's job. It returns the connections
-// that only the book has, whose Gone sightings may still be on their way; see Miss.
-func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
+// that only the tracker has, whose Gone observations may still be on their way; see Miss.
+func (b *Tracker) Compare(out []Record, present []Observation, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
 	there := make(map[Key]bool, len(present))
 	for i := range present {
 		s := &present[i]
@@ -50,8 +50,8 @@ func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Tim
 	return out, missing
 }
 
-// Miss ends the missing connections that the book still has. Call it after all events from before the dump were seen.
-func (b *Book) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
+// Miss ends the missing connections that the tracker still has. Call it after all events from before the dump were seen.
+func (b *Tracker) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
 		// While the VIP is adrift, Holder decides about the ends.
@@ -65,16 +65,16 @@ func (b *Book) Miss(out []Record, missing []Missing, at time.Time, d *Directory)
 
 // appendUnobserved appends the end record of a connection whose end the kernel's events did not show, if this gateway
 // is the one to record it.
-func (b *Book) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
+func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
 	if e.written || e.closed == 0 && !e.state.held {
 		return out
 	}
-	return b.appendEnd(out, &Sighting{Key: k}, &e, at, d, Unobserved)
+	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)
 }
 
 // Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. The log then
 // does not vouch for the time until the next start, in which another gateway may hold the VIP.
-func (b *Book) Resign(out []Record, at time.Time) []Record {
+func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 	for vip, p := range b.vips {
 		if p.held {
 			out = append(out, b.holderRecord(vip, "", at))
@@ -83,9 +83,9 @@ func (b *Book) Resign(out []Record, at time.Time) []Record {
 	return out
 }
 
-// Stop appends the records that would be lost with the book: those of closed connections, and of open ones whose VIP no
+// Stop appends the records that would be lost with the tracker: those of closed connections, and of open ones whose VIP no
 // other gateway has taken over.
-func (b *Book) Stop(out []Record, at time.Time, d *Directory) []Record {
+func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
 		if p.adrift { // no other holder became known
 			p.held, p.adrift = true, false
@@ -95,7 +95,7 @@ func (b *Book) Stop(out []Record, at time.Time, d *Directory) []Record {
 	first := len(out)
 	for k, e := range b.open {
 		if !e.written && (e.closed != 0 || e.state.held) {
-			out = b.appendEnd(out, &Sighting{Key: k}, &e, at, d, Stopped)
+			out = b.appendEnd(out, &Observation{Key: k}, &e, at, d, Stopped)
 		}
 	}
 	slices.SortFunc(out[first:], func(x, y Record) int {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// moves is a VIP that moves between gateways, each with a kernel and a book of its own. What
+// moves is a VIP that moves between gateways, each with a kernel and a tracker of its own. What
 // the holder's kernel does the kernels of those in step with it do, too; the others are let
 // down to their own timeouts.
 type moves struct {
@@ -26,16 +26,16 @@ type moves struct {
 
 type member struct {
 	name    string
-	book    Book
+	tracker Tracker
 	table   map[uint16]uint32 // ids, by the VIP's port
 	inStep  bool
 	told    int // who holds, as it knows; -1: it knows nobody
 	written []Record
 }
 
-func (m *moves) see(g *member, kind Kind, port uint16, change ...func(*Sighting)) {
-	s := sight(kind, port, append(change, func(s *Sighting) { s.ID = g.table[port] })...)
-	g.written = g.book.See(g.written, &s, m.at, m.d)
+func (m *moves) see(g *member, kind Kind, port uint16, change ...func(*Observation)) {
+	s := sight(kind, port, append(change, func(s *Observation) { s.ID = g.table[port] })...)
+	g.written = g.tracker.See(g.written, &s, m.at, m.d)
 }
 
 func (m *moves) begin(g *member, port uint16) {
@@ -44,7 +44,7 @@ func (m *moves) begin(g *member, port uint16) {
 	m.see(g, Began, port)
 }
 
-func (m *moves) forget(g *member, port uint16, change ...func(*Sighting)) {
+func (m *moves) forget(g *member, port uint16, change ...func(*Observation)) {
 	if _, there := g.table[port]; there {
 		m.see(g, Gone, port, change...)
 		delete(g.table, port)
@@ -95,7 +95,7 @@ func (m *moves) lose() {
 	m.last, m.holder = m.holder, -1
 	h := m.members[m.last]
 	h.told = -1
-	h.book.Adrift(theVIP)
+	h.tracker.Adrift(theVIP)
 }
 
 func (m *moves) take(i int) {
@@ -110,7 +110,7 @@ func (m *moves) take(i int) {
 func (m *moves) tell(i int) {
 	if g := m.members[i]; g.told != m.holder {
 		g.told = m.holder
-		g.written = g.book.Holder(g.written, theVIP, m.members[m.holder].name, m.at, m.d)
+		g.written = g.tracker.Holder(g.written, theVIP, m.members[m.holder].name, m.at, m.d)
 	}
 }
 
@@ -129,17 +129,17 @@ func (m *moves) follow(i int) {
 		}
 	}
 	g.inStep = true
-	g.book.Settled(theVIP, true)
+	g.tracker.Settled(theVIP, true)
 }
 
 // Whoever holds the VIP, forgets what it held, and learns late who has it now: each
-// connection has one line in all books together.
+// connection has one line in all trackers together.
 func TestOneLineWhateverMoves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &moves{t: t, d: NewDirectory(planOf("web", audited), nil), at: began, live: map[uint16]bool{}, all: map[uint16]bool{}}
 		for i := range 3 {
 			name := string(rune('a' + i))
-			m.members = append(m.members, &member{name: name, book: Book{Gateway: name, Counting: i == 0}, table: map[uint16]uint32{}, told: -1})
+			m.members = append(m.members, &member{name: name, tracker: Tracker{Gateway: name, Counting: i == 0}, table: map[uint16]uint32{}, told: -1})
 		}
 		m.take(0)
 		m.follow(1)

@@ -14,9 +14,9 @@ import (
 
 func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
-	way := tunnel.Way{Mark: 0x100}
-	way.VIP = vip
-	routes := New(part.Env{Ways: []tunnel.Way{way}}, "", nil)
+	policyRoute := tunnel.PolicyRoute{Mark: 0x100}
+	policyRoute.VIP = vip
+	routes := New(part.Env{PolicyRoutes: []tunnel.PolicyRoute{policyRoute}}, "", nil)
 	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
 		routes.families[false] = family{own: map[netip.Addr]sourceroute.Own{vip: {}}, differ: differ}
 		if got := routes.FastMark(vip); got != want || routes.Mark(vip) != 0x100 {

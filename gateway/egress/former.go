@@ -52,12 +52,12 @@ type formerPartners struct {
 
 	kept   []former
 	pruned time.Time
-	ways   map[bool][]sourceroute.Way // by address family, the shared ways of the last plan
+	routes map[bool][]sourceroute.Route // by address family, the shared ways of the last plan
 }
 
 // restore takes over from the previous gateway.
 func (p *formerPartners) restore() error {
-	p.pruned, p.ways = time.Now(), map[bool][]sourceroute.Way{}
+	p.pruned, p.routes = time.Now(), map[bool][]sourceroute.Route{}
 	text, err := safefile.Read(p.file, savedview.Most)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -69,17 +69,17 @@ func (p *formerPartners) restore() error {
 }
 
 // follow takes in the shared ways of an address family's next plan.
-func (p *formerPartners) follow(v6 bool, ways []sourceroute.Way, now time.Time) error {
-	lost := sourceroute.Lost(p.ways[v6], ways)
+func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Time) error {
+	lost := sourceroute.Lost(p.routes[v6], routes)
 	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
 	for f, iface := range p.inherited.Range {
 		if addr := f.(former).Partner; addr.Is6() == v6 {
 			p.inherited.Delete(f)
-			lost = append(lost, sourceroute.Way{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
+			lost = append(lost, sourceroute.Route{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
 		}
 	}
 	if len(lost) == 0 && !prune {
-		p.ways[v6] = ways
+		p.routes[v6] = routes
 		return nil
 	}
 	connected, err := p.connected()
@@ -92,7 +92,7 @@ func (p *formerPartners) follow(v6 bool, ways []sourceroute.Way, now time.Time) 
 			kept = append(kept, f)
 		}
 	}
-	if p.ways[v6] = ways; prune || len(p.kept) == 0 {
+	if p.routes[v6] = routes; prune || len(p.kept) == 0 {
 		p.pruned = now
 	}
 	if slices.Equal(kept, p.kept) {
@@ -118,7 +118,7 @@ func (p *formerPartners) into(v6 bool, plan cluster.Plan) cluster.Plan {
 
 // connected is formerPartners.connected.
 func (o *Routes) connected() (map[former]bool, error) {
-	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.Ways)
+	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == o.env.SNAT.Zone && !e.Callback() && !e.Over() {
 			found[former{o.env.Blocks.VIP(anchors.VIP(e.VIP())), e.Original.Dst}] = true

@@ -21,9 +21,9 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	step := func(what string, ways []sourceroute.Way, after time.Duration, want int) {
+	step := func(what string, routes []sourceroute.Route, after time.Duration, want int) {
 		t.Helper()
-		if err := p.follow(false, ways, time.Now().Add(after)); err != nil {
+		if err := p.follow(false, routes, time.Now().Add(after)); err != nil {
 			t.Fatal(err)
 		}
 		if got := p.into(false, cluster.Plan{}).Routes; len(got) != want {
@@ -31,7 +31,7 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 		}
 	}
 	start()
-	step("with the destination", []sourceroute.Way{{Dst: removed, Interface: "eth0"}}, 0, 0)
+	step("with the destination", []sourceroute.Route{{Dst: removed, Interface: "eth0"}}, 0, 0)
 	step("without it", nil, 0, 1)
 	another := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "other", Destinations: []cluster.Destination{{CIDR: removed}}}}}
 	if got := p.into(false, another).Routes; len(got) != 1 {

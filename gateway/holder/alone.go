@@ -12,9 +12,9 @@ import (
 // RunAlone lets this gateway hold VIPs until a quorum is back. Unless the operator has confirmed, it only checks.
 func (o *Owner) RunAlone(confirmed bool) (host.Alone, error) {
 	answer := host.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
-	machine := o.electorate.machine
+	machine := o.electionLoop.machine
 	err := errors.New("it is stopping")
-	o.electorate.ask(func(now time.Duration) election.Ready {
+	o.electionLoop.ask(func(now time.Duration) election.Ready {
 		ready := machine.Tick(now)
 		if err = machine.MayRunAlone(); confirmed {
 			err = machine.RunAlone()

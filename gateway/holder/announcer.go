@@ -71,7 +71,7 @@ func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (
 	a, err := build(Env{
 		VIPs: vips, Current: o.watch.current, OnMove: o.OnMove,
 		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
-		Reclaim: func(vip netip.Addr) { o.keeper.announce(vip.String()) },
+		Reclaim: func(vip netip.Addr) { o.leaseApplier.announce(vip.String()) },
 	})
 	if err != nil {
 		return a, err

@@ -19,7 +19,7 @@ import (
 )
 
 // heartbeats renews the VIP's lease until the test ends, as an election does.
-func heartbeats(t *testing.T, k *keeper, v vip.VIP) {
+func heartbeats(t *testing.T, k *leaseApplier, v vip.VIP) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var beating sync.WaitGroup
 	t.Cleanup(func() { cancel(); beating.Wait() })
@@ -71,10 +71,10 @@ func TestAClaimIsTriedAgainUntilTheInterfaceIsThere(t *testing.T) {
 	await.True(t, "no failure is told any more", func() bool { return len(k.failures()) == 0 })
 }
 
-// Somebody else's device is in the way and stays: the keeper says that it cannot.
-func TestAKeeperThatCannotClaimSaysSo(t *testing.T) {
+// Somebody else's device is in the way and stays: the lease applier says that it cannot.
+func TestALeaseApplierThatCannotClaimSaysSo(t *testing.T) {
 	unfit := make(chan string, 100)
-	k, _, v, _ := keep(t, func(k *keeper) {
+	k, _, v, _ := keep(t, func(k *leaseApplier) {
 		k.unfit = func(_ vip.VIP, why string, _ time.Duration) { unfit <- why }
 	})
 	sh(t, "ip link add cnisally-held type bridge")

@@ -13,7 +13,7 @@ import (
 // Gateways returns the voting gateways, sorted by name.
 func (o *Owner) Gateways() []status.Gateway {
 	_, view := o.cfg.View()
-	return o.electorate.electors.gateways(o.cfg.Gossip.Members(), o.cfg.NodeName, view.Nodes)
+	return o.electionLoop.electors.gateways(o.cfg.Gossip.Members(), o.cfg.NodeName, view.Nodes)
 }
 
 // gateways lists a gateway that has moved only where it was last heard.

@@ -20,9 +20,9 @@ import (
 const (
 	// offerEvery is how often the others are asked whether they would hold a VIP.
 	offerEvery = 20 * time.Millisecond
-	// prepareTimeout is how long an heir may take to catch up before packets wait.
+	// prepareTimeout is how long a successor may take to catch up before packets wait.
 	prepareTimeout = 500 * time.Millisecond
-	// pauseTimeout is the longest that packets wait for the heir to catch up, before this gateway takes the VIP back.
+	// pauseTimeout is the longest that packets wait for the successor to catch up, before this gateway takes the VIP back.
 	// The waiting packets are then lost: they are queued for a neighbour, and a host is not its own neighbour. The
 	// timeout must leave room for an election within the 3 s after which the kernel drops the queue (three probes,
 	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
@@ -34,9 +34,9 @@ var errAlone = errors.New("no other gateway is reachable")
 
 // handovers tracks the VIPs that are being handed over.
 type handovers struct {
-	mu     sync.Mutex
-	active map[netip.Addr]bool
-	heirs  map[string]string // by VIP, for the active handovers that have one
+	mu         sync.Mutex
+	active     map[netip.Addr]bool
+	successors map[string]string // by VIP, for the active handovers that have one
 }
 
 func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
@@ -46,14 +46,14 @@ func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 		return nil, false
 	}
 	if h.active == nil {
-		h.active, h.heirs = map[netip.Addr]bool{}, map[string]string{}
+		h.active, h.successors = map[netip.Addr]bool{}, map[string]string{}
 	}
 	h.active[addr] = true
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		delete(h.active, addr)
-		delete(h.heirs, addr.String())
+		delete(h.successors, addr.String())
 	}, true
 }
 
@@ -66,17 +66,17 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 // HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
 // the name of a gateway or of its node; "" means any gateway that is fit.
 //
-// Nothing changes until the heir has all connections but the latest. Then the address is removed and packets wait at
-// the relay; the heir gets the remaining connections; the fence closes; the heir is elected, announces itself, and
+// Nothing changes until the successor has all connections but the latest. Then the address is removed and packets wait at
+// the relay; the successor gets the remaining connections; the fence closes; the successor is elected, announces itself, and
 // receives the waiting packets.
 func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
 	return o.grant(ctx, addr, wish{to: to})
 }
 
-// wish says which heir a handover may choose.
+// wish says which successor a handover may choose.
 type wish struct {
 	to string // "": any
-	// leaving is true if this gateway stops, so that an impaired heir is better than none.
+	// leaving is true if this gateway stops, so that an impaired successor is better than none.
 	leaving bool
 }
 
@@ -84,11 +84,11 @@ type wish struct {
 func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done host.Handover, err error) {
 	done = host.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
-	v, known := o.electorate.vips[addr.String()]
+	v, known := o.electionLoop.vips[addr.String()]
 	if !known {
 		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(o.cfg.VIPs)))
 	}
-	switch s := o.electorate.State(addr); {
+	switch s := o.electionLoop.State(addr); {
 	case s.Holder == "":
 		return fail(errors.New("it has no holder now"))
 	case s.Holder != o.cfg.Name:
@@ -125,22 +125,22 @@ func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (host.Handover,
 		defer relayed()
 	}
 	for {
-		heir, err := o.awaitHeir(ctx, v, w)
+		successor, err := o.awaitSuccessor(ctx, v, w)
 		if err != nil {
 			return done, err
 		}
-		began, err := o.transfer(ctx, v, heir)
+		began, err := o.transfer(ctx, v, successor)
 		if err == nil {
-			done.To, err = o.electorate.awaitHolder(ctx, addr)
+			done.To, err = o.electionLoop.awaitHolder(ctx, addr)
 			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
 			if err != nil {
 				return done, err
 			}
-			done.Uneven = o.wouldSpread(done.To, o.electorate.State(addr).Voters)
+			done.Uneven = o.wouldSpread(done.To, o.electionLoop.State(addr).Voters)
 			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
 			return done, nil
 		}
-		o.log.Warn("handover failed, will retry", "vip", addr, "to", heir, "error", err)
+		o.log.Warn("handover failed, will retry", "vip", addr, "to", successor, "error", err)
 		if ctx.Err() != nil {
 			return done, err
 		}
@@ -192,13 +192,13 @@ func (o *Owner) OtherGateways() []netip.Addr {
 	return addrs
 }
 
-// awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
-func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error) {
-	began, selection := o.electorate.now(), o.selection(o.roster())
+// awaitSuccessor waits for a gateway that is willing to take the VIP and has its connections.
+func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w wish) (string, error) {
+	began, selection := o.electionLoop.now(), o.selection(o.roster())
 	for {
-		o.electorate.offer(v.Addr)
+		o.electionLoop.offer(v.Addr)
 		reconcile.Pause(ctx, offerEvery)
-		s := o.electorate.State(v.Addr)
+		s := o.electionLoop.State(v.Addr)
 		if s.Role != election.Holder {
 			return "", errors.New("this gateway no longer holds it")
 		}
@@ -206,8 +206,8 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error
 			return "", errAlone
 		}
 		var why, able []string
-		willing := o.electorate.accepted(v.Addr, began)
-		waited := o.electorate.now() - began
+		willing := o.electionLoop.accepted(v.Addr, began)
+		waited := o.electionLoop.now() - began
 		// While the voters change, a gateway may be willing that has no vote here.
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
 			if name == o.cfg.Name || (w.to != "" && name != w.to) {
@@ -228,7 +228,7 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error
 			}
 		}
 		if len(able) > 0 {
-			return o.chooseHeir(v.Addr, able), nil
+			return o.chooseSuccessor(v.Addr, able), nil
 		}
 		if why == nil && v.Nodes != nil {
 			why = []string{"no other gateway on a node that matches " + v.Nodes.String() + " is reachable"}
@@ -241,28 +241,28 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error
 	}
 }
 
-// transfer lets the heir catch up, withdraws the address, and gives up the lease. It returns the time at which packets
+// transfer lets the successor catch up, withdraws the address, and gives up the lease. It returns the time at which packets
 // began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
-func (o *Owner) transfer(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
-	// Let the heir work off its present backlog before packets have to wait.
+func (o *Owner) transfer(ctx context.Context, v vip.VIP, successor string) (since time.Time, err error) {
+	// Let the successor work off its present backlog before packets have to wait.
 	before, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
-	if err := o.cfg.Mirror.Finish(before, v.Addr, heir); err != nil {
+	if err := o.cfg.Mirror.Finish(before, v.Addr, successor); err != nil {
 		return since, err
 	}
 	ctx, cancel = context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
-	o.electorate.offer(v.Addr) // the heir's earlier acceptance may be too old by the time it is needed
+	o.electionLoop.offer(v.Addr) // the successor's earlier acceptance may be too old by the time it is needed
 	since = time.Now()
-	err = o.keeper.withdraw(v)
+	err = o.leaseApplier.withdraw(v)
 	if err == nil {
-		err = o.cfg.Mirror.Finish(ctx, v.Addr, heir)
+		err = o.cfg.Mirror.Finish(ctx, v.Addr, successor)
 	}
 	if err == nil {
-		err = o.electorate.handOver(ctx, v.Addr, heir)
+		err = o.electionLoop.handOver(ctx, v.Addr, successor)
 	}
 	if err != nil {
-		o.keeper.restore(v)
+		o.leaseApplier.restore(v)
 	}
 	return since, err
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/sallyport/sallyport/election"
 )
 
-// An heir that has not said lately that it would hold is asked while packets wait, rather than
+// A successor that has not said lately that it would hold is asked while packets wait, rather than
 // that they are lost. One that would not is not given the VIP.
-func TestAnHeirIsAskedAgain(t *testing.T) {
+func TestASuccessorIsAskedAgain(t *testing.T) {
 	names, _, elected := group(t, election.Timing{Lease: 2 * time.Second, Heartbeat: 100 * time.Millisecond, Margin: 20 * time.Millisecond, Spread: 100 * time.Millisecond})
 	holder := func() string {
 		for _, name := range names {
@@ -23,9 +23,9 @@ func TestAnHeirIsAskedAgain(t *testing.T) {
 	}
 	var first string
 	await.True(t, "a holder", func() bool { first = holder(); return first != "" })
-	heir, other := names[0], names[1]
-	if heir == first {
-		heir, other = other, names[2]
+	successor, other := names[0], names[1]
+	if successor == first {
+		successor, other = other, names[2]
 	} else if other == first {
 		other = names[2]
 	}
@@ -39,13 +39,13 @@ func TestAnHeirIsAskedAgain(t *testing.T) {
 		t.Errorf("%s holds, %s did", now, first)
 	}
 	// What it said while the other was asked is to be too old.
-	elected[heir].bar(one.Addr, "of the test")
+	elected[successor].bar(one.Addr, "of the test")
 	await.True(t, "what was said before is too old", func() bool { return len(elected[first].State(one.Addr).Willing) == 0 })
-	elected[heir].ask(func(now time.Duration) election.Ready {
-		return elected[heir].machine.SetEligible(now, one.Addr.String(), true, "")
+	elected[successor].ask(func(now time.Duration) election.Ready {
+		return elected[successor].machine.SetEligible(now, one.Addr.String(), true, "")
 	})
-	if err := elected[first].handOver(t.Context(), one.Addr, heir); err != nil {
+	if err := elected[first].handOver(t.Context(), one.Addr, successor); err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, "the heir holds", func() bool { return holder() == heir })
+	await.True(t, "the heir holds", func() bool { return holder() == successor })
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// kernel is one as far as a keeper sees it, parts of which can hang or refuse.
+// kernel is one as far as a lease applier sees it, parts of which can hang or refuse.
 type kernel struct {
 	mu       sync.Mutex
 	until    map[netip.Addr]time.Duration
@@ -110,7 +110,7 @@ type clock struct{ atomic.Int64 }
 
 func (c *clock) now() time.Duration { return time.Duration(c.Load()) }
 
-// bars are what a keeper gave up.
+// bars are what a lease applier gave up.
 type bars struct {
 	mu  sync.Mutex
 	why map[string][]string
@@ -128,17 +128,17 @@ func (b *bars) of(v vip.VIP) []string {
 	return b.why[v.Addr.String()]
 }
 
-// keepBy runs a keeper on a kernel of the test's.
-func keepBy(t *testing.T, host *kernel, now func() time.Duration) (*keeper, *bars) {
-	k := newKeeper(host, host, now, slog.New(slog.DiscardHandler))
+// keepBy runs a lease applier on a kernel of the test's.
+func keepBy(t *testing.T, host *kernel, now func() time.Duration) (*leaseApplier, *bars) {
+	k := newLeaseApplier(host, host, now, slog.New(slog.DiscardHandler))
 	b := &bars{why: map[string][]string{}}
 	k.unfit = b.unfit
 	serve(t, k)
 	return k, b
 }
 
-// serve runs a keeper until it is told to stop, or the test ends.
-func serve(t *testing.T, k *keeper) (stop context.CancelFunc) {
+// serve runs a lease applier until it is told to stop, or the test ends.
+func serve(t *testing.T, k *leaseApplier) (stop context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- k.run(ctx) }()
@@ -151,7 +151,7 @@ func serve(t *testing.T, k *keeper) (stop context.CancelFunc) {
 	return cancel
 }
 
-func (k *keeper) idle() bool {
+func (k *leaseApplier) idle() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, p := range k.states {
@@ -304,7 +304,7 @@ func (p plug) DeliverTo(receive func(gossip.Message)) {
 }
 
 // group runs three gateways that elect, each with a kernel of its own.
-func group(t *testing.T, timing election.Timing) (names []string, kernels map[string]*kernel, elected map[string]*electorate) {
+func group(t *testing.T, timing election.Timing) (names []string, kernels map[string]*kernel, elected map[string]*electionLoop) {
 	names = []string{"a", "b", "c"}
 	net := &cable{ends: map[string]chan gossip.Message{}}
 	for _, name := range names {
@@ -314,7 +314,7 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	t.Cleanup(func() { cancel(); running.Wait() })
-	kernels, elected = map[string]*kernel{}, map[string]*electorate{}
+	kernels, elected = map[string]*kernel{}, map[string]*electionLoop{}
 	log := slog.New(slog.DiscardHandler)
 	for i, name := range names {
 		kernels[name] = newKernel()
@@ -328,10 +328,10 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 		}
 		fit := make(chan eligibility, 1)
 		fit <- eligibility{vip: one.Addr.String(), ok: true}
-		e := &electorate{
-			messenger: plug{net, name}, keeper: k, id: name, now: boottime.Now, log: log, vips: map[string]vip.VIP{one.Addr.String(): one},
+		e := &electionLoop{
+			messenger: plug{net, name}, leaseApplier: k, id: name, now: boottime.Now, log: log, vips: map[string]vip.VIP{one.Addr.String(): one},
 			eligibility: fit, turns: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
-			machine: m, transitions: map[string]map[string]uint64{}, chronicle: election.NewChronicle([]string{one.Addr.String()}, 10, time.Now()),
+			machine: m, transitions: map[string]map[string]uint64{}, history: election.NewHistory([]string{one.Addr.String()}, 10, time.Now()),
 			records: map[string]*election.Record{}, strangers: map[string]time.Time{},
 		}
 		elected[name] = e

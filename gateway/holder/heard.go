@@ -12,7 +12,7 @@ import (
 // votes, and datagrams must pass both ways. Each voter has to answer only once, or a gateway that goes deaf later would
 // make all others unready.
 func (o *Owner) Heard() error {
-	e := o.electorate
+	e := o.electionLoop
 	e.mu.Lock()
 	theirs := e.machine.OthersVoters()
 	e.mu.Unlock()

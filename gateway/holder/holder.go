@@ -79,20 +79,20 @@ type Owner struct {
 	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
 	spreadTurn time.Duration
 
-	announcers announcers
-	watch      *watch
-	electorate *electorate
-	keeper     *keeper
-	handovers  handovers
-	retreats   *reconcile.Loop
-	assessed   atomic.Bool // SetFaults was called since the last confirmedRetreats
-	listings   *nodeListings
-	heard      atomic.Bool // all live voters have answered once
+	announcers   announcers
+	watch        *watch
+	electionLoop *electionLoop
+	leaseApplier *leaseApplier
+	handovers    handovers
+	retreats     *reconcile.Loop
+	assessed     atomic.Bool // SetFaults was called since the last confirmedRetreats
+	listings     *nodeListings
+	heard        atomic.Bool // all live voters have answered once
 }
 
-// spellsKept is how many spells of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
+// periodsKept is how many periods of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
 // unhealthy one to see what is wrong.
-const spellsKept = 64
+const periodsKept = 64
 
 // New returns an Owner without Announcers. It starts nothing.
 func New(cfg Config, log *slog.Logger) (*Owner, error) {
@@ -109,7 +109,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	o.announcers.current, o.announcers.claimed = o.watch.current, o.setAnnounced
 	o.watch.unannounceable = o.announcers.unfit
 	o.watch.occupied = occupied{addrs: vip.Addrs(cfg.VIPs), why: o.occupant, spare: cfg.Fence.Spare, changed: cfg.Reapply, log: log, spared: map[netip.Addr]bool{}}
-	o.keeper = newKeeper(cfg.Fence, &o.announcers, boottime.Now, log)
+	o.leaseApplier = newLeaseApplier(cfg.Fence, &o.announcers, boottime.Now, log)
 
 	names := make([]string, 0, len(cfg.VIPs))
 	for _, v := range cfg.VIPs {
@@ -126,16 +126,16 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.electorate = &electorate{
-		messenger: cfg.Gossip, keeper: o.keeper, now: boottime.Now, log: log, vips: o.watch.vips(),
+	o.electionLoop = &electionLoop{
+		messenger: cfg.Gossip, leaseApplier: o.leaseApplier, now: boottime.Now, log: log, vips: o.watch.vips(),
 		eligibility: o.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
 		id: cfg.Name, electors: electors, examine: cfg.Examine, strangers: map[string]time.Time{},
-		chronicle: election.NewChronicle(names, spellsKept, o.started),
-		records:   map[string]*election.Record{}, metrics: cfg.Metrics,
+		history: election.NewHistory(names, periodsKept, o.started),
+		records: map[string]*election.Record{}, metrics: cfg.Metrics,
 	}
-	o.keeper.unfit = o.electorate.yield(o.watch.bar)
+	o.leaseApplier.unfit = o.electionLoop.yield(o.watch.bar)
 	for _, name := range names {
-		o.electorate.record(name)
+		o.electionLoop.record(name)
 		cfg.Metrics.Holds(name)
 	}
 	return o, nil
@@ -185,11 +185,11 @@ func (o *Owner) Start(ctx context.Context) (err error) {
 func (o *Owner) Run(ctx, stop context.Context) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
-	// Gossip and keeper outlive the election, which needs both to resign. The announcers outlive the keeper.
+	// Gossip and lease applier outlive the election, which needs both to resign. The announcers outlive the lease applier.
 	elected, endElection := context.WithCancel(context.WithoutCancel(ctx))
 	defer endElection()
-	kept, endKeeper := context.WithCancel(context.WithoutCancel(ctx))
-	defer endKeeper()
+	kept, endLeaseApplier := context.WithCancel(context.WithoutCancel(ctx))
+	defer endLeaseApplier()
 	tasks := []host.Task{
 		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer leave()
@@ -208,12 +208,12 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			return host.PortTaken(host.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
 		}},
 		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
-			defer endKeeper()
-			return o.keeper.run(elected)
+			defer endLeaseApplier()
+			return o.leaseApplier.run(elected)
 		}},
 		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
 		{Name: "addresses", Priority: priority.Urgent, Run: func(context.Context) error {
-			return o.cfg.Host.WatchGone(elected, o.watch.floating(), o.log, o.keeper.reclaimMissing)
+			return o.cfg.Host.WatchGone(elected, o.watch.floating(), o.log, o.leaseApplier.reclaimMissing)
 		}},
 		{Name: "interfaces", Priority: priority.Ordinary, Run: func(ctx context.Context) error {
 			if o.cfg.VoteOnly {
@@ -223,7 +223,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "election", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer endElection()
-			return o.electorate.run(ctx)
+			return o.electionLoop.run(ctx)
 		}},
 		{Name: "election state", Priority: priority.Ordinary, Run: o.remember},
 		{Name: "eligibility", Priority: priority.Urgent, Run: func(ctx context.Context) error {
@@ -232,7 +232,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			return o.watch.run(ctx, o.updateOccupied)
 		}},
 		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) {
-			o.electorate.follow(ctx, func() {
+			o.electionLoop.follow(ctx, func() {
 				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
 				o.reselect(nil)
 				o.cfg.Changed()
@@ -243,9 +243,9 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		tasks = append(tasks, host.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
 	}
 	err := host.RunTasks(ctx, tasks)
-	o.electorate.mu.Lock()
-	exitAt := o.electorate.machine.ExitAt()
-	o.electorate.mu.Unlock()
+	o.electionLoop.mu.Lock()
+	exitAt := o.electionLoop.machine.ExitAt()
+	o.electionLoop.mu.Unlock()
 	time.Sleep(exitAt - boottime.Now())
 	return err
 }
@@ -261,17 +261,17 @@ func either(a, b context.Context) (context.Context, context.CancelFunc) {
 // gateway takes in time.
 func (o *Owner) leave(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, s := range o.electorate.states() {
-		addr := o.electorate.vips[s.VIP].Addr
+	for _, s := range o.electionLoop.states() {
+		addr := o.electionLoop.vips[s.VIP].Addr
 		if s.Role != election.Holder {
-			o.electorate.bar(addr, "stopping")
+			o.electionLoop.bar(addr, "stopping")
 			continue
 		}
 		all.Go(func() {
 			if _, err := o.grant(ctx, addr, wish{leaving: true}); err != nil {
 				o.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
 			}
-			o.electorate.bar(addr, "stopping")
+			o.electionLoop.bar(addr, "stopping")
 		})
 	}
 	all.Wait()

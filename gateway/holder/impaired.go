@@ -17,7 +17,7 @@ import (
 const (
 	// retreatEvery is how often an impaired gateway looks for VIPs to hand over.
 	retreatEvery = 100 * time.Millisecond
-	// answersDue is how long a handover waits for the answers of all voters before it chooses an impaired heir.
+	// answersDue is how long a handover waits for the answers of all voters before it chooses an impaired successor.
 	answersDue = 500 * time.Millisecond
 )
 
@@ -32,7 +32,7 @@ func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
 
 // ImpairedHolders returns a note for each VIP whose holder has told this standby of faults.
 func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
-	e := o.electorate
+	e := o.electionLoop
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, v := range o.watch.configured {
@@ -48,7 +48,7 @@ func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
 
 // HolderFaults returns the faults of which other holders have told this standby, by VIP.
 func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
-	e := o.electorate
+	e := o.electionLoop
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	told := map[netip.Addr]cluster.Faults{}
@@ -60,7 +60,7 @@ func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 
 // Filled tells the election that this host has received the VIP's connections.
 func (o *Owner) Filled(addr netip.Addr) {
-	o.electorate.ask(func(now time.Duration) election.Ready { return o.electorate.machine.Filled(now, addr.String()) })
+	o.electionLoop.ask(func(now time.Duration) election.Ready { return o.electionLoop.machine.Filled(now, addr.String()) })
 }
 
 // retreat hands the VIPs that this gateway harms to healthier gateways. It returns when stop ends, but first finishes the
@@ -73,17 +73,17 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 		if o.watch.impaired() {
 			o.retreats.Resync = retreatEvery
 		}
-		for name, heirs := range o.confirmedRetreats() {
-			addr := o.electorate.vips[name].Addr
+		for name, successors := range o.confirmedRetreats() {
+			addr := o.electionLoop.vips[name].Addr
 			end, ok := o.handovers.begin(addr)
 			if !ok {
 				continue
 			}
-			heir := o.chooseHeir(addr, heirs)
-			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", heir, "faults", o.watch.faultsOf(addr).String())
+			successor := o.chooseSuccessor(addr, successors)
+			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", successor, "faults", o.watch.faultsOf(addr).String())
 			moving.Go(func() {
 				defer end()
-				if _, err := o.handOver(ctx, o.electorate.vips[name], wish{to: heir}); err != nil {
+				if _, err := o.handOver(ctx, o.electionLoop.vips[name], wish{to: successor}); err != nil {
 					o.log.Warn("cannot move the VIP away from this impaired gateway, will retry", "vip", addr, "error", err)
 					reconcile.Pause(stop, time.Second)
 				}
@@ -94,18 +94,18 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 	_ = o.retreats.RunNow(stop) // it has no error
 }
 
-// confirmedRetreats returns the possible heirs of each VIP to hand over now. It returns them only if the faults were
+// confirmedRetreats returns the possible successors of each VIP to hand over now. It returns them only if the faults were
 // assessed since its last call, and otherwise asks for that. Routine assessments are further apart than the election's
 // patience, so one of them would move a VIP for a fault that had lasted a millisecond.
 func (o *Owner) confirmedRetreats() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}
-	for name, heirs := range o.electorate.retreats() {
-		addr := o.electorate.vips[name].Addr
-		heirs = slices.DeleteFunc(heirs, func(heir string) bool { return o.cfg.Mirror.WhyNotReady(addr, heir) != "" })
+	for name, successors := range o.electionLoop.retreats() {
+		addr := o.electionLoop.vips[name].Addr
+		successors = slices.DeleteFunc(successors, func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" })
 		harmed := o.watch.faultsOf(addr).OfHolder() != 0 // the election learns of a fault's end a moment later
-		if harmed && len(heirs) > 0 && !o.handovers.isActive(addr) {
-			due[name] = heirs
+		if harmed && len(successors) > 0 && !o.handovers.isActive(addr) {
+			due[name] = successors
 		}
 	}
 	if len(due) > 0 && !assessed {
@@ -115,7 +115,7 @@ func (o *Owner) confirmedRetreats() map[string][]string {
 	return due
 }
 
-// tooImpaired returns why a gateway that has accepted an offer is not the heir yet, or "". The handover has waited for
+// tooImpaired returns why a gateway that has accepted an offer is not the successor yet, or "". The handover has waited for
 // the given time. own are the holder's faults, and voters counts the holder too.
 func (w wish) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
@@ -130,7 +130,7 @@ func (w wish) tooImpaired(name string, accepted map[string]election.Health, own 
 	return ""
 }
 
-func (e *electorate) retreats() map[string][]string {
+func (e *electionLoop) retreats() map[string][]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Retreats(e.now())

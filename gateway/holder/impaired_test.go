@@ -29,13 +29,13 @@ func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
 		for name, e := range elected {
 			faults := cluster.Faults(0)
 			if name == holder {
-				o.electorate, faults = e, cluster.Forwarding
+				o.electionLoop, faults = e, cluster.Forwarding
 			}
 			e.ask(func(now time.Duration) election.Ready { return e.machine.SetFaults(now, one.Addr.String(), faults) })
 		}
 		return o.confirmedRetreats()
 	}
-	o.electorate = elected[names[0]]
+	o.electionLoop = elected[names[0]]
 	o.SetFaults(fault)
 	o.confirmedRetreats()
 
@@ -61,7 +61,7 @@ func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
 	lookAsHolder()
 }
 
-func TestAnImpairedHeirIsTheLastResort(t *testing.T) {
+func TestAnImpairedSuccessorIsTheLastResort(t *testing.T) {
 	type answers = map[string]election.Health
 	sick := election.Health{Faults: cluster.Routing}
 	for _, test := range []struct {

@@ -125,7 +125,7 @@ func ofNode(node string) string {
 
 // holdsOn implements nodeListings.holds.
 func (o *Owner) holdsOn(vip netip.Addr, n cluster.Node) bool {
-	holder := o.electorate.State(vip).Holder
+	holder := o.electionLoop.State(vip).Holder
 	if holder == o.cfg.Name {
 		return n.Name == o.cfg.NodeName
 	}

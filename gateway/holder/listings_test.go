@@ -29,7 +29,7 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 		{"this Node", "n1", false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &Owner{cfg: Config{NodeName: "n1", Name: "a"}, electorate: &electorate{machine: machine}}
+			r := &Owner{cfg: Config{NodeName: "n1", Name: "a"}, electionLoop: &electionLoop{machine: machine}}
 			r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return c.held }, held: map[listing]bool{}}
 			r.listings.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr}, nil)
 			spared := map[netip.Addr]bool{}
@@ -103,7 +103,7 @@ func TestWhichAddressesAreOccupied(t *testing.T) {
 			machine.SetReach(addr.String(), election.Announced)
 		}
 		v := vip.VIP{Addr: addr, Via: via, Cloud: c.cloud}
-		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electorate: &electorate{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
+		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electionLoop: &electionLoop{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
 		if c.here.IsValid() {
 			o.watch.added = []layer2.Left{{Addr: c.here}}
 		}

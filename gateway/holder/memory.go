@@ -64,9 +64,9 @@ func (c Config) store(m election.Memory) error {
 func (o *Owner) remember(ctx context.Context) error {
 	var stored election.Memory
 	loop := reconcile.New("election state", o.log, func(context.Context) error {
-		o.electorate.mu.Lock()
-		current := o.electorate.machine.Memory()
-		o.electorate.mu.Unlock()
+		o.electionLoop.mu.Lock()
+		current := o.electionLoop.machine.Memory()
+		o.electionLoop.mu.Unlock()
 		if reflect.DeepEqual(current, stored) {
 			return nil
 		}

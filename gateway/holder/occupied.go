@@ -99,9 +99,9 @@ func (o *Owner) updateOccupied() {
 		}
 		return all
 	}
-	o.electorate.mu.Lock()
-	o.electorate.machine.SetAddresses(texts(own), texts(floating))
-	o.electorate.mu.Unlock()
+	o.electionLoop.mu.Lock()
+	o.electionLoop.machine.SetAddresses(texts(own), texts(floating))
+	o.electionLoop.mu.Unlock()
 	o.watch.occupied.update()
 }
 
@@ -129,9 +129,9 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 // standby with an outdated view cannot stop the holder. Before the first view, no route does.
 func (o *Owner) occupant(addr netip.Addr) string {
 	own, floating := o.hostAddresses()
-	o.electorate.mu.Lock()
-	ownedBy, floatsOn := o.electorate.machine.Occupants(addr.String())
-	o.electorate.mu.Unlock()
+	o.electionLoop.mu.Lock()
+	ownedBy, floatsOn := o.electionLoop.machine.Occupants(addr.String())
+	o.electionLoop.mu.Unlock()
 	switch node := o.listings.owner(addr); {
 	case slices.Contains(own, addr):
 		return "this host's own address"
@@ -153,7 +153,7 @@ func (o *Owner) occupant(addr netip.Addr) string {
 
 // inService reports whether a route uses the VIP, and the gateways have announced it.
 func (o *Owner) inService(addr netip.Addr) bool {
-	return o.listings.isUsed(addr) && o.electorate.State(addr).Reach != election.Withheld
+	return o.listings.isUsed(addr) && o.electionLoop.State(addr).Reach != election.Withheld
 }
 
 func (o *Owner) setAnnounced(addr netip.Addr, announced bool) {
@@ -166,9 +166,9 @@ func (o *Owner) setAnnounced(addr netip.Addr, announced bool) {
 
 // SetReach records what the holder has found out about a VIP's network.
 func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
-	o.electorate.machine.SetReach(addr.String(), reach)
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
+	o.electionLoop.machine.SetReach(addr.String(), reach)
 }
 
 // occupiedProblems names this host's occupied addresses. It also returns the VIPs' other addresses.

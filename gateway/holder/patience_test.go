@@ -43,7 +43,7 @@ func TestOnlyAVIPsOwnOverdueClaimBarsIt(t *testing.T) {
 				began := time.Now()
 				now := func() time.Duration { return time.Hour + time.Since(began) }
 				host := slowHost{turn: make(chan struct{}, 1), takes: c.takes}
-				k := newKeeper(host, host, now, slog.New(slog.DiscardHandler))
+				k := newLeaseApplier(host, host, now, slog.New(slog.DiscardHandler))
 				barred := false
 				k.unfit = func(vip.VIP, string, time.Duration) { barred = true }
 				for ; time.Since(began) < 10*time.Second; time.Sleep(c.lease / 5) {

@@ -54,7 +54,7 @@ const mostPauses = 64
 
 // notePause records the time since the last turn, if the VIPs may have moved unseen in it. The pause counts for one more
 // lease, in which the gateway catches up. The caller holds e.mu.
-func (e *electorate) notePause(now time.Duration) {
+func (e *electionLoop) notePause(now time.Duration) {
 	gap := now - e.lastTurn
 	if e.lastTurn == 0 || gap < time.Second {
 		return
@@ -73,7 +73,7 @@ func (e *electorate) notePause(now time.Duration) {
 
 // Pauses returns the last periods for which this gateway cannot tell who held the VIPs.
 func (o *Owner) Pauses() []status.Pause {
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
-	return slices.Clone(o.electorate.paused)
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
+	return slices.Clone(o.electionLoop.paused)
 }

@@ -7,7 +7,7 @@ import (
 
 // reclaimMissing is given the VIP addresses that the host has, and puts back those missing from a held VIP. A network
 // manager or an "ip addr flush" may have removed them, or the agent while the fence was closed.
-func (k *keeper) reclaimMissing(addrs []netip.Addr) {
+func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, p := range k.states {
@@ -25,7 +25,7 @@ func (k *keeper) reclaimMissing(addrs []netip.Addr) {
 }
 
 // announce claims a held VIP again, which repeats its announcements.
-func (k *keeper) announce(name string) {
+func (k *leaseApplier) announce(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p := k.states[name]; p != nil && p.claimed && !p.withdrawn {

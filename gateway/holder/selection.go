@@ -74,7 +74,7 @@ func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip
 
 // Excluded reports whether node= keeps this gateway from the VIP.
 func (o *Owner) Excluded(addr netip.Addr) bool {
-	return o.watch.exclusions.of(o.electorate.vips[addr.String()])
+	return o.watch.exclusions.of(o.electionLoop.vips[addr.String()])
 }
 
 // KnowsLabels reports whether a view has had this gateway's Node. Until then, only its name can match a node=.
@@ -91,7 +91,7 @@ func (o *Owner) reselect(nodes []cluster.Node) {
 	}
 	if len(changed) > 0 {
 		o.watch.changed()
-		o.electorate.notifyChanged() // for replication
+		o.electionLoop.notifyChanged() // for replication
 		for _, tell := range o.watch.moved {
 			tell()
 		}
@@ -109,12 +109,12 @@ func (o *Owner) followSelection(ctx, stop context.Context) {
 	reconcile.Every(stop, time.Second, func(context.Context) {
 		o.reselect(nil)
 		selection := o.selection(o.roster())
-		o.electorate.mu.Lock()
-		o.electorate.machine.Select(selection)
-		o.electorate.mu.Unlock()
+		o.electionLoop.mu.Lock()
+		o.electionLoop.machine.Select(selection)
+		o.electionLoop.mu.Unlock()
 		for _, v := range o.watch.exclusions.restricted {
-			if heirs := selection[v.Addr.String()]; len(heirs) > 1 && o.misplaced(v) {
-				moving.Go(func() { o.moveToItsNodes(ctx, v, heirs) })
+			if successors := selection[v.Addr.String()]; len(successors) > 1 && o.misplaced(v) {
+				moving.Go(func() { o.moveToItsNodes(ctx, v, successors) })
 			}
 		}
 	})
@@ -126,14 +126,14 @@ func (o *Owner) misplaced(v vip.VIP) bool {
 	return !v.Nodes.Match(node) && o.State(v.Addr).Role == election.Holder
 }
 
-// moveToItsNodes hands the VIP to one of the heirs, if one has its connections and is as healthy as this gateway.
-func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, heirs []string) {
-	began := o.electorate.now()
-	o.electorate.offer(v.Addr)
+// moveToItsNodes hands the VIP to one of the successors, if one has its connections and is as healthy as this gateway.
+func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, successors []string) {
+	began := o.electionLoop.now()
+	o.electionLoop.offer(v.Addr)
 	reconcile.Pause(ctx, max(offerEvery, o.cfg.Timing.Spread))
-	accepted := o.electorate.accepted(v.Addr, began)
+	accepted := o.electionLoop.accepted(v.Addr, began)
 	maps.DeleteFunc(accepted, func(name string, h election.Health) bool {
-		return !slices.Contains(heirs, name) || h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0 || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
+		return !slices.Contains(successors, name) || h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0 || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
 	})
 	if len(accepted) == 0 {
 		return
@@ -143,9 +143,9 @@ func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, heirs []string) {
 		return
 	}
 	defer end()
-	heir := o.chooseHeir(v.Addr, election.Healthiest(accepted))
-	o.log.Info("moving a VIP because this node no longer matches its node=", "vip", v.Addr, "to", heir)
-	if _, err := o.handOver(ctx, v, wish{to: heir}); err != nil {
+	successor := o.chooseSuccessor(v.Addr, election.Healthiest(accepted))
+	o.log.Info("moving a VIP because this node no longer matches its node=", "vip", v.Addr, "to", successor)
+	if _, err := o.handOver(ctx, v, wish{to: successor}); err != nil {
 		o.log.Warn("cannot move the VIP to a node that matches its node=, will retry", "vip", v.Addr, "error", err)
 	}
 }
@@ -168,7 +168,7 @@ func (o *Owner) selection(all roster) election.Selection {
 
 // Mistyped returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's node.
 func (o *Owner) Mistyped(addr netip.Addr) error {
-	terms := o.electorate.vips[addr.String()].Nodes
+	terms := o.electionLoop.vips[addr.String()].Nodes
 	if terms == nil {
 		return nil
 	}

@@ -25,25 +25,25 @@ func (o *Owner) spread(ctx, stop context.Context) {
 		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
 			pools, since = now, boottime.Now()
 		}
-		move, ok := o.firstPossible(o.electorate.spread(pools, o.zones(o.roster()), since))
+		move, ok := o.firstPossible(o.electionLoop.spread(pools, o.zones(o.roster()), since))
 		if !ok || stop.Err() != nil {
 			return
 		}
 		o.log.Info("moving a VIP to spread the VIPs evenly", "vip", move.VIP, "to", move.To)
-		if _, err := o.HandOver(ctx, o.electorate.vips[move.VIP].Addr, move.To); err != nil {
+		if _, err := o.HandOver(ctx, o.electionLoop.vips[move.VIP].Addr, move.To); err != nil {
 			o.log.Warn("cannot spread the VIPs, will try again later", "vip", move.VIP, "to", move.To, "error", err)
-			o.electorate.spreadFailed()
+			o.electionLoop.spreadFailed()
 		}
 	})
 }
 
-// firstPossible returns the first move whose heir is eligible and healthy, and has the VIP's connections.
+// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
-	offered, began := map[string]bool{}, o.electorate.now()
+	offered, began := map[string]bool{}, o.electionLoop.now()
 	for _, m := range moves {
 		if !offered[m.VIP] {
 			offered[m.VIP] = true
-			o.electorate.offer(o.electorate.vips[m.VIP].Addr)
+			o.electionLoop.offer(o.electionLoop.vips[m.VIP].Addr)
 		}
 	}
 	if len(moves) > 0 {
@@ -51,8 +51,8 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 		time.Sleep(max(offerEvery, min(roundTrip, o.spreadTurn/4)))
 	}
 	for _, m := range moves {
-		addr := o.electorate.vips[m.VIP].Addr
-		if o.electorate.welcomes(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
+		addr := o.electionLoop.vips[m.VIP].Addr
+		if o.electionLoop.welcomes(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
 			return m, true
 		}
 	}
@@ -75,7 +75,7 @@ func (o *Owner) pools() (pools [][]string) {
 // zones returns the zones and the preferred gateways of the VIPs, and the zones of the gateways' nodes.
 func (o *Owner) zones(gateways roster) election.Zones {
 	z := election.Zones{VIPs: map[string]string{}, Members: map[string]string{}, Preferred: map[string][]string{}}
-	for name, v := range o.electorate.vips {
+	for name, v := range o.electionLoop.vips {
 		z.Preferred[name] = gateways.preferred(v).names()
 		if v.Zone != "" {
 			z.VIPs[name] = v.Zone
@@ -94,23 +94,23 @@ func (o *Owner) zones(gateways roster) election.Zones {
 func (o *Owner) layout() election.Layout {
 	gateways := o.roster()
 	l := election.Layout{Holders: map[string]string{}, Pools: o.pools(), Zones: o.zones(gateways), Selection: o.selection(gateways)}
-	for _, s := range o.electorate.states() {
+	for _, s := range o.electionLoop.states() {
 		l.Holders[s.VIP] = s.Holder
 	}
 	return l
 }
 
-// chooseHeir returns the best of the gateways that could take a VIP. It counts the VIPs that are on their way to an
-// heir, so that a gateway that stops divides its VIPs among the others.
-func (o *Owner) chooseHeir(addr netip.Addr, candidates []string) string {
+// chooseSuccessor returns the best of the gateways that could take a VIP. It counts the VIPs that are on their way to an
+// successor, so that a gateway that stops divides its VIPs among the others.
+func (o *Owner) chooseSuccessor(addr netip.Addr, candidates []string) string {
 	h := &o.handovers
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.heirs, addr.String())
+	delete(h.successors, addr.String())
 	layout := o.layout()
-	maps.Copy(layout.Holders, h.heirs)
-	h.heirs[addr.String()] = layout.Best(addr.String(), candidates)
-	return h.heirs[addr.String()]
+	maps.Copy(layout.Holders, h.successors)
+	h.successors[addr.String()] = layout.Best(addr.String(), candidates)
+	return h.successors[addr.String()]
 }
 
 // wouldSpread reports whether spreading would take a VIP from the gateway.
@@ -118,19 +118,19 @@ func (o *Owner) wouldSpread(holder string, voters []string) bool {
 	return o.spreadTurn > 0 && len(o.layout().Moves(holder, voters)) > 0
 }
 
-func (e *electorate) spread(pools [][]string, zones election.Zones, since time.Duration) []election.Move {
+func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time.Duration) []election.Move {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Spread(e.now(), pools, zones, since)
 }
 
-func (e *electorate) welcomes(move election.Move, since time.Duration) bool {
+func (e *electionLoop) welcomes(move election.Move, since time.Duration) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Welcomes(move, since)
 }
 
-func (e *electorate) spreadFailed() {
+func (e *electionLoop) spreadFailed() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.machine.SpreadFailed(e.now())

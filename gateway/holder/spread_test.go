@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/election"
 )
 
-// A gateway that stops hands all its VIPs over at once, so none of them has arrived when the next heir is chosen.
-func TestSimultaneousHandoversGoToDifferentHeirs(t *testing.T) {
+// A gateway that stops hands all its VIPs over at once, so none of them has arrived when the next successor is chosen.
+func TestSimultaneousHandoversGoToDifferentSuccessors(t *testing.T) {
 	machine, err := election.New(election.Config{ID: "a", Incarnation: 1, Replicas: 3, Timing: election.Profiles["default"]}, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -21,11 +21,11 @@ func TestSimultaneousHandoversGoToDifferentHeirs(t *testing.T) {
 	view := func() (cluster.Plan, cluster.Snapshot) {
 		return cluster.Plan{Routes: []cluster.PlannedRoute{{VIPs: pool}}}, cluster.Snapshot{}
 	}
-	r := &Owner{electorate: &electorate{machine: machine}, cfg: Config{View: view}}
+	r := &Owner{electionLoop: &electionLoop{machine: machine}, cfg: Config{View: view}}
 	given := map[string]int{}
 	for _, addr := range pool {
 		r.handovers.begin(addr)
-		given[r.chooseHeir(addr, []string{"b", "c"})]++
+		given[r.chooseSuccessor(addr, []string{"b", "c"})]++
 	}
 	if given["b"] != given["c"] {
 		t.Errorf("VIPs by heir: %v", given)

@@ -26,16 +26,16 @@ func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
 func (o *Owner) Interfaces() []vip.Interface { return o.watch.interfaces() }
 
 // State returns the election's state of one VIP.
-func (o *Owner) State(addr netip.Addr) election.Status { return o.electorate.State(addr) }
+func (o *Owner) State(addr netip.Addr) election.Status { return o.electionLoop.State(addr) }
 
 // States returns the election's state of every VIP.
-func (o *Owner) States() []election.Status { return o.electorate.states() }
+func (o *Owner) States() []election.Status { return o.electionLoop.states() }
 
 // Compare returns how this gateway's VIPs differ from those of the holders that started before it.
 func (o *Owner) Compare() election.Comparison {
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
-	return o.electorate.machine.Compare()
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
+	return o.electionLoop.machine.Compare()
 }
 
 // CanBeHeld reports whether this gateway or another live one is configured with the VIP, and no host has its address.
@@ -44,9 +44,9 @@ func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 		state := o.State(addr)
 		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Withheld || state.Holder == "")
 	}
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
-	return o.electorate.machine.OthersHave(addr.String())
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
+	return o.electionLoop.machine.OthersHave(addr.String())
 }
 
 // HasQuorum reports whether a quorum has elected a holder for any VIP, as far as this gateway knows.
@@ -55,19 +55,19 @@ func (o *Owner) HasQuorum() bool {
 }
 
 // Changed returns a channel that is closed when the holder or term of any VIP next changes.
-func (o *Owner) Changed() <-chan struct{} { return o.electorate.Changed() }
+func (o *Owner) Changed() <-chan struct{} { return o.electionLoop.Changed() }
 
 // HeldSince implements Election.
 func (o *Owner) HeldSince(addr netip.Addr) (since time.Duration, held bool) {
-	return o.electorate.heldSince(addr)
+	return o.electionLoop.heldSince(addr)
 }
 
 // TakenOver returns the held VIPs that this gateway took from a holder that had failed, and when it did.
 func (o *Owner) TakenOver() map[string]time.Duration {
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
 	taken := map[string]time.Duration{}
-	for name, record := range o.electorate.records {
+	for name, record := range o.electionLoop.records {
 		if at, is := record.TakenBy(o.cfg.Name); is {
 			taken[name] = at
 		}
@@ -75,8 +75,8 @@ func (o *Owner) TakenOver() map[string]time.Duration {
 	return taken
 }
 
-// Spells returns the history of a VIP's holders as this gateway saw it.
-func (o *Owner) Spells(addr netip.Addr) []election.Spell { return o.electorate.spells(addr) }
+// Periods returns the history of a VIP's holders as this gateway saw it.
+func (o *Owner) Periods(addr netip.Addr) []election.Period { return o.electionLoop.periods(addr) }
 
 // WasHeldOn reports whether a gateway on the node was seen to hold the VIP.
 func (o *Owner) WasHeldOn(addr netip.Addr, node string) bool { return o.listings.wasHeldOn(addr, node) }
@@ -86,7 +86,7 @@ const stuckAfter = 10 * time.Second
 
 // Healthy returns an error if the election or the loop of an announcer hangs.
 func (o *Owner) Healthy() error {
-	if _, _, turned := o.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
+	if _, _, turned := o.electionLoop.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
 		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
 	}
 	for _, a := range o.announcers.all {
@@ -99,16 +99,16 @@ func (o *Owner) Healthy() error {
 
 // Describe adds the state of each VIP to a status, and what the announcers have to say.
 func (o *Owner) Describe(s *host.Status) {
-	o.electorate.mu.Lock()
-	lease := o.electorate.machine.Lease()
-	o.electorate.mu.Unlock()
+	o.electionLoop.mu.Lock()
+	lease := o.electionLoop.machine.Lease()
+	o.electionLoop.mu.Unlock()
 	s.Lease = host.Lease{Seconds: lease.Length.Seconds(), Reason: lease.Reason, PauseSeconds: lease.Pause.Seconds()}
-	unclaimed := o.keeper.failures()
+	unclaimed := o.leaseApplier.failures()
 	now, boot := time.Now(), boottime.Now()
-	states, transitions, _ := o.electorate.status()
+	states, transitions, _ := o.electionLoop.status()
 	gateways := o.roster()
 	for _, state := range states {
-		v := o.watch.current(o.electorate.vips[state.VIP])
+		v := o.watch.current(o.electionLoop.vips[state.VIP])
 		out := status.VIP{
 			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
@@ -118,7 +118,7 @@ func (o *Owner) Describe(s *host.Status) {
 		if out.Since.Before(o.started) { // nothing was known before
 			out.Since = o.started
 		}
-		o.electorate.describe(state.VIP, &out)
+		o.electionLoop.describe(state.VIP, &out)
 		s.VIPs = append(s.VIPs, out)
 	}
 	for _, a := range o.announcers.all {
@@ -133,7 +133,7 @@ func (o *Owner) Problems() []cluster.Problem {
 	for _, p := range o.cfg.Gossip.Problems() {
 		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
 	}
-	for _, text := range o.electorate.problems() {
+	for _, text := range o.electionLoop.problems() {
 		problems = append(problems, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Reason: cluster.Misconfigured, Message: text})
 	}
 	return problems
@@ -148,9 +148,9 @@ func (o *Owner) Notes() []cluster.Problem {
 	note := func(flag, message string) {
 		notes = append(notes, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Field: flag, Reason: Voters, Message: message})
 	}
-	o.electorate.mu.Lock()
-	defer o.electorate.mu.Unlock()
-	if unchanged := o.electorate.machine.Unchanged(); len(unchanged) > 0 {
+	o.electionLoop.mu.Lock()
+	defer o.electionLoop.mu.Unlock()
+	if unchanged := o.electionLoop.machine.Unchanged(); len(unchanged) > 0 {
 		note("--previous-members", "the voters are changing: restart "+strings.Join(unchanged, ", ")+" with the same --members and --previous-members, one at a time")
 	} else if len(o.cfg.PreviousMembers) > 0 {
 		note("--previous-members", "the voters have changed: stop the gateways that are not in --members, and remove the flag from the others, one at a time")

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// vipState is the keeper's state of one VIP. All times are of CLOCK_BOOTTIME.
+// vipState is the lease applier's state of one VIP. All times are of CLOCK_BOOTTIME.
 type vipState struct {
 	vip       vip.VIP
 	until     time.Duration // end of the lease; 0: no lease

@@ -9,7 +9,7 @@ import (
 
 func TestTheLastEligibleGatewayHasNoSuccessor(t *testing.T) {
 	names, _, elected := group(t, election.Profiles[election.ForTests])
-	var holder *electorate
+	var holder *electionLoop
 	await.True(t, "a holder with a successor", func() bool {
 		holder = elected[elected[names[0]].State(one.Addr).Holder]
 		return holder != nil && holder.hasSuccessor(one.Addr)

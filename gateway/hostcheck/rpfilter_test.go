@@ -37,14 +37,14 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	env.Tunnel = applier
 	if _, err := applier.Reserve(t.Context(), env.SNAT.Tunnel.Marks, func(m tunnel.Marks) (_ tunnel.Plan, err error) {
 		env.SNAT.Tunnel.Marks = m
-		env.Ways, err = env.SNAT.Tunnel.Ways([]tunnel.Remote{{VIP: v.Addr, Inside: v.Inside()}})
-		return env.SNAT.Tunnel.Downward(env.NodeIP, nil, env.Ways...), err
+		env.PolicyRoutes, err = env.SNAT.Tunnel.PolicyRoutes([]tunnel.Remote{{VIP: v.Addr, Inside: v.Inside()}})
+		return env.SNAT.Tunnel.Downward(env.NodeIP, nil, env.PolicyRoutes...), err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	plan := cluster.Plan{Members: []cluster.Member{{Addr: pod, Node: node}}}
-	down := env.SNAT.Tunnel.Downward(env.NodeIP, plan.Nodes(), env.Ways...)
-	env.SNAT.Tunnel.Callbacks(&down, env.Ways[0], plan.Nodes())
+	down := env.SNAT.Tunnel.Downward(env.NodeIP, plan.Nodes(), env.PolicyRoutes...)
+	env.SNAT.Tunnel.Callbacks(&down, env.PolicyRoutes[0], plan.Nodes())
 	if err := applier.Apply(t.Context(), down); err != nil {
 		t.Fatal(err)
 	}
@@ -64,8 +64,8 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 		}
 	}
 	named("by the host's routes", true)
-	ways := []sourceroute.Way{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}
-	if err := applier.ApplyRoutes(t.Context(), sourceroute.Routes(env.SNAT.Tunnel, false, ways)); err != nil {
+	routes := []sourceroute.Route{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}
+	if err := applier.ApplyRoutes(t.Context(), sourceroute.Routes(env.SNAT.Tunnel, false, routes)); err != nil {
 		t.Fatal(err)
 	}
 	named("led out", false)

@@ -34,7 +34,7 @@ func (w *Watch) judge() (problems, notes []cluster.Problem) {
 	var failures []failure
 	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
-		verdict := w.hearings[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
+		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
 		message := p.explain(verdict, w.heardAt[neighbour{p.link, p.Hop}])
 		if message == "" {
 			continue
@@ -71,7 +71,7 @@ func (w *Watch) judge() (problems, notes []cluster.Problem) {
 func (w *Watch) Undecided(addr netip.Addr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.searched || slices.ContainsFunc(w.paths, func(p path) bool { return p.vip == addr && w.hearings[p.link].Undecided(p.Hop) })
+	return !w.searched || slices.ContainsFunc(w.paths, func(p path) bool { return p.vip == addr && w.nextHopProbers[p.link].Undecided(p.Hop) })
 }
 
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply had the MAC heardAt.

@@ -73,7 +73,7 @@ func (w *Watch) doubted() map[vipLink][]path {
 	for _, p := range w.paths {
 		switch l := (vipLink{p.vip, p.index}); {
 		case p.aside:
-		case w.hearings[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
+		case w.nextHopProbers[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
 			paths[l] = append(paths[l], p)
 		default:
 			answered = append(answered, l)

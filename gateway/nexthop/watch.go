@@ -44,13 +44,13 @@ type Watch struct {
 	traffic map[vipLink]*traffic
 	closing sync.WaitGroup
 
-	mu       sync.Mutex
-	claimed  map[netip.Addr]bool // addresses of VIPs
-	paths    []path
-	hearings map[link]*vip.Hearing
-	macs     map[neighbour]net.HardwareAddr // of the last answer, until the next request
-	heardAt  map[neighbour]string           // the MAC of the last ARP reply
-	searched bool                           // paths is the result of a search
+	mu             sync.Mutex
+	claimed        map[netip.Addr]bool // addresses of VIPs
+	paths          []path
+	nextHopProbers map[link]*vip.NextHopProber
+	macs           map[neighbour]net.HardwareAddr // of the last answer, until the next request
+	heardAt        map[neighbour]string           // the MAC of the last ARP reply
+	searched       bool                           // paths is the result of a search
 	// unheardFor counts the ticks for which each VIP has had a problem.
 	unheardFor map[netip.Addr]int
 }
@@ -65,7 +65,7 @@ const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
 func New(cfg Config) *Watch {
-	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
+	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
 	w.notes.Store(new([]cluster.Problem))
 	w.failures.Store(new([]failure))
@@ -123,7 +123,7 @@ func (w *Watch) Claim(v vip.VIP) {
 	}
 	for _, p := range w.paths {
 		if p.vip == v.Addr && w.holds(p.From) {
-			w.hearings[p.link].Claimed(p.Request)
+			w.nextHopProbers[p.link].Claimed(p.Request)
 			_ = w.cfg.Host.Ask(p.index, p.From, p.Hop, nil) // the ticks repeat it
 		}
 	}
@@ -159,8 +159,8 @@ func (w *Watch) exchange(answers *layer2.Answers) {
 	for _, a := range answers.Read() {
 		w.note(a)
 	}
-	for l, hearing := range w.hearings {
-		if r, due := hearing.Tick(); due {
+	for l, nextHopProber := range w.nextHopProbers {
+		if r, due := nextHopProber.Tick(); due {
 			w.send(l, r)
 		}
 	}
@@ -181,12 +181,12 @@ func (w *Watch) follow(paths []path) {
 		}
 		requests[p.link][p.Request] = p.answersVIP
 		requests[p.link][vip.Request{Hop: p.Hop}] = p.answersOwn
-		if w.hearings[p.link] == nil {
-			w.hearings[p.link] = vip.NewHearing(w.holds)
+		if w.nextHopProbers[p.link] == nil {
+			w.nextHopProbers[p.link] = vip.NewNextHopProber(w.holds)
 		}
 	}
-	for l, hearing := range w.hearings { // one without requests stays, because it remembers refusals
-		hearing.Set(requests[l], needed[l]...)
+	for l, nextHopProber := range w.nextHopProbers { // one without requests stays, because it remembers refusals
+		nextHopProber.Set(requests[l], needed[l]...)
 	}
 }
 
@@ -206,9 +206,9 @@ func (w *Watch) note(a layer2.Answer) {
 	case !found:
 		return
 	case w.claimed[a.To]:
-		w.hearings[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
+		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
 	case n.v6 || a.To == p.own || a.To.IsUnspecified(): // a broadcast ARP reply may be for another host
-		w.hearings[n.link].Answered(vip.Request{Hop: a.From})
+		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From})
 	default:
 		return
 	}
@@ -219,7 +219,7 @@ func (w *Watch) note(a layer2.Answer) {
 // send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
-	if w.hearings[l].Struck(r) { // some routers answer only broadcasts
+	if w.nextHopProbers[l].Struck(r) { // some routers answer only broadcasts
 		delete(w.macs, n)
 	}
 	if p, _ := w.pathTo(n); !r.From.IsValid() {

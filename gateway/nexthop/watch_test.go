@@ -75,9 +75,9 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 }
 
 func (b *bench) claim(v vip.VIP) {
-	ends, err := b.cfg.Host.Ends(v)
+	interfaceAddrs, err := b.cfg.Host.InterfaceAddrs(v)
 	ethernet.Must(b.t, err)
-	for _, e := range ends {
+	for _, e := range interfaceAddrs {
 		ethernet.Must(b.t, b.cfg.Host.Add(e))
 	}
 	b.Claim(v)
@@ -334,7 +334,7 @@ func TestARouterThatIgnoresUnicastARPIsNoProblem(t *testing.T) {
 			if problems := b.tick(b.answers); cluster.FaultsOf(problems, vip4.Addr)&cluster.SwitchPort != 0 {
 				t.Fatalf("the gateway is impaired: %v", problems)
 			}
-			return b.hearings[b.paths[0].link].Struck(b.paths[0].Request) == struck
+			return b.nextHopProbers[b.paths[0].link].Struck(b.paths[0].Request) == struck
 		})
 	}
 }

@@ -68,7 +68,7 @@ func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
 
 // Part returns what the watch adds to the gateway.
 func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
-	j := &judge{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.Ways), ledger: ledger{histories: map[destination]*history{}}}
+	j := &judge{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
 	return part.Part{
 		Tasks: []host.Task{{Name: "partners", Priority: priority.Ordinary, Run: host.Infallible(func(ctx context.Context) {
 			defer j.attempts.Close()

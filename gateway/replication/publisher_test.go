@@ -21,7 +21,7 @@ func (noKernel) Adopt([]flows.Change) error   { return nil }
 // since the VIP came is told to the others; anything before makes it another table.
 func TestTellingFromTheMomentThatTheVIPCame(t *testing.T) {
 	const came = 10 * time.Second
-	ring, err := stream.NewRing([][]byte{[]byte("key")})
+	credentials, err := stream.NewCredentials([][]byte{[]byte("key")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestTellingFromTheMomentThatTheVIPCame(t *testing.T) {
 	} {
 		var p publisher
 		c.say(&p)
-		server := stream.NewServer(ring, func() time.Duration { return 0 }, slog.New(slog.DiscardHandler))
+		server := stream.NewServer(credentials, func() time.Duration { return 0 }, slog.New(slog.DiscardHandler))
 		f := p.begin(came, func(diverged bool) *stream.Feed {
 			if diverged != c.diverged {
 				t.Errorf("the kernel said %s: another table %t", c.name, diverged)

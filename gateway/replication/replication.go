@@ -40,13 +40,13 @@ type Holds interface {
 
 // Config of a Mirror.
 type Config struct {
-	Name   string         // this gateway's
-	At     netip.AddrPort // where it listens for standbys; all gateways use the same port
-	Keys   [][]byte       // the gossip keys
-	Zone   uint16         // the conntrack zone of the connections
-	Ways   []tunnel.Way   // one for each VIP
-	Blocks cluster.Blocks
-	Mask   uint32 // the mask of the ways' marks
+	Name         string               // this gateway's
+	At           netip.AddrPort       // where it listens for standbys; all gateways use the same port
+	Keys         [][]byte             // the gossip keys
+	Zone         uint16               // the conntrack zone of the connections
+	PolicyRoutes []tunnel.PolicyRoute // one for each VIP
+	Blocks       cluster.Blocks
+	Mask         uint32 // the mask of the ways' marks
 
 	// OwnEnd returns this node's tunnel end in an address family.
 	OwnEnd func(v6 bool) netip.Addr
@@ -69,11 +69,11 @@ type Mirror struct {
 	Config
 	log *slog.Logger
 
-	ring       *stream.Ring
-	server     *stream.Server
-	timeouts   atomic.Pointer[conntrack.Timeouts]
-	tombstones tombstones
-	audit      *recorder.Recorder // nil: nothing is recorded
+	credentials *stream.Credentials
+	server      *stream.Server
+	timeouts    atomic.Pointer[conntrack.Timeouts]
+	tombstones  tombstones
+	audit       *recorder.Recorder // nil: nothing is recorded
 
 	replicators []*replicator
 	byVIP       map[netip.Addr]*replicator
@@ -86,7 +86,7 @@ type Mirror struct {
 
 // New starts nothing.
 func New(cfg Config, log *slog.Logger) (*Mirror, error) {
-	ring, err := stream.NewRing(cfg.Keys)
+	credentials, err := stream.NewCredentials(cfg.Keys)
 	if err != nil {
 		return nil, err
 	}
@@ -96,9 +96,9 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	}
 	began := time.Now()
 	m := &Mirror{
-		Config: cfg, log: log, ring: ring,
-		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways), arrived: make(chan struct{}, 1),
+		Config: cfg, log: log, credentials: credentials,
+		server: stream.NewServer(credentials, func() time.Duration { return time.Since(began) }, log),
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), arrived: make(chan struct{}, 1),
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
@@ -112,7 +112,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 		recorded.Blocks = cfg.Blocks
 		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
 	}
-	for _, w := range cfg.Ways {
+	for _, w := range cfg.PolicyRoutes {
 		p := &replicator{
 			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
 			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Block: cfg.Blocks[w.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
@@ -296,7 +296,7 @@ func (m *Mirror) Unfit() (problems []cluster.Problem) {
 }
 
 // SetKeys replaces the gossip keys.
-func (m *Mirror) SetKeys(keys [][]byte) error { return m.ring.Set(keys) }
+func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }

@@ -30,9 +30,9 @@ type replicator struct {
 	reelected chan struct{} // signals that this gateway was elected again, in a newer term
 
 	mu           sync.Mutex
-	following    *stream.Following // the current stream, while another gateway holds the VIP
-	interrupt    func()            // ends that stream
-	bytes        uint64            // of earlier streams
+	follower     *stream.Follower // the current stream, while another gateway holds the VIP
+	interrupt    func()           // ends that stream
+	bytes        uint64           // of earlier streams
 	snapshots    uint64
 	streamError  string         // why the last stream ended; "" while in step
 	failingSince time.Time      // since when streamError has been set
@@ -282,8 +282,8 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
 			have, exact := p.position()
-			s := &stream.Following{
-				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
+			s := &stream.Follower{
+				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
 				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
 					loop.Recovered()
 					p.mirror.Holds.Filled(p.scope.VIP)
@@ -316,10 +316,10 @@ func (p *replicator) follow(ctx context.Context, r role) {
 	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
-func (p *replicator) setStream(s *stream.Following, interrupt func()) {
+func (p *replicator) setStream(s *stream.Follower, interrupt func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.following, p.interrupt = s, interrupt
+	p.follower, p.interrupt = s, interrupt
 }
 
 // resync forces a snapshot: a holder sends one to each standby, and a standby restarts its stream.
@@ -390,9 +390,9 @@ func (p *replicator) refuse(err error) {
 func (p *replicator) replication() status.Replication {
 	p.mu.Lock()
 	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.refused}
-	if p.following != nil {
-		r.InStep = p.following.Synced()
-		r.Bytes += p.following.Bytes()
+	if p.follower != nil {
+		r.InStep = p.follower.Synced()
+		r.Bytes += p.follower.Bytes()
 	}
 	p.mu.Unlock()
 	if f := p.publisher.feed.Load(); f != nil {

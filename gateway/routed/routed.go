@@ -50,7 +50,7 @@ type Announcer struct {
 	*arp.Station
 	cfg     Config
 	env     holder.Env
-	relay   *relay.Standing
+	relay   *relay.RoutedRelay
 	loop    *reconcile.Loop
 	health  map[netip.Addr]*reconcile.Loop // by VIP; empty without a health port
 	mayCopy func(vip netip.Addr) bool
@@ -82,7 +82,7 @@ func New(env holder.Env, cfg Config) (a *Announcer, err error) {
 	a.loop.Settle = 0
 	a.loop.Resync = tendEvery
 	a.loop.Failure = "cannot set up the gateways' segment, will retry"
-	if a.relay, err = relay.NewStanding(env.Host); err != nil {
+	if a.relay, err = relay.NewRoutedRelay(env.Host); err != nil {
 		return nil, err
 	}
 	a.Station = arp.NewStation(env, a.relay)

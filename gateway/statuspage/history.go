@@ -5,18 +5,18 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Spell is a period of a VIP's history.
-type Spell struct {
-	election.Spell
+// Period is a period of a VIP's history.
+type Period struct {
+	election.Period
 
 	Unknown bool `json:"unknown,omitempty"` // this gateway did not run
 }
 
-// history cuts the pauses out of the spells. A gateway dates a change when it notices it, which is too late after a pause.
+// history cuts the pauses out of the periods. A gateway dates a change when it notices it, which is too late after a pause.
 // The pauses are in order, and do not overlap.
-func history(spells []election.Spell, pauses []status.Pause) []Spell {
-	all := make([]Spell, 0, len(spells))
-	for _, s := range spells {
+func history(periods []election.Period, pauses []status.Pause) []Period {
+	all := make([]Period, 0, len(periods))
+	for _, s := range periods {
 		endsBy := func(p status.Pause) bool { return !s.To.IsZero() && !s.To.After(p.To) }
 		hidden := false
 		for _, p := range pauses {
@@ -26,11 +26,11 @@ func history(spells []election.Spell, pauses []status.Pause) []Spell {
 			if s.From.Before(p.From) {
 				before := s
 				before.To = p.From
-				all = append(all, Spell{Spell: before})
+				all = append(all, Period{Period: before})
 				s.Reason = "this gateway continued"
 			}
 			if len(all) == 0 || !all[len(all)-1].Unknown || !all[len(all)-1].From.Equal(p.From) {
-				all = append(all, Spell{Spell: election.Spell{Reason: "this gateway was paused", From: p.From, To: p.To}, Unknown: true})
+				all = append(all, Period{Period: election.Period{Reason: "this gateway was paused", From: p.From, To: p.To}, Unknown: true})
 			}
 			if hidden = endsBy(p); hidden {
 				break
@@ -38,7 +38,7 @@ func history(spells []election.Spell, pauses []status.Pause) []Spell {
 			s.From = p.To
 		}
 		if !hidden {
-			all = append(all, Spell{Spell: s})
+			all = append(all, Period{Period: s})
 		}
 	}
 	return all

@@ -12,7 +12,7 @@ import (
 
 func TestPausesAreCutOutOfTheHistory(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
-	spells := []election.Spell{{Holder: "a", From: at(10), To: at(20)}, {From: at(20), To: at(21)}, {Holder: "b", From: at(21)}}
+	periods := []election.Period{{Holder: "a", From: at(10), To: at(20)}, {From: at(20), To: at(21)}, {Holder: "b", From: at(21)}}
 	for want, pauses := range map[string][]status.Pause{
 		"10a 20 21b":             nil,
 		"10a 15? 22b":            {{From: at(15), To: at(22)}},
@@ -22,7 +22,7 @@ func TestPausesAreCutOutOfTheHistory(t *testing.T) {
 		"5? 12a 20? 21b 30? 40b": {{From: at(5), To: at(12)}, {From: at(20), To: at(21)}, {From: at(30), To: at(40)}},
 	} {
 		var got []string
-		all := history(spells, pauses)
+		all := history(periods, pauses)
 		for i, s := range all {
 			got = append(got, fmt.Sprint(s.From.Unix(), s.Holder, map[bool]string{true: "?"}[s.Unknown]))
 			if i > 0 && !all[i-1].To.Equal(s.From) {

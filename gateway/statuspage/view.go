@@ -71,7 +71,7 @@ type VIP struct {
 	Standbys    []Standby     `json:"standbys"`
 	Connections int           `json:"connections"`
 	Worst       *status.Ports `json:"worst,omitempty"` // nil: none is in use
-	Spells      []Spell       `json:"spells"`
+	Periods     []Period      `json:"spells"`
 }
 
 // Standby is a standby that follows this gateway.
@@ -123,7 +123,7 @@ const (
 
 // Site is what a gateway knows beyond its status.
 type Site struct {
-	Spells   func(vip netip.Addr) []election.Spell
+	Periods  func(vip netip.Addr) []election.Period
 	Pauses   []status.Pause
 	Nodes    []string // all of the cluster
 	Gateways []status.Gateway
@@ -146,7 +146,7 @@ func See(s host.Status, site Site) View {
 		}
 		out := VIP{
 			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred, Nodes: x.Nodes.String(), Excluded: x.Excluded,
-			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: history(site.Spells(x.Addr), site.Pauses),
+			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
 		}
 		if len(x.Ports) > 0 {
 			out.Worst = &x.Ports[0].Ports

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// The census makes a gateway's only periodic dump, so it also tends the entries (see conntrack.Tending). While few
+// The census makes a gateway's only periodic dump, so it also refreshes the entries (see conntrack.Refresh). While few
 // connections begin, it counts a large table less often.
 
 const (
@@ -55,37 +55,37 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 	return slices.ContainsFunc(c.env.States(), func(s election.Status) bool { return s.Role == election.Holder && s.Since > t })
 }
 
-// walk shows the entries of the gateway's zone to see, and tends them if half of the time until that is due has passed.
+// walk shows the entries of the gateway's zone to see, and refreshes them if half of the time until that is due has passed.
 func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) error {
-	timeouts, tendErr := conntrack.ReadTimeouts()
-	tending := conntrack.Tending{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, Last: last}
-	for _, w := range c.env.Ways {
-		tending.Marks = append(tending.Marks, w.Mark)
+	timeouts, refreshErr := conntrack.ReadTimeouts()
+	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, Last: last}
+	for _, w := range c.env.PolicyRoutes {
+		refresh.Marks = append(refresh.Marks, w.Mark)
 	}
-	every := timeouts.TendEvery()
-	tends := tendErr == nil && (last || now-c.tended >= every/2 || c.nextTending == 0)
+	every := timeouts.RefreshEvery()
+	refreshes := refreshErr == nil && (last || now-c.refreshed >= every/2 || c.nextRefresh == 0)
 	if _, err := (conntrack.Filter{Zone: c.env.SNAT.Zone}).Dump(func(e *conntrack.Entry) bool {
-		if tends {
-			tending.See(e)
+		if refreshes {
+			refresh.See(e)
 		}
 		see(e)
 		return false
 	}); err != nil {
 		return err
 	}
-	if tends {
-		c.tended = now
+	if refreshes {
+		c.refreshed = now
 	}
-	c.nextTending = c.tended + every
-	if err := errors.Join(tendErr, tending.Finish()); err != nil {
+	c.nextRefresh = c.refreshed + every
+	if err := errors.Join(refreshErr, refresh.Finish()); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
-		c.nextTending = now + countEvery
+		c.nextRefresh = now + countEvery
 	}
 	return nil
 }
 
-func (c *Census) tendAtExit() {
-	if err := c.walk(c.tended, true, func(*conntrack.Entry) {}); err != nil {
+func (c *Census) refreshAtExit() {
+	if err := c.walk(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
 	}
 }

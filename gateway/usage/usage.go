@@ -58,8 +58,8 @@ type Census struct {
 	tenants tenants
 	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
 	nextRegular time.Duration
-	// tended is when the entries were last tended. nextTending is zero until then.
-	tended, nextTending time.Duration
+	// refreshed is when the entries were last refreshed. nextTending is zero until then.
+	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
 	trend       snat.Trend
@@ -93,7 +93,7 @@ type routeUse struct {
 // New returns a Census that has not counted yet.
 func New(env part.Env, cfg Config) *Census {
 	return &Census{
-		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.Ways), told: map[snat.Restriction]time.Time{},
+		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.PolicyRoutes), told: map[snat.Restriction]time.Time{},
 		tenants: tenants{fair: cfg.FairShares, wake: make(chan struct{}, 1)},
 	}
 }
@@ -125,7 +125,7 @@ func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
 func (c *Census) run(ctx context.Context) {
 	runtime.LockOSThread() // for priority.ThreadTime
 	defer runtime.UnlockOSThread()
-	defer c.tendAtExit()
+	defer c.refreshAtExit()
 	for ctx.Err() == nil && reconcile.Pause(ctx, c.delay(boottime.Now())) {
 		entries, _ := conntrackCount() // count reports the error
 		before := priority.ThreadTime()
@@ -152,7 +152,7 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 		case <-ctx.Done():
 			return
 		case <-c.tenants.wake:
-		case <-time.After(min(c.tenants.glance(growing), min(review, c.nextTending)-boottime.Now())):
+		case <-time.After(min(c.tenants.glance(growing), min(review, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
 			grown += max(0, now-entries) // the entries that ended may be another namespace's
@@ -164,7 +164,7 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 			review = min(now+countEvery, began+c.tenants.verdict().calmFor(cost, max(grown, packets())))
 		}
 		// A standby sees no packets, so it may have been calm beside a busy holder.
-		if now >= min(review, c.nextTending) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.due(cost, now-began, grown) {
+		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.due(cost, now-began, grown) {
 			return
 		}
 	}

@@ -67,7 +67,7 @@ func (n *Name) Err() error {
 }
 
 // Claim is what a DNS response for a pod says about a name. A pod can choose its DNS server, so a claim adds nothing to
-// a book. It only makes the holder look the name up.
+// a cache. It only makes the holder look the name up.
 type Claim struct {
 	Name    string
 	Addrs   []netip.Addr // of one family
@@ -127,7 +127,7 @@ func (n *Name) Current(f Family) []netip.Addr {
 
 // NeedsLookup reports whether the holder should look a name up for a claim. It should not while the name rests, if it
 // has other addresses to offer.
-func (b *Book) NeedsLookup(c Claim, now time.Time) bool {
+func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
 	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.restsUntil[f]))
 }
@@ -135,7 +135,7 @@ func (b *Book) NeedsLookup(c Claim, now time.Time) bool {
 // LookedUp records that the lookup for a claim is over. If it has not confirmed the claim, the name rests. It rests
 // longer if DNS answered: the name then probably has other addresses in every answer, and each lookup would make a pod
 // wait for a change on every node.
-func (b *Book) LookedUp(c Claim, answered bool, now time.Time) {
+func (b *Cache) LookedUp(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.restsUntil[c.Family()] = now.Add(shortestRefresh); answered {
 			n.restsUntil[c.Family()] = now.Add(longestRefresh)

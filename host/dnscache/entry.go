@@ -18,8 +18,8 @@ type Entry struct {
 	Name
 }
 
-// Entries returns the entries of a VIP's book, sorted by name.
-func (b Book) Entries(vip netip.Addr) []Entry {
+// Entries returns the entries of a VIP's cache, sorted by name.
+func (b Cache) Entries(vip netip.Addr) []Entry {
 	all := make([]Entry, 0, len(b.Names))
 	for host, n := range b.Names {
 		all = append(all, Entry{Host: host, VIP: vip, Name: *n})

@@ -12,7 +12,7 @@ import (
 // MostEvicted limits a node's evicted addresses. Beyond it those that would expire first are dropped.
 const MostEvicted = 10_000
 
-// Evicted has the addresses that left a node's books early, to keep them within MostAddresses and MostOfWildcard. Pods may
+// Evicted has the addresses that left a node's caches early, to keep them within MostAddresses and MostOfWildcard. Pods may
 // have cached them, and no gateway admits them. The node therefore rejects connections to them, so that the client resolves
 // the name again. An Evicted is never changed.
 type Evicted []Eviction
@@ -24,11 +24,11 @@ type Eviction struct {
 	Until time.Time  `json:"until"`
 }
 
-// Next returns the evicted addresses after the books have changed from before to after. hosts are those of all routes.
-func (e Evicted) Next(before, after map[netip.Addr]Book, hosts []string, now time.Time) Evicted {
+// Next returns the evicted addresses after the caches have changed from before to after. hosts are those of all routes.
+func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now time.Time) Evicted {
 	var fresh Evicted
-	for vip, book := range before {
-		for name, n := range book.Names {
+	for vip, cache := range before {
+		for name, n := range cache.Names {
 			routed := func(host string) bool { return cluster.HostTakes(host, name) }
 			for _, a := range n.Addresses {
 				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
@@ -39,8 +39,8 @@ func (e Evicted) Next(before, after map[netip.Addr]Book, hosts []string, now tim
 		}
 	}
 	next := slices.DeleteFunc(append(fresh, e...), func(old Eviction) bool {
-		for _, book := range after {
-			if _, isBack := book.Names[old.Name].Find(old.Addr); isBack {
+		for _, cache := range after {
+			if _, isBack := cache.Names[old.Name].Find(old.Addr); isBack {
 				return true
 			}
 		}

@@ -11,21 +11,21 @@ func TestOnlyAddressesThatLeaveEarlyAreEvicted(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	addr := netip.MustParseAddr("203.0.113.1")
 	const wild = "eu1.pay.example"
-	books := func(name string, n Name) map[netip.Addr]Book {
-		return map[netip.Addr]Book{{}: {Names: map[string]*Name{name: &n}}}
+	caches := func(name string, n Name) map[netip.Addr]Cache {
+		return map[netip.Addr]Cache{{}: {Names: map[string]*Name{name: &n}}}
 	}
 	seen := func(ago time.Duration) []Address { return []Address{{Addr: addr, Last: now.Add(-ago)}} }
 	for what, c := range map[string]struct {
-		before, after map[netip.Addr]Book
+		before, after map[netip.Addr]Cache
 		lasts         time.Duration // 0: not evicted
 	}{
-		"a trimmed address":       {books(host, Name{Addresses: seen(time.Hour)}), books(host, Name{}), 23 * time.Hour},
-		"an expired address":      {books(host, Name{Addresses: seen(25 * time.Hour)}), books(host, Name{}), 0},
-		"an address that stays":   {books(host, Name{Addresses: seen(time.Hour)}), books(host, Name{Addresses: seen(time.Hour)}), 0},
-		"a trimmed name":          {books(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-2 * time.Hour)}), nil, 22 * time.Hour},
-		"an expired name":         {books(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-26 * time.Hour)}), nil, 0},
-		"a name without a route":  {books("other.example", Name{Addresses: seen(time.Hour)}), nil, 0},
-		"a route with a new VIP ": {books(host, Name{Addresses: seen(time.Hour)}), map[netip.Addr]Book{addr: books(host, Name{Addresses: seen(time.Hour)})[netip.Addr{}]}, 0},
+		"a trimmed address":       {caches(host, Name{Addresses: seen(time.Hour)}), caches(host, Name{}), 23 * time.Hour},
+		"an expired address":      {caches(host, Name{Addresses: seen(25 * time.Hour)}), caches(host, Name{}), 0},
+		"an address that stays":   {caches(host, Name{Addresses: seen(time.Hour)}), caches(host, Name{Addresses: seen(time.Hour)}), 0},
+		"a trimmed name":          {caches(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-2 * time.Hour)}), nil, 22 * time.Hour},
+		"an expired name":         {caches(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-26 * time.Hour)}), nil, 0},
+		"a name without a route":  {caches("other.example", Name{Addresses: seen(time.Hour)}), nil, 0},
+		"a route with a new VIP ": {caches(host, Name{Addresses: seen(time.Hour)}), map[netip.Addr]Cache{addr: caches(host, Name{Addresses: seen(time.Hour)})[netip.Addr{}]}, 0},
 	} {
 		hosts := []string{host, "*.pay.example"}
 		e := Evicted{}.Next(c.before, c.after, hosts, now)

@@ -15,8 +15,8 @@ func TestANodeHasEveryNameOfTheHolder(t *testing.T) {
 	hosts := []string{"**.a.example", "**.b.example", "**.example"} // the last covers the names of the others
 	rapid.Check(t, func(t *rapid.T) {
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-		gateways := [2]*Book{{}, {}}
-		node := &Book{}
+		gateways := [2]*Cache{{}, {}}
+		node := &Cache{}
 		for _, b := range append(gateways[:], node) {
 			b.Want(hosts)
 		}
@@ -40,7 +40,7 @@ func TestANodeHasEveryNameOfTheHolder(t *testing.T) {
 			}
 			busy := rapid.ByteRange(0, 3).Draw(t, "busy address")
 			gateways[holder].Used(func(a netip.Addr) bool { return a.As4()[3] == busy }, now)
-			for _, follower := range []*Book{node, gateways[1-holder]} {
+			for _, follower := range []*Cache{node, gateways[1-holder]} {
 				follower.Follow(gateways[holder].Clone(), now)
 				follower.Want(hosts)
 				for name := range gateways[holder].Names {

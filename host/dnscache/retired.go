@@ -26,26 +26,26 @@ type RetiredName struct {
 	At   time.Time `json:"at"`
 }
 
-// Next returns the retired names after the books have changed from before to after. A gateway sets admits, and keeps
+// Next returns the retired names after the caches have changed from before to after. A gateway sets admits, and keeps
 // the names longer than the nodes do.
-func (r Retired) Next(before, after map[netip.Addr]*Book, now time.Time, admits bool) Retired {
+func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, admits bool) Retired {
 	next := Retired{}
 	for name, old := range r {
 		if !old.expired(now, admits) {
 			next[name] = old
 		}
 	}
-	var left Book // the holders of two VIPs may have found different addresses
-	for _, book := range before {
-		left.Follow(*book, now)
+	var left Cache // the holders of two VIPs may have found different addresses
+	for _, cache := range before {
+		left.Follow(*cache, now)
 	}
 	for name, n := range left.Names {
 		if len(n.Addresses) > 0 {
 			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, Wanted: n.Wanted, Targets: n.Targets}, At: now}
 		}
 	}
-	for _, book := range after {
-		for name := range book.Names {
+	for _, cache := range after {
+		for name := range cache.Names {
 			delete(next, name)
 		}
 	}
@@ -67,9 +67,9 @@ func (n RetiredName) expired(now time.Time, admits bool) bool {
 	return now.Sub(n.At) > kept
 }
 
-// Recall adds the retired names to the book. Want then removes those that match no host.
-func (b *Book) Recall(r Retired, now time.Time, admits bool) {
-	recalled := Book{Names: map[string]*Name{}}
+// Recall adds the retired names to the cache. Want then removes those that match no host.
+func (b *Cache) Recall(r Retired, now time.Time, admits bool) {
+	recalled := Cache{Names: map[string]*Name{}}
 	for name, old := range r {
 		if b.Names[name] == nil && !old.expired(now, admits) {
 			old.Name.Wanted = cmp.Or(old.Name.Wanted, old.At) // it must expire if only a wildcard matches it now

@@ -16,13 +16,13 @@ func TestRetiredNamesAreBoundedInTimeAndNumber(t *testing.T) {
 		for a := netip.AddrFrom4([4]byte{198, 18, byte(4 * i), 0}); len(n.Addresses) < MostAddresses; a = a.Next() {
 			n.Addresses = append(n.Addresses, Address{Addr: a})
 		}
-		before := map[netip.Addr]*Book{{}: {Names: map[string]*Name{fmt.Sprint(i, ".example"): n}}}
+		before := map[netip.Addr]*Cache{{}: {Names: map[string]*Name{fmt.Sprint(i, ".example"): n}}}
 		retired = retired.Next(before, nil, began.Add(time.Duration(i)), true)
 	}
 	if _, oldest := retired["0.example"]; oldest || len(retired) != fit {
 		t.Errorf("%d names are remembered, want the newest %d", len(retired), fit)
 	}
-	inUse := map[netip.Addr]*Book{{}: {Names: map[string]*Name{"1.example": {}}}}
+	inUse := map[netip.Addr]*Cache{{}: {Names: map[string]*Name{"1.example": {}}}}
 	if _, still := retired.Next(nil, inUse, began, true)["1.example"]; still {
 		t.Error("a name that a route has again counts against the limit")
 	}
@@ -36,10 +36,10 @@ func TestRetiredNamesAreBoundedInTimeAndNumber(t *testing.T) {
 		{retiredFor + time.Second, true, fit},
 		{retiredFor + gatewayGrace + time.Second, true, 0},
 	} {
-		var book Book
-		book.Recall(retired, began.Add(c.after), c.admits)
-		if kept := retired.Next(nil, nil, began.Add(c.after), c.admits); len(book.Names) != c.want || len(kept) != c.want {
-			t.Errorf("%+v: %d names return, and %d are kept", c, len(book.Names), len(kept))
+		var cache Cache
+		cache.Recall(retired, began.Add(c.after), c.admits)
+		if kept := retired.Next(nil, nil, began.Add(c.after), c.admits); len(cache.Names) != c.want || len(kept) != c.want {
+			t.Errorf("%+v: %d names return, and %d are kept", c, len(cache.Names), len(kept))
 		}
 	}
 }

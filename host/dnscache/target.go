@@ -53,7 +53,7 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 
 // LeadsTo records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
 // target, and its response must then fail like one for the name.
-func (b *Book) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
+func (b *Cache) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
 }
@@ -64,7 +64,7 @@ func sameTargets(a, b []Target) bool {
 
 // FoundAtFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
 // address that has just left DNS.
-func (b *Book) FoundAtFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
+func (b *Cache) FoundAtFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
 		return false

@@ -11,16 +11,16 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// changesHeader says that the client still has the book of its If-None-Match, and accepts the changes since then.
+// changesHeader says that the client still has the cache of its If-None-Match, and accepts the changes since then.
 const changesHeader = "Sallyport-Changes"
 
-// editions encodes each name once for each of its changes, however many nodes follow the book.
+// editions encodes each name once for each of its changes, however many nodes follow the cache.
 type editions struct {
 	mu    sync.Mutex
 	byVIP map[netip.Addr]*edition
 }
 
-// edition is a VIP's book, and how it came about from the version first on. Versions count up from the start time of their
+// edition is a VIP's cache, and how it came about from the version first on. Versions count up from the start time of their
 // process in nanoseconds, so another holder's version does not lie between first and last.
 type edition struct {
 	first, last uint64
@@ -36,27 +36,27 @@ type record struct {
 }
 
 const (
-	// mostRemoved is how many removed names an edition remembers. After that, all clients get the whole book once.
+	// mostRemoved is how many removed names an edition remembers. After that, all clients get the whole cache once.
 	mostRemoved = 1024
 	// mostCached limits edition.changes.
 	mostCached = 16
 )
 
 // encode returns the parts of a JSON list for a client that has the version known, or 0. It also returns the list's version,
-// which may be newer than the book's.
-func (all *editions) encode(vip netip.Addr, book dnscache.Book, version, known uint64) ([][]byte, uint64) {
+// which may be newer than the cache's.
+func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known uint64) ([][]byte, uint64) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.byVIP == nil {
 		all.byVIP = map[netip.Addr]*edition{}
 	}
 	e := all.byVIP[vip]
-	if e == nil || (version > e.last && len(e.records) > len(book.Names)+mostRemoved) {
+	if e == nil || (version > e.last && len(e.records) > len(cache.Names)+mostRemoved) {
 		e = &edition{first: version, records: map[string]record{}}
 		all.byVIP[vip] = e
 	}
 	if version > e.last {
-		e.follow(book, version)
+		e.follow(cache, version)
 	}
 	partial := known >= e.first && known <= e.last
 	head := fmt.Appendf(nil, `{"now":%q,"partial":%t,"names":{`, time.Now().Format(time.RFC3339Nano), partial)
@@ -69,17 +69,17 @@ func (all *editions) encode(vip netip.Addr, book dnscache.Book, version, known u
 	return [][]byte{head, e.whole, []byte("}}\n")}, e.last
 }
 
-func (e *edition) follow(book dnscache.Book, version uint64) {
+func (e *edition) follow(cache dnscache.Cache, version uint64) {
 	set := func(name string, n *dnscache.Name) {
 		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // the store has saved the same
 		e.records[name] = record{n, bytes.TrimSuffix(bytes.TrimPrefix(object, []byte("{")), []byte("}")), version}
 	}
 	for name, r := range e.records {
-		if r.name != nil && book.Names[name] == nil {
+		if r.name != nil && cache.Names[name] == nil {
 			set(name, nil)
 		}
 	}
-	for name, n := range book.Names {
+	for name, n := range cache.Names {
 		if was := e.records[name].name; was == nil || !was.Equal(n) {
 			set(name, n)
 		}

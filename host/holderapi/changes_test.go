@@ -14,18 +14,18 @@ import (
 // holder answers a client without a network.
 type holder struct {
 	Server
-	book    dnscache.Book
+	cache   dnscache.Cache
 	version uint64
 	whole   bool // the client does not ask for changes
 	sent    list
 }
 
 func newHolder(version uint64, size int) *holder {
-	h := &holder{version: version, book: dnscache.Book{Names: map[string]*dnscache.Name{}}}
+	h := &holder{version: version, cache: dnscache.Cache{Names: map[string]*dnscache.Name{}}}
 	for i := range size {
-		h.book.Names[fmt.Sprint(i, ".example")] = &dnscache.Name{TTL: 5}
+		h.cache.Names[fmt.Sprint(i, ".example")] = &dnscache.Name{TTL: 5}
 	}
-	h.InForce = func(netip.Addr) (dnscache.Book, uint64, <-chan struct{}) { return h.book.Clone(), h.version, nil }
+	h.InForce = func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) { return h.cache.Clone(), h.version, nil }
 	return h
 }
 
@@ -47,7 +47,7 @@ func TestAFollowerGetsOnlyTheNamesThatChanged(t *testing.T) {
 		t.Helper()
 		h.version++
 		c.http = &http.Client{Transport: h}
-		if book, err := c.poll(t.Context()); err != nil || !book.Equal(h.book) {
+		if cache, err := c.poll(t.Context()); err != nil || !cache.Equal(h.cache) {
 			t.Fatalf("%s: the follower's book differs: %v", what, err)
 		}
 		if len(h.sent.Names) != want {
@@ -56,10 +56,10 @@ func TestAFollowerGetsOnlyTheNamesThatChanged(t *testing.T) {
 	}
 	follows("at first", slow, 100)
 	follows("at first", prompt, 100)
-	h.book.Names["new.example"] = &dnscache.Name{}
+	h.cache.Names["new.example"] = &dnscache.Name{}
 	follows("a new name", prompt, 1)
-	h.book.Names["1.example"].TTL++
-	delete(h.book.Names, "2.example")
+	h.cache.Names["1.example"].TTL++
+	delete(h.cache.Names, "2.example")
 	follows("a change and a removal", prompt, 2)
 	follows("several versions", slow, 3)
 	h.whole = true
@@ -68,6 +68,6 @@ func TestAFollowerGetsOnlyTheNamesThatChanged(t *testing.T) {
 	follows("an older holder", prompt, 7)
 	h = newHolder(2000, 2*mostRemoved)
 	follows("a younger holder", prompt, 2*mostRemoved)
-	clear(h.book.Names)
+	clear(h.cache.Names)
 	follows("too many removals", prompt, 0)
 }

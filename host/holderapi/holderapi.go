@@ -41,24 +41,24 @@ const (
 
 // list is the body of an answer.
 type list struct {
-	Now time.Time `json:"now"` // by the holder's clock, like the book's times
-	// Partial means that the book has only the names that changed. A removed name is null.
+	Now time.Time `json:"now"` // by the holder's clock, like the cache's times
+	// Partial means that the cache has only the names that changed. A removed name is null.
 	Partial bool `json:"partial"`
-	dnscache.Book
+	dnscache.Cache
 }
 
 // Server serves the names whose addresses are in the kernel.
 type Server struct {
-	// InForce returns the VIP's book, its version, and a channel that is closed when the version changes.
-	InForce func(vip netip.Addr) (dnscache.Book, uint64, <-chan struct{})
+	// InForce returns the VIP's cache, its version, and a channel that is closed when the version changes.
+	InForce func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
 	// Confirm looks a name up for a claim, and returns the name's record once that is in effect. It returns an error if
 	// no route of the VIP has the name.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
-	// Heard is called each time an agent asks for the book. It may be nil.
+	// Heard is called each time an agent asks for the cache. It may be nil.
 	Heard func(vip, agent netip.Addr, report Report)
-	// HasNames reports whether this endpoint serves a VIP's book now. It may be nil, which means always.
+	// HasNames reports whether this endpoint serves a VIP's cache now. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
-	// Relay returns a new client for the holder that has a VIP's book, if the node cannot reach that holder itself.
+	// Relay returns a new client for the holder that has a VIP's cache, if the node cannot reach that holder itself.
 	// Otherwise it returns nil. It may be nil.
 	Relay func(vip, node netip.Addr) *Client
 	// Unreached reports whether a node lacks this endpoint's address family. It may be nil.
@@ -70,7 +70,7 @@ type Server struct {
 	Nodes   Nodes
 	Log     *slog.Logger
 
-	waiting  *semaphore.Places
+	waiting  *semaphore.Semaphore
 	editions editions
 	copies   sync.Map // by VIP
 }
@@ -116,7 +116,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _ := netip.ParseAddrPort(r.RemoteAddr)
-		leave := s.waiting.Take(from.Addr())
+		leave := s.waiting.Acquire(from.Addr())
 		if leave == nil {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)
@@ -141,10 +141,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
 	tag := r.Header.Get("If-None-Match")
-	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole book
+	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole cache
 	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
-		book, version, news := s.InForce(vip)
+		cache, version, news := s.InForce(vip)
 		if standby != "" && s.Standbys != nil && known <= version { // a later version is another holder's
 			s.copiesOf(vip).acknowledge(standby, known)
 		}
@@ -153,7 +153,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			if r.Header.Get(changesHeader) != "" {
 				since = known
 			}
-			parts, version := s.editions.encode(vip, book, version, since)
+			parts, version := s.editions.encode(vip, cache, version, since)
 			if r.UserAgent() == Agent && s.Standbys != nil {
 				s.copiesOf(vip).await(version)
 			}
@@ -179,7 +179,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 
 func tagOf(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 16)) }
 
-// refuses answers with an error if this endpoint does not serve the VIP's book.
+// refuses answers with an error if this endpoint does not serve the VIP's cache.
 func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
 	if s.HasNames == nil || s.HasNames(vip) {
 		return false

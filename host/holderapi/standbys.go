@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Agents get a version of a book only after the standbys have it. Otherwise a pod could be given an address that the next
+// Agents get a version of a cache only after the standbys have it. Otherwise a pod could be given an address that the next
 // holder refuses. A standby acknowledges a version by asking for the next one.
 
 const (
@@ -19,7 +19,7 @@ const (
 	standbyRecheck = 50 * time.Millisecond
 )
 
-// copies tracks which version of one VIP's book each standby has.
+// copies tracks which version of one VIP's cache each standby has.
 type copies struct {
 	standbys func() []string
 	news     chan struct{}

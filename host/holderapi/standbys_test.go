@@ -12,13 +12,15 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-func TestAgentsGetABookAfterTheStandbys(t *testing.T) {
+func TestAgentsGetACacheAfterTheStandbys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lag = 4 * standbyRecheck
 		var version atomic.Uint64
 		var left atomic.Bool
 		s := Server{
-			InForce: func(netip.Addr) (dnscache.Book, uint64, <-chan struct{}) { return dnscache.Book{}, version.Load(), nil },
+			InForce: func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) {
+				return dnscache.Cache{}, version.Load(), nil
+			},
 			Standbys: func() []string {
 				if left.Load() {
 					return nil

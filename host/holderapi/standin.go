@@ -25,38 +25,38 @@ func (c *Client) For(vip netip.Addr) *Client {
 	return c
 }
 
-// Next waits for a book that differs from the last one. It returns nil if none came within the server's poll timeout.
-func (c *Client) Next(ctx context.Context) (*dnscache.Book, error) {
+// Next waits for a cache that differs from the last one. It returns nil if none came within the server's poll timeout.
+func (c *Client) Next(ctx context.Context) (*dnscache.Cache, error) {
 	if other := c.standIn.Load(); other != nil {
-		if book, err := other.poll(ctx); err == nil {
-			return book, nil
+		if cache, err := other.poll(ctx); err == nil {
+			return cache, nil
 		}
 		c.dismissStandIn()
-		c.tag = "" // the caller has the stand-in's book
+		c.tag = "" // the caller has the stand-in's cache
 	}
-	book, err := c.poll(ctx)
+	cache, err := c.poll(ctx)
 	if err == nil {
 		c.failures = 0
-		return book, nil
+		return cache, nil
 	}
 	if c.failures++; c.failures > failuresOfAMove && c.StandIns != nil {
-		if book := c.findStandIn(ctx); book != nil {
-			return book, nil
+		if cache := c.findStandIn(ctx); cache != nil {
+			return cache, nil
 		}
 	}
 	return nil, err
 }
 
-// findStandIn asks all candidates at once, and returns the book of the one that answers, or nil.
-func (c *Client) findStandIn(ctx context.Context) (found *dnscache.Book) {
+// findStandIn asks all candidates at once, and returns the cache of the one that answers, or nil.
+func (c *Client) findStandIn(ctx context.Context) (found *dnscache.Cache) {
 	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, other := range c.StandIns() {
 		other.Problems = c.Problems
 		all.Go(func() {
-			if book, _ := other.poll(ctx); book != nil && c.standIn.CompareAndSwap(nil, other) {
-				found = book
+			if cache, _ := other.poll(ctx); cache != nil && c.standIn.CompareAndSwap(nil, other) {
+				found = cache
 				cancel()
 				return
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
-const mendCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
+const repairCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
 
 // node checks the pod's node: sets, rules, mark, routing table and tunnel.
 func (w *walk) node() bool {
@@ -68,7 +68,7 @@ func (w *walk) lacking(name string, missing []string, ok string) {
 		w.ok("%s", ok)
 		return
 	}
-	w.add(Wrong, firstFew(missing), ok, mendCure)
+	w.add(Wrong, firstFew(missing), ok, repairCure)
 }
 
 // device checks the tunnel's device, and the host's settings that keep packets from arriving.

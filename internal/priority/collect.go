@@ -44,7 +44,7 @@ func disableGC() {
 //   - Otherwise all threads run at nice -20. On an overcommitted host, that can take seconds.
 //
 // Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect
-// immediately, in real time: a stopping gateway was seen to starve its heir on the same CPUs for a second.
+// immediately, in real time: a stopping gateway was seen to starve its successor on the same CPUs for a second.
 func Collect(ctx context.Context, lease time.Duration) {
 	if !inRealTime.Load() || gogc < 0 {
 		return

@@ -13,7 +13,7 @@ import (
 func mutexChild() string {
 	runtime.LockOSThread() // a thread that sysmon creates is not in real time
 	if way := os.Getenv("PRIORITY_WAY"); way != "" {
-		Raise(Way(way))
+		Raise(Policy(way))
 	} else if err := setAll(ordinary, nil); err != nil {
 		return err.Error()
 	}
@@ -44,7 +44,7 @@ func TestMutexRaisesOnlyAnOrdinaryHolder(t *testing.T) {
 		t.Skip("needs root for CAP_SYS_NICE")
 	}
 	for name, c := range map[string]struct {
-		way              Way
+		policy           Policy
 		ceiling, process class
 	}{
 		"nice":       {Nice, niced, niced},
@@ -52,10 +52,10 @@ func TestMutexRaisesOnlyAnOrdinaryHolder(t *testing.T) {
 		"not raised": {"", ordinary, ordinary},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if c.way == RealTime {
+			if c.policy == RealTime {
 				needsRealTime(t)
 			}
-			t.Setenv("PRIORITY_WAY", string(c.way))
+			t.Setenv("PRIORITY_WAY", string(c.policy))
 			want := fmt.Sprintf("%[1]v, %[1]v, normal, %[2]v, %[2]v, %[2]v", c.ceiling, c.process)
 			if got := child(t, "mutex", nil); got != want {
 				t.Errorf("classes of the lock's holders: %s, want %s", got, want)

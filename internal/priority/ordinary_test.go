@@ -9,7 +9,7 @@ import (
 )
 
 // besideChild says what is wrong with what runs beside a raised process.
-func besideChild(w Way, run func(func()), raisedTo, want class) string {
+func besideChild(w Policy, run func(func()), raisedTo, want class) string {
 	before := runtime.GOMAXPROCS(0)
 	if said, raised := Raise(w); !raised {
 		return said

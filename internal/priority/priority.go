@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Way is a method of raising the priority.
-type Way string
+// Policy is a method of raising the priority.
+type Policy string
 
 // With Nice the kernel still shares the CPU fairly, so a heartbeat can wait some milliseconds for the end of another
 // process's time slice. With RealTime it does not wait for ordinary processes.
 const (
-	Nice     Way = "nice"
-	RealTime Way = "realtime"
+	Nice     Policy = "nice"
+	RealTime Policy = "realtime"
 )
 
 // class is a thread's scheduling policy and priority (sched(7)).
@@ -55,7 +55,7 @@ var isRaised atomic.Bool
 // Raise raises the priority of every thread of the process. inForce describes the result for the log and the status:
 // "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
 // serves at normal priority. Call Raise once, before anything else in this package.
-func Raise(w Way) (inForce string, raised bool) {
+func Raise(w Policy) (inForce string, raised bool) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
 	defer Relax() // last, because a change of class resets the timer slack
 	if w != RealTime {

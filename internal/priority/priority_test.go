@@ -61,7 +61,7 @@ func TestMain(m *testing.M) {
 
 // raiseChild says what is in force: several threads exist before, and more are made
 // after.
-func raiseChild(w Way) string {
+func raiseChild(w Policy) string {
 	release := onThreads(8)
 	said, raised := Raise(w)
 	later := onThreads(8)

@@ -32,8 +32,8 @@ type Loop struct {
 	err        error         // of the last run
 	backoff    time.Duration // the wait after the last run; 0 if it succeeded
 	logged     time.Time     // when err was logged
-	mended     []time.Time   // start times of the last minute's runs that Mend asked for
-	mending    bool          // Mend has asked for a run that has not begun yet
+	repaired   []time.Time   // start times of the last minute's runs that Repair asked for
+	repairing  bool          // Repair has asked for a run that has not begun yet
 	undone     string        // what another program changed last
 }
 
@@ -116,14 +116,14 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 	}
 }
 
-// beginRun records that a run starts. A change that Mend reports from now on needs another run.
+// beginRun records that a run starts. A change that Repair reports from now on needs another run.
 func (l *Loop) beginRun() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.progressed = time.Now()
-	if l.mending {
-		l.mending = false
-		l.mended = append(l.mended, time.Now())
+	if l.repairing {
+		l.repairing = false
+		l.repaired = append(l.repaired, time.Now())
 	}
 }
 

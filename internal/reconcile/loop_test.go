@@ -98,26 +98,26 @@ func TestFailureIsRetriedWithBackoff(t *testing.T) {
 	})
 }
 
-// TestMendsAreAtOnceUntilTheyAreAFight has another program undo each run.
-func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
+// TestRepairsAreAtOnceUntilTheyAreAFight has another program undo each run.
+func TestRepairsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var peace atomic.Bool
 		var l *Loop
 		l, runs := start(t, func(int) error {
 			if !peace.Load() {
-				go l.Mend("ip rule 95")
+				go l.Repair("ip rule 95")
 			}
 			return nil
 		})
-		l.Mend("ip rule 95")
+		l.Repair("ip rule 95")
 		time.Sleep(50 * time.Millisecond)
 		synctest.Wait()
-		if len(*runs) != promptMends || l.Undone() != "" {
-			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), promptMends, l.Undone())
+		if len(*runs) != promptRepairs || l.Undone() != "" {
+			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), promptRepairs, l.Undone())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most := promptMends + 6 + int(time.Minute/maxMendDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
+		if most := promptRepairs + 6 + int(time.Minute/maxRepairDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
 			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.Undone())
 		}
 		peace.Store(true)
@@ -127,7 +127,7 @@ func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		if l.Undone() != "" {
 			t.Errorf("%q is still named", l.Undone())
 		}
-		l.Mend("ip rule 95")
+		l.Repair("ip rule 95")
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		if len(*runs) != before+1 {

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Places is a limited number of places for clients, which are identified by address.
-type Places struct {
+// Semaphore is a limited number of places for clients, which are identified by address.
+type Semaphore struct {
 	all, each int
 
 	mu    sync.Mutex
@@ -17,23 +17,23 @@ type Places struct {
 	freed chan struct{} // closed when a place becomes free
 }
 
-// New returns Places with a limit of all in total, and of each for one address.
-func New(all, each int) *Places {
-	return &Places{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
+// New returns Semaphore with a limit of all in total, and of each for one address.
+func New(all, each int) *Semaphore {
+	return &Semaphore{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
 }
 
-// Take takes a place until leave is called. It returns nil if none is free. Calling leave again has no effect.
-func (p *Places) Take(client netip.Addr) (leave func()) {
-	leave, _ = p.take(client.Unmap())
-	return leave
+// Acquire takes a place until leave is called. It returns nil if none is free. Calling leave again has no effect.
+func (p *Semaphore) Acquire(client netip.Addr) (release func()) {
+	release, _ = p.acquire(client.Unmap())
+	return release
 }
 
-// Wait is like Take, but waits for a free place. It returns nil if the context ends first.
-func (p *Places) Wait(ctx context.Context, client netip.Addr) (leave func()) {
+// Wait is like Acquire, but waits for a free place. It returns nil if the context ends first.
+func (p *Semaphore) Wait(ctx context.Context, client netip.Addr) (release func()) {
 	for {
-		leave, freed := p.take(client.Unmap())
-		if leave != nil {
-			return leave
+		release, freed := p.acquire(client.Unmap())
+		if release != nil {
+			return release
 		}
 		select {
 		case <-freed:
@@ -43,7 +43,7 @@ func (p *Places) Wait(ctx context.Context, client netip.Addr) (leave func()) {
 	}
 }
 
-func (p *Places) take(client netip.Addr) (leave func(), freed <-chan struct{}) {
+func (p *Semaphore) acquire(client netip.Addr) (release func(), freed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.taken >= p.all || p.from[client] >= p.each {
@@ -51,10 +51,10 @@ func (p *Places) take(client netip.Addr) (leave func(), freed <-chan struct{}) {
 	}
 	p.taken++
 	p.from[client]++
-	return sync.OnceFunc(func() { p.leave(client) }), nil
+	return sync.OnceFunc(func() { p.release(client) }), nil
 }
 
-func (p *Places) leave(client netip.Addr) {
+func (p *Semaphore) release(client netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken--

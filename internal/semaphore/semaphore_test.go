@@ -11,19 +11,19 @@ var greedy, modest = netip.MustParseAddr("198.51.100.7"), netip.MustParseAddr("1
 
 func TestOneClientLeavesPlacesToOthers(t *testing.T) {
 	p := New(3, 2)
-	first, second := p.Take(greedy), p.Take(netip.MustParseAddr("::ffff:198.51.100.7"))
-	if first == nil || second == nil || p.Take(greedy) != nil {
+	first, second := p.Acquire(greedy), p.Acquire(netip.MustParseAddr("::ffff:198.51.100.7"))
+	if first == nil || second == nil || p.Acquire(greedy) != nil {
 		t.Fatal("one client has not just its two places")
 	}
-	if p.Take(modest) == nil {
+	if p.Acquire(modest) == nil {
 		t.Error("another has none")
 	}
-	if p.Take(netip.MustParseAddr("198.51.100.9")) != nil {
+	if p.Acquire(netip.MustParseAddr("198.51.100.9")) != nil {
 		t.Error("there are more places than three")
 	}
 	first()
 	first()
-	if p.Take(greedy) == nil || p.Take(greedy) != nil {
+	if p.Acquire(greedy) == nil || p.Acquire(greedy) != nil {
 		t.Error("who left one place has not just one more")
 	}
 }
@@ -31,7 +31,7 @@ func TestOneClientLeavesPlacesToOthers(t *testing.T) {
 func TestAPlaceIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(9, 1)
-		leave := p.Take(greedy)
+		release := p.Acquire(greedy)
 		got := make(chan bool, 1)
 		wait := func(ctx context.Context) { got <- p.Wait(ctx, greedy) != nil }
 		go wait(t.Context())
@@ -39,7 +39,7 @@ func TestAPlaceIsWaitedFor(t *testing.T) {
 		if len(got) > 0 {
 			t.Fatal("nobody has left")
 		}
-		leave()
+		release()
 		if !<-got {
 			t.Error("a place that is free is not given")
 		}

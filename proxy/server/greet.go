@@ -36,7 +36,7 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 func (s *Server) greet(c *pendingClient) error {
 	conn := c.conn.socket
 	b := &peekedConn{conn, make([]byte, 1)}
-	leave := s.greeted.Take(c.from.Addr())
+	leave := s.greeted.Acquire(c.from.Addr())
 	if leave == nil {
 		_ = conn.SetReadDeadline(time.Now().Add(overflowTimeout))
 		_, _ = io.ReadFull(conn, b.first) // a silent client is refused in HTTP
@@ -81,7 +81,7 @@ func (s *Server) admit(client netip.Addr, user, password string) *proxy.Refusal 
 	if user == "" && password == "" {
 		return proxy.Refuse(proxy.Unknown, "Proxy Authentication Required: configure the client with a user name and password for this proxy")
 	}
-	leave := s.guesses.Take(client)
+	leave := s.guesses.Acquire(client)
 	if leave == nil {
 		ctx, cancel := context.WithTimeout(s.ended, greetTimeout/2)
 		defer cancel()

@@ -39,8 +39,8 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Door is a listener for clients.
-type Door struct {
+// Listener is a listener for clients.
+type Listener struct {
 	net.Listener
 	// To is the fixed target of all its clients; nil: each client names its own.
 	To *proxy.Target
@@ -70,8 +70,8 @@ type Server struct {
 	cfg      Config
 	records  records
 	metrics  *metrics
-	greeted  *semaphore.Places
-	guesses  *semaphore.Places
+	greeted  *semaphore.Semaphore
+	guesses  *semaphore.Semaphore
 	clients  sync.WaitGroup
 	forwards sync.Map // the open tunnels of forwards
 	excluded exclusions
@@ -99,18 +99,18 @@ func New(cfg Config) *Server {
 // Stopping reports whether the proxy is shutting down, so that new clients should go elsewhere.
 func (s *Server) Stopping() bool { return s.stopping.Load() }
 
-// Run accepts clients at all doors until Linger after the context ends. Then it waits for the open tunnels, and closes
+// Run accepts clients at all listeners until Linger after the context ends. Then it waits for the open tunnels, and closes
 // those that are left after Drain.
-func (s *Server) Run(ctx context.Context, doors ...Door) {
+func (s *Server) Run(ctx context.Context, listeners ...Listener) {
 	defer s.end()
 	var accepting sync.WaitGroup
-	for _, d := range doors {
+	for _, d := range listeners {
 		accepting.Go(func() { s.accept(d) })
 	}
 	<-ctx.Done()
 	s.stopping.Store(true)
 	time.Sleep(s.cfg.Linger)
-	for _, d := range doors {
+	for _, d := range listeners {
 		d.Close()
 	}
 	accepting.Wait()
@@ -121,7 +121,7 @@ func (s *Server) Run(ctx context.Context, doors ...Door) {
 	s.clients.Wait()
 }
 
-func (s *Server) accept(d Door) {
+func (s *Server) accept(d Listener) {
 	for {
 		conn, err := d.Accept()
 		switch {

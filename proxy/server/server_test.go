@@ -87,20 +87,20 @@ func start(t *testing.T, change func(*Config), forwards ...proxy.Target) *bench 
 		t.Fatal(err)
 	}
 	b.addr, b.Server = door.Addr().String(), New(cfg)
-	doors := []Door{{Listener: door}}
+	listeners := []Listener{{Listener: door}}
 	for _, to := range forwards {
 		door, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		b.forward = door.Addr().String()
-		doors = append(doors, Door{door, &to})
+		listeners = append(listeners, Listener{door, &to})
 	}
 	var ctx context.Context
 	ctx, b.stop = context.WithCancel(context.Background())
 	go func() {
 		defer close(b.stopped)
-		b.Run(ctx, doors...)
+		b.Run(ctx, listeners...)
 	}()
 	t.Cleanup(func() {
 		b.stop()

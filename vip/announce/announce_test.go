@@ -70,10 +70,10 @@ func TestOneFrameAnnouncesACloudVIP(t *testing.T) {
 	s := stations(t, addr, "a", "b")
 	a, b := s["a"], s["b"]
 	b.Sh(t, "sysctl -qw net.ipv4.neigh.eth0.locktime=100000 && ip neigh add "+addr.String()+" dev eth0 lladdr 02:00:00:00:00:99 nud reachable")
-	ends, err := a.Ends(vip.VIP{Addr: addr, Interface: "eth0", Routed: true, Cloud: true})
+	interfaceAddrs, err := a.InterfaceAddrs(vip.VIP{Addr: addr, Interface: "eth0", Routed: true, Cloud: true})
 	ethernet.Must(t, err)
 	frames := 0
-	ethernet.Must(t, a.Announce(ends[0], func() bool { frames++; return true }))
+	ethernet.Must(t, a.Announce(interfaceAddrs[0], func() bool { frames++; return true }))
 	ethernet.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
 	if frames != 1 {
 		t.Errorf("the announcement has %d frames", frames)
@@ -196,10 +196,10 @@ func TestClaimAnnouncesBeforeItReturns(t *testing.T) {
 	ethernet.Must(t, a.fence.Renew(only, time.Minute))
 	ethernet.Must(t, a.say.Claim(v))
 	ethernet.Must(t, a.say.Release(v))
-	ends, err := a.Ends(v)
+	interfaceAddrs, err := a.InterfaceAddrs(v)
 	ethernet.Must(t, err)
 	const marker = 26
-	ethernet.Must(t, a.Send(ends[0].Index, layer2.ARP(marker, ends[0].MAC, addr, nil, addr)))
+	ethernet.Must(t, a.Send(interfaceAddrs[0].Index, layer2.ARP(marker, interfaceAddrs[0].MAC, addr, nil, addr)))
 	for _, want := range []byte{layer2.Request, layer2.Reply, marker} {
 		buf := make([]byte, 64)
 		_, _, err := ears.ReadFrom(buf)

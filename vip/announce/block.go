@@ -32,12 +32,12 @@ type Block struct {
 
 	probed map[netip.Addr]bool // only Probe uses it
 
-	mu        sync.Mutex
-	use       vip.BlockUse
-	onLink    bool
-	end       *layer2.End // nil unless the VIP is claimed
-	claimedAt time.Time
-	rivals    map[netip.Addr]rival
+	mu            sync.Mutex
+	use           vip.BlockUse
+	onLink        bool
+	interfaceAddr *layer2.InterfaceAddr // nil unless the VIP is claimed
+	claimedAt     time.Time
+	rivals        map[netip.Addr]rival
 }
 
 // rival is another host that uses an address of the block.
@@ -105,10 +105,10 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 		return
 	}
 	b.mu.Lock()
-	end, claimedAt := b.end, b.claimedAt
+	interfaceAddr, claimedAt := b.interfaceAddr, b.claimedAt
 	contested := slices.SortedFunc(maps.Keys(b.rivals), netip.Addr.Compare)
 	b.mu.Unlock()
-	if end == nil || time.Since(claimedAt) <= rivalsAfter {
+	if interfaceAddr == nil || time.Since(claimedAt) <= rivalsAfter {
 		return
 	}
 	addrs := slices.DeleteFunc(slices.Clone(sample), func(a netip.Addr) bool { return b.probed[a] })
@@ -118,7 +118,7 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 	host := b.announcer.host
 	for _, a := range cluster.SortedAddrs(addrs) {
-		host.InTurn(ctx, *end, 1, func() { b.probed[a] = host.ProbeFor(*end, a) == nil })
+		host.InTurn(ctx, *interfaceAddr, 1, func() { b.probed[a] = host.ProbeFor(*interfaceAddr, a) == nil })
 	}
 }
 
@@ -151,11 +151,11 @@ func (b *Block) listen(context.Context) error {
 	case b.changed <- struct{}{}:
 	default:
 	}
-	ends, err := host.Ends(v)
+	interfaceAddrs, err := host.InterfaceAddrs(v)
 	if err != nil {
 		return err
 	}
-	if outside := ends[len(ends)-1]; b.listener == nil || !b.listener.Listens(outside) {
+	if outside := interfaceAddrs[len(interfaceAddrs)-1]; b.listener == nil || !b.listener.Listens(outside) {
 		b.stopListening()
 		listener, err := host.ListenBlock(outside, v.Block)
 		if err != nil {
@@ -178,24 +178,24 @@ func (b *Block) stopListening() {
 // answer serves until the listener is closed.
 func (b *Block) answer(l *layer2.BlockListener) {
 	for q, err := l.Next(); err == nil; q, err = l.Next() {
-		if end := b.hear(q); end != nil && b.announcer.fence.Open(end.Addr) {
+		if interfaceAddr := b.hear(q); interfaceAddr != nil && b.announcer.fence.Open(interfaceAddr.Addr) {
 			if q.From.Is6() { // the kernel learns from ARP requests for addresses that it does not have
-				_ = b.announcer.host.Learn(*end, q) // fails if there is no entry
+				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
-			_ = b.announcer.host.Answer(*end, q) // the neighbour asks again
+			_ = b.announcer.host.Answer(*interfaceAddr, q) // the neighbour asks again
 			// The kernel sends an answer to another subnet through a router, and the neighbour discards it (RFC 4861, section 7.1.2).
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {
-				_ = b.announcer.host.AnnounceFor(*end, q.For, 0)
+				_ = b.announcer.host.AnnounceFor(*interfaceAddr, q.For, 0)
 			}
 		}
 	}
 }
 
 // hear takes note of a rival, and returns the VIP's end if the query needs an answer.
-func (b *Block) hear(q layer2.Query) *layer2.End {
+func (b *Block) hear(q layer2.Query) *layer2.InterfaceAddr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.end == nil || bytes.Equal(q.MAC, b.end.MAC) {
+	if b.interfaceAddr == nil || bytes.Equal(q.MAC, b.interfaceAddr.MAC) {
 		return nil
 	}
 	if b.use.Has(q.From) && time.Since(b.claimedAt) > rivalsAfter {
@@ -204,13 +204,13 @@ func (b *Block) hear(q layer2.Query) *layer2.End {
 	if !b.use.Has(q.For) {
 		return nil
 	}
-	return b.end
+	return b.interfaceAddr
 }
 
-func (b *Block) setEnd(e *layer2.End) {
+func (b *Block) setInterfaceAddr(e *layer2.InterfaceAddr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.end = e
+	b.interfaceAddr = e
 	b.claimedAt = time.Now()
 	clear(b.rivals)
 }

@@ -21,20 +21,20 @@ func (a *Announcer) announceNewMACs() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, c := range a.claims {
-		ends, err := a.host.Ends(c.vip)
+		interfaceAddrs, err := a.host.InterfaceAddrs(c.vip)
 		if err != nil {
 			continue // a missing interface is reported elsewhere
 		}
-		for _, e := range ends {
+		for _, e := range interfaceAddrs {
 			if err := a.startAnswering(e); err != nil {
 				a.log.Warn("cannot answer ARP or NDP for the VIP", "vip", c.vip.Addr, "error", err)
 			}
 		}
-		if slices.EqualFunc(ends, c.ends, func(a, b layer2.End) bool { return bytes.Equal(a.MAC, b.MAC) }) {
+		if slices.EqualFunc(interfaceAddrs, c.interfaceAddrs, func(a, b layer2.InterfaceAddr) bool { return bytes.Equal(a.MAC, b.MAC) }) {
 			continue
 		}
 		a.log.Info("the MAC address of the VIP's interface changed, announcing the VIP again", "vip", c.vip.Addr, "interface", c.vip.Interface)
 		a.stopAnnouncing(c.vip)
-		a.startAnnouncing(c.vip, ends)
+		a.startAnnouncing(c.vip, interfaceAddrs)
 	}
 }

@@ -13,12 +13,12 @@ import (
 type responder struct {
 	listener *layer2.BlockListener
 
-	mu  sync.Mutex  // held while an answer is sent
-	end *layer2.End // nil unless the address is claimed
+	mu            sync.Mutex            // held while an answer is sent
+	interfaceAddr *layer2.InterfaceAddr // nil unless the address is claimed
 }
 
 // startAnswering answers for the end until stopAnswering. The caller holds mu.
-func (a *Announcer) startAnswering(e layer2.End) (err error) {
+func (a *Announcer) startAnswering(e layer2.InterfaceAddr) (err error) {
 	if len(e.MAC) != 6 {
 		return nil // no Ethernet: no neighbour asks on such a link
 	}
@@ -28,7 +28,7 @@ func (a *Announcer) startAnswering(e layer2.End) (err error) {
 			return err
 		}
 	}
-	r.setEnd(&e)
+	r.setInterfaceAddr(&e)
 	r.listener.Leave() // no switch notices, because the listener for conflicts stays in the group
 	return r.listener.Join([]netip.Addr{e.Addr})
 }
@@ -37,13 +37,13 @@ func (a *Announcer) startAnswering(e layer2.End) (err error) {
 func (a *Announcer) stopAnswering(addrs []netip.Addr) {
 	for _, addr := range addrs {
 		if r := a.responders[addr]; r != nil {
-			r.setEnd(nil)
+			r.setInterfaceAddr(nil)
 		}
 	}
 }
 
 // openResponder replaces the responder of the end's address.
-func (a *Announcer) openResponder(e layer2.End) (*responder, error) {
+func (a *Announcer) openResponder(e layer2.InterfaceAddr) (*responder, error) {
 	listener, err := a.host.ListenBlock(e, netip.PrefixFrom(e.Addr, e.Addr.BitLen()))
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (a *Announcer) closeResponder(addr netip.Addr) {
 func (a *Announcer) respond(r *responder) {
 	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
 		r.mu.Lock()
-		e := r.end
+		e := r.interfaceAddr
 		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.Open(e.Addr)
 		if answers {
 			_ = a.host.Answer(*e, q) // the neighbour asks again
@@ -78,8 +78,8 @@ func (a *Announcer) respond(r *responder) {
 	}
 }
 
-func (r *responder) setEnd(e *layer2.End) {
+func (r *responder) setInterfaceAddr(e *layer2.InterfaceAddr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.end = e
+	r.interfaceAddr = e
 }

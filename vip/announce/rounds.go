@@ -29,9 +29,9 @@ func (b *Block) RoundTakes() time.Duration {
 
 // announce announces the addresses in rounds until the context ends. An address that comes into use is announced at once,
 // because a neighbour may still have an earlier holder's MAC for it.
-func (b *Block) announce(ctx context.Context, e layer2.End) {
-	b.setEnd(&e)
-	defer b.setEnd(nil)
+func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
+	b.setInterfaceAddr(&e)
+	defer b.setInterfaceAddr(nil)
 	for round := 0; ctx.Err() == nil; round++ {
 		told := b.announceNew(ctx, e, round, nil)
 		pause := roundEvery
@@ -51,7 +51,7 @@ func (b *Block) announce(ctx context.Context, e layer2.End) {
 }
 
 // announceNew announces the addresses in use that are not among the sorted told. It returns all in use, sorted.
-func (b *Block) announceNew(ctx context.Context, e layer2.End, round int, told []netip.Addr) []netip.Addr {
+func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round int, told []netip.Addr) []netip.Addr {
 	all := b.inUse()
 	var failure error
 	paced(ctx, b.vip.AnnouncingTakes(1), slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {

@@ -41,9 +41,9 @@ func TestOnlyAnAbandonedFenceIsRemoved(t *testing.T) {
 			}
 			ethernet.Must(t, next.fence.Stop())
 
-			ends, err := gateway.Ends(vip.VIP{Addr: old, Interface: "eth0"})
+			interfaceAddrs, err := gateway.InterfaceAddrs(vip.VIP{Addr: old, Interface: "eth0"})
 			ethernet.Must(t, err)
-			ethernet.Must(t, gateway.Add(ends[0]))
+			ethernet.Must(t, gateway.Add(interfaceAddrs[0]))
 			stays("the dead gateway's address is left")
 			_, err = agent.Reap([]netip.Addr{old})
 			ethernet.Must(t, err)

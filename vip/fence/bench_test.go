@@ -77,7 +77,7 @@ func BenchmarkExpiry(b *testing.B) {
 	a.install(b)
 	a.Sh(b, "ip addr add 192.0.2.10/32 dev eth0")
 	ears := asker.Hear(b, unix.ETH_P_ARP)
-	at, err := asker.Ends(v)
+	at, err := asker.InterfaceAddrs(v)
 	ethernet.Must(b, err)
 	ask := layer2.ARP(layer2.Request, at[0].MAC, netip.MustParseAddr("192.0.2.2"), nil, addr)
 	var took []time.Duration

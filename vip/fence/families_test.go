@@ -20,7 +20,7 @@ import (
 
 var six = netip.MustParseAddr("2001:db8:2::10")
 
-func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
+func TestTheFenceOfOneFamilyIsRepairedWithoutTheOther(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
 	ethernet.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
 	for lost, other := range map[netip.Addr]netip.Addr{addr: six, six: addr} {
@@ -33,7 +33,7 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 			return a.Sh(t, "nft --handle list table "+layer2.FamilyOf(other).NFT.String()+" sally_fence | head -1")
 		}
 		before := intact()
-		ethernet.Must(t, a.fence.Mend(t.Context()))
+		ethernet.Must(t, a.fence.Repair(t.Context()))
 		if intact() != before {
 			t.Errorf("the intact table of %s was replaced", other)
 		}
@@ -49,10 +49,10 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 func TestTheFenceStopsALateNeighbourAdvertisement(t *testing.T) {
 	a := stations(t, six, "a")["a"]
 	a.install(t)
-	ends, err := a.Ends(vip.VIP{Addr: six, Interface: "eth0"})
+	interfaceAddrs, err := a.InterfaceAddrs(vip.VIP{Addr: six, Interface: "eth0"})
 	ethernet.Must(t, err)
-	ethernet.Must(t, a.Add(ends[0]))
-	late := func() error { return a.Announce(ends[0], func() bool { return true }) }
+	ethernet.Must(t, a.Add(interfaceAddrs[0]))
+	late := func() error { return a.Announce(interfaceAddrs[0], func() bool { return true }) }
 	if err := late(); !errors.Is(err, unix.EPERM) {
 		t.Errorf("announced behind a closed fence (%v)", err)
 	}

@@ -54,11 +54,11 @@ func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
 	}
 
 	a.Sh(t, "nft flush ruleset")
-	ethernet.Must(t, a.fence.Mend(t.Context()))
+	ethernet.Must(t, a.fence.Repair(t.Context()))
 	answers("mended", false)
 	a.Sh(t, "nft flush ruleset")
 	_ = a.fence.Renew(only, 10*time.Second) // fails without the tables
-	ethernet.Must(t, a.fence.Mend(t.Context()))
+	ethernet.Must(t, a.fence.Repair(t.Context()))
 	answers("mended after a lease began", true)
 	ethernet.Must(t, a.fence.Close(only))
 	ethernet.Must(t, a.fence.Remove())

@@ -47,7 +47,7 @@ func TestOnlyOurAddressesAreReapedWithoutAProtocol(t *testing.T) {
 func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
 	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		a := stations(t, "a")["a"]
-		ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
+		ethernet.Must(t, a.Add(a.interfaceAddr(t, vip.VIP{Addr: addr, Interface: "eth0"})))
 		all, err := a.addresses()
 		ethernet.Must(t, err)
 		ours := slices.DeleteFunc(all, func(have address) bool {
@@ -75,13 +75,13 @@ func TestOurs(t *testing.T) {
 
 func TestAnAddressThatIsGoneIsRemovedWithoutError(t *testing.T) {
 	a := stations(t, "a")["a"]
-	ethernet.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: a.end(t, v).Index}))
+	ethernet.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: a.interfaceAddr(t, v).Index}))
 	ethernet.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: 4711}))
 }
 
 func TestReapAtStart(t *testing.T) {
 	a := stations(t, "a")["a"]
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	next, err := OpenAt(a.Handle) // the process after a kill -9
 	ethernet.Must(t, err)
 	defer next.Close()
@@ -98,11 +98,11 @@ func TestReapAtStart(t *testing.T) {
 func TestAnInterfaceWithoutIPv6IsNamedWithTheCure(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1")
-	err := a.Add(a.end(t, vip.VIP{Addr: netip.MustParseAddr("2001:db8:2::10"), Interface: "eth0"}))
+	err := a.Add(a.interfaceAddr(t, vip.VIP{Addr: netip.MustParseAddr("2001:db8:2::10"), Interface: "eth0"}))
 	if err == nil || !strings.Contains(err.Error(), "net.ipv6.conf.eth0.disable_ipv6") {
 		t.Errorf("added: %v", err)
 	}
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 }
 
 // What a neighbour sends at the first announcement would be lost.
@@ -122,7 +122,7 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 			}
 		}()
 		for range 50 {
-			ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
+			ethernet.Must(t, a.Add(a.interfaceAddr(t, vip.VIP{Addr: addr, Interface: "eth0"})))
 			routes, err := a.links.RouteGet(addr.AsSlice())
 			ethernet.Must(t, err)
 			if routes[0].Type != unix.RTN_LOCAL {
@@ -141,7 +141,7 @@ func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
 	v := vip.VIP{Addr: netip.MustParseAddr("2001:db8:1::10"), Interface: "eth0", Routed: true}
 	routes := func() string { return strings.TrimSpace(a.Sh(t, "ip -6 route show "+v.Addr.String())) }
 	a.SetLease(time.Hour)
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	if routes() == "" {
 		t.Fatal("the VIP has no prefix route")
 	}
@@ -155,7 +155,7 @@ func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
 func TestARoutedVIPHasTheScopeNowhereBesideCilium(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "ip link add cilium_host type bridge")
-	ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
 	if got := a.Sh(t, "ip -o addr show dev eth0 to "+addr.String()); !strings.Contains(got, "scope nowhere") {
 		t.Errorf("the address is %q", got)
 	}

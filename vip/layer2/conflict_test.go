@@ -19,7 +19,7 @@ func testProbeFindsAnotherHolder(t *testing.T, addr netip.Addr) {
 	s := stations(t, "a", "b")
 	a, b := s["a"], s["b"]
 	b.Put(t, addr)
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	got, answered, err := a.Probe(t.Context(), v, 10*time.Second)
 	if err != nil || !answered || got.MAC.String() != b.MAC {
 		t.Errorf("probe: %+v, %v, %v; want %s", got, answered, err, b.MAC)
@@ -44,7 +44,7 @@ func TestAnAnnouncementHidesNoAnswer(t *testing.T) {
 		heard, done := make(chan Conflict, 8), make(chan error)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c }) }()
-		b.Says(t, ethernet.Announcement(addr, b.end(t, v).MAC))
+		b.Says(t, ethernet.Announcement(addr, b.interfaceAddr(t, v).MAC))
 		if c := await.From(t, heard); c.Answered {
 			t.Errorf("an announcement is taken for an answer: %+v", c)
 		}
@@ -73,12 +73,12 @@ func testConflictsAreReportedOncePerMAC(t *testing.T, addr netip.Addr) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c.MAC.String() }) }()
-	echo := ethernet.Announcement(addr, a.end(t, v).MAC)
+	echo := ethernet.Announcement(addr, a.interfaceAddr(t, v).MAC)
 	copy(echo[6:], []byte{2, 0, 0, 0, 0, 9}) // a's own claim as a switch or a bond sends it back
 	s["b"].Says(t, echo)
 	for range 5 { // a fights: own frames and repeats are no news
 		for _, name := range []string{"a", "b", "c"} {
-			s[name].Says(t, ethernet.Announcement(addr, s[name].end(t, v).MAC))
+			s[name].Says(t, ethernet.Announcement(addr, s[name].interfaceAddr(t, v).MAC))
 		}
 	}
 	ethernet.Eventually(t, "both foreign MACs", func() bool { return len(heard) >= 2 })
@@ -104,8 +104,8 @@ func TestTheHostsOwnSecondCardIsNoOtherOwner(t *testing.T) {
 	a, b := s["a"], s["b"]
 	a.Bridge.Sh(t, "ip link add ua2 type veth peer name eth1 netns "+a.NS.Name+" && ip link set ua2 master br0 up")
 	a.Sh(t, "ip link set eth1 up && ip addr add 192.0.2.101/24 dev eth1")
-	ethernet.Must(t, a.Add(a.end(t, v)))
-	ears, err := a.listen(a.end(t, v))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
+	ears, err := a.listen(a.interfaceAddr(t, v))
 	ethernet.Must(t, err)
 	defer ears.Close()
 	if got, answered, err := a.Probe(t.Context(), v, time.Second); err != nil || answered {

@@ -23,7 +23,7 @@ const (
 // later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between
 // would be lost. cleanUp removes our route if the kernel's appears within
 // localRouteTimeout. Otherwise ours is removed by Prolong, or with the address.
-func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
+func (h *Host) addEarlyRoute(e InterfaceAddr) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
 		if errors.Is(err, unix.EACCES) {
@@ -41,7 +41,7 @@ func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 }
 
 // retireEarlyRoute removes our route if the kernel has added its own, and reports whether the kernel has.
-func (h *Host) retireEarlyRoute(e End) bool {
+func (h *Host) retireEarlyRoute(e InterfaceAddr) bool {
 	routes, err := h.links.RouteGet(e.Addr.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL || routes[0].Protocol != unix.RTPROT_KERNEL {
 		return false

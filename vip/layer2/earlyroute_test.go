@@ -14,7 +14,7 @@ import (
 func TestProlongRemovesTheEarlyRouteThatASlowKernelLeaves(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.SetLease(time.Hour)
-	e := a.end(t, v)
+	e := a.interfaceAddr(t, v)
 	e.Addr = netip.MustParseAddr("2001:db8:2::10")
 	e.Routed = true
 	ethernet.Must(t, a.Add(e))

@@ -35,7 +35,7 @@ func heldDeviceName(vrf int) string {
 }
 
 // placed returns the end with the device that gets its address.
-func (h *Host) placed(e End) (End, error) {
+func (h *Host) placed(e InterfaceAddr) (InterfaceAddr, error) {
 	if e.PrefixRoute {
 		return e, nil // BGP speakers watch that interface
 	}

@@ -11,7 +11,7 @@ import (
 // Learn corrects the neighbour entry of a query's sender, as the kernel does when it answers (RFC 826, and RFC 4861,
 // section 7.2.3). Otherwise the packets to a replaced node or router would go to the old MAC until the entry fails.
 // It creates no entry, and leaves static entries and those of a control plane alone.
-func (h *Host) Learn(e End, q Query) error {
+func (h *Host) Learn(e InterfaceAddr, q Query) error {
 	if q.impliedMAC {
 		return nil
 	}

@@ -24,7 +24,7 @@ func TestOnlyAStatedMACCorrectsADynamicEntry(t *testing.T) {
 	} {
 		from = from.Next()
 		a.Sh(t, "ip neigh add "+from.String()+" dev eth0 lladdr 02:00:00:00:99:01 "+c.entry)
-		ethernet.Must(t, a.Learn(a.end(t, v), Query{From: from, MAC: newMAC, impliedMAC: c.implied}))
+		ethernet.Must(t, a.Learn(a.interfaceAddr(t, v), Query{From: from, MAC: newMAC, impliedMAC: c.implied}))
 		if got := a.Sh(t, "ip neigh show nud all to "+from.String()); strings.Contains(got, newMAC.String()) != c.corrects {
 			t.Errorf("%+v: the entry is %s", c, got)
 		}

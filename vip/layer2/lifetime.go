@@ -21,7 +21,7 @@ const (
 // SetLease gives routed VIPs a lifetime of the lease and two seconds. Call it before Add.
 func (h *Host) SetLease(lease time.Duration) { h.routedLifetime = uint32(lease/time.Second) + 2 }
 
-func (h *Host) lifetime(e End) (seconds uint32) {
+func (h *Host) lifetime(e InterfaceAddr) (seconds uint32) {
 	if e.Routed {
 		return h.routedLifetime
 	}
@@ -29,7 +29,7 @@ func (h *Host) lifetime(e End) (seconds uint32) {
 }
 
 // ProlongEvery returns how often the end needs Prolong.
-func (e End) ProlongEvery() time.Duration {
+func (e InterfaceAddr) ProlongEvery() time.Duration {
 	if e.Routed {
 		return 500 * time.Millisecond
 	}
@@ -38,7 +38,7 @@ func (e End) ProlongEvery() time.Duration {
 
 // Prolong restarts the lifetime of an address. It also deletes a routed VIP's neighbour entry, or this host would relay to
 // an earlier holder after this process's death. Add leaves the entry, because packets that are already routed still need it.
-func (h *Host) Prolong(e End) error {
+func (h *Host) Prolong(e InterfaceAddr) error {
 	at, err := h.placed(e)
 	if err != nil {
 		return err
@@ -55,7 +55,7 @@ func (h *Host) Prolong(e End) error {
 	return h.forgetNeighbour(e)
 }
 
-func (h *Host) restartLifetime(at End) error {
+func (h *Host) restartLifetime(at InterfaceAddr) error {
 	if err := h.put(at, unix.NLM_F_REPLACE); err != nil {
 		return fmt.Errorf("renew the lifetime of %s on %s: %w", at.Addr, at.Interface, err)
 	}

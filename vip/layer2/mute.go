@@ -34,7 +34,7 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 
 // NeedsAnswer reports whether a neighbour's request for the end's address is left to this process. By default the kernel
 // answers ARP for the addresses of all devices. With strict ARP, and in IPv6, it answers only for the interface's own.
-func (h *Host) NeedsAnswer(e End) bool {
+func (h *Host) NeedsAnswer(e InterfaceAddr) bool {
 	if e.Addr.Is6() {
 		return !e.PrefixRoute
 	}

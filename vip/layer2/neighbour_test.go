@@ -24,7 +24,7 @@ func inEthernetFrame(m message, mac net.HardwareAddr) []byte {
 func FuzzWhatHostsSay(f *testing.F) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	for _, a := range []netip.Addr{addr, netip.MustParseAddr("2001:db8:2::10")} {
-		for _, m := range neighbourProtocolOf(a).announcement(End{Addr: a, MAC: mac}) {
+		for _, m := range neighbourProtocolOf(a).announcement(InterfaceAddr{Addr: a, MAC: mac}) {
 			f.Add(inEthernetFrame(m, mac))
 			f.Add(inEthernetFrame(m, mac)[:41])
 		}
@@ -35,7 +35,7 @@ func FuzzWhatHostsSay(f *testing.F) {
 			if !ok {
 				continue
 			}
-			for _, m := range s.announcement(End{Addr: c.addr, MAC: c.mac}) {
+			for _, m := range s.announcement(InterfaceAddr{Addr: c.addr, MAC: c.mac}) {
 				if again, ok := s.parse(inEthernetFrame(m, c.mac)); !ok || again.addr != c.addr || !bytes.Equal(again.mac, c.mac) {
 					t.Fatalf("%+v written and read again is %+v", c, again)
 				}

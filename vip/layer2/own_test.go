@@ -17,7 +17,7 @@ ip addr add 192.0.2.20/32 dev eth0 && ip addr add 192.0.2.21/24 dev eth0 && ip a
 ip route add default via 192.0.2.254 && ip route add 203.0.113.0/24 via 192.0.2.23
 ip addr add 2001:db8:9::7/128 dev cloud && ip addr add 2001:db8:2::20/128 dev eth0 && ip addr add 2001:db8:2::50/128 dev eth0 valid_lft 9999 preferred_lft 9999
 ip route add default via 2001:db8:2::fe && ip route add 2001:db8:5::/64 via 2001:db8:2::23`)
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	var all []netip.Addr
 	for _, s := range []string{"192.0.2.1", "192.0.2.10", "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23", "192.0.2.101", "192.0.2.254", "198.51.100.7",
 		"2001:db8:2::1", "2001:db8:2::20", "2001:db8:2::23", "2001:db8:2::50", "2001:db8:2::fe", "2001:db8:9::7"} {

@@ -29,7 +29,7 @@ func (h *Host) paceOf(index int) *pace {
 
 // InTurn calls send when the end's interface has room for that many more ARP frames, unless the context ends first.
 // Neighbour discovery and the segment of routed VIPs pass no ARP inspection, and do not wait.
-func (h *Host) InTurn(ctx context.Context, e End, frames int, send func()) {
+func (h *Host) InTurn(ctx context.Context, e InterfaceAddr, frames int, send func()) {
 	if e.Addr.Is6() || e.Routed {
 		send()
 		return

@@ -35,7 +35,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 }
 
 // addressBeside returns this host's IPv4 address in the subnet of the end, or 0.0.0.0.
-func (h *Host) addressBeside(e End) netip.Addr {
+func (h *Host) addressBeside(e InterfaceAddr) netip.Addr {
 	all, _ := h.Interfaces() // 0.0.0.0 works too
 	for _, i := range all {
 		for _, p := range i.Prefixes {

@@ -45,9 +45,9 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 	ethernet.Must(t, err)
 	defer agent.Stop()
 	claim := func() {
-		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
+		interfaceAddrs, err := h.InterfaceAddrs(vip.VIP{Addr: addr, Interface: "eth0"})
 		ethernet.Must(t, err)
-		ethernet.Must(t, h.Add(ends[0]))
+		ethernet.Must(t, h.Add(interfaceAddrs[0]))
 	}
 	ethernet.Must(t, holder.Install(t.Context(), only, time.Minute))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -102,10 +102,10 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	h, err := layer2.OpenAt(ethernet.New(t, "a")["a"].Handle)
 	ethernet.Must(t, err)
 	defer h.Close()
-	ends, err := h.Ends(vip.VIP{Addr: open.addr, Interface: "eth0", Routed: true})
+	interfaceAddrs, err := h.InterfaceAddrs(vip.VIP{Addr: open.addr, Interface: "eth0", Routed: true})
 	ethernet.Must(t, err)
 	h.SetLease(time.Hour)
-	ethernet.Must(t, h.Add(ends[0]))
+	ethernet.Must(t, h.Add(interfaceAddrs[0]))
 	listings := 0
 	vips := func() []netip.Addr {
 		listings++
@@ -115,7 +115,7 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- layer2.NewReaper(h, open, vips, slog.New(slog.DiscardHandler)).Run(ctx) }()
 	for range 30 {
-		ethernet.Must(t, h.Prolong(ends[0]))
+		ethernet.Must(t, h.Prolong(interfaceAddrs[0]))
 		before := open.reads.Load()
 		ethernet.Eventually(t, "the fence is read again", func() bool { return open.reads.Load() > before })
 	}

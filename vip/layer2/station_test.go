@@ -35,11 +35,11 @@ func stations(t *testing.T, names ...string) map[string]station {
 	return out
 }
 
-func (s station) end(t *testing.T, v vip.VIP) End {
+func (s station) interfaceAddr(t *testing.T, v vip.VIP) InterfaceAddr {
 	t.Helper()
-	ends, err := s.Ends(v)
+	interfaceAddrs, err := s.InterfaceAddrs(v)
 	ethernet.Must(t, err)
-	return ends[0]
+	return interfaceAddrs[0]
 }
 
 func nobody(netip.Addr) error { return nil }

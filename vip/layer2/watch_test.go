@@ -77,7 +77,7 @@ func TestChangesOfNextHopsAreSignalled(t *testing.T) {
 	a.Sh(t, "sysctl -qw net.ipv4.nexthop_compat_mode=0 && ip nexthop add id 7 via 192.0.2.253 dev eth0 && ip route add default nhid 7")
 	claims := a.Changes(t.Context(), Claims)
 	await.From(t, claims)
-	ethernet.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	await.From(t, claims) // the subscription has begun
 	for _, c := range []struct {
 		command string

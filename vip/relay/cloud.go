@@ -49,12 +49,12 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 		elements[wire.IP(a.Is6())] = append(elements[wire.IP(a.Is6())], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
 	}
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
-		tx.AddSet(standingTable, nodesOf(ip))
-		tx.AddElements(standingTable, nodesOf(ip), elements[ip]...)
+		tx.AddSet(routedRelayTable, nodesOf(ip))
+		tx.AddElements(routedRelayTable, nodesOf(ip), elements[ip]...)
 		addrs := setOf("node-addresses", ip) // Linux 6.1 cannot test whether a map has a key
-		tx.AddSet(standingTable, addrs)
+		tx.AddSet(routedRelayTable, addrs)
 		for _, e := range elements[ip] {
-			tx.AddElements(standingTable, addrs, wire.Element{Key: e.Key})
+			tx.AddElements(routedRelayTable, addrs, wire.Element{Key: e.Key})
 		}
 	}
 }

@@ -33,7 +33,7 @@ type familyRelay struct {
 	log    *slog.Logger
 
 	mu         sync.Mutex
-	nft        *nft.Keeper
+	nft        *nft.TableReconciler
 	gateways   []netip.Addr        // the elements of gatewaysSet
 	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
 	users      int
@@ -46,7 +46,7 @@ type familyRelay struct {
 func (f *familyRelay) open() error {
 	f.leaving = map[netip.Addr]bool{}
 	return f.host.Inside(func() (err error) {
-		f.nft, err = nft.NewKeeper()
+		f.nft, err = nft.NewTableReconciler()
 		return err
 	})
 }
@@ -89,7 +89,7 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 
 // end is an address of a VIP on its interface.
 type end struct {
-	layer2.End
+	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
@@ -114,7 +114,7 @@ func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
 }
 
 func (f *familyRelay) endsOf(v vip.VIP, here []vip.Interface) (ends []end, err error) {
-	found, err := f.host.Ends(v)
+	found, err := f.host.InterfaceAddrs(v)
 	for _, e := range found {
 		var source netip.Addr
 		if f.family == layer2.IPv4 {

@@ -48,7 +48,7 @@ func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 	r, h := open(t, s, addr)
 	var queue *nfqueue.Nfqueue
 	ethernet.Must(t, h.Inside(func() error {
-		k, err := nft.NewKeeper()
+		k, err := nft.NewTableReconciler()
 		if err != nil {
 			return err
 		}

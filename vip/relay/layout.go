@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Layout is what the rules of a Standing depend on.
+// Layout is what the rules of a RoutedRelay depend on.
 type Layout struct {
 	VIPs      []Routed
 	Device    string   // of the segment
@@ -84,33 +84,33 @@ func (l Layout) needs() string {
 	return always
 }
 
-// rules adds rules to the table of a Standing.
+// rules adds rules to the table of a RoutedRelay.
 type rules struct{ *wire.Transaction }
 
 func (r rules) add(chain string, parts ...wire.Statement) {
-	r.AddRule(standingTable, chain, "", parts...)
+	r.AddRule(routedRelayTable, chain, "", parts...)
 }
 
 func (r rules) chain(name string, hook wire.Hook) string {
-	r.AddChain(standingTable, name, hook)
+	r.AddChain(routedRelayTable, name, hook)
 	return name
 }
 
 // fill recreates the table.
 func (l Layout) fill(tx *wire.Transaction) {
 	r := rules{tx}
-	tx.ReplaceTable(standingTable)
+	tx.ReplaceTable(routedRelayTable)
 	for _, a := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-		tx.AddSet(standingTable, leavingOf(a))
-		tx.AddSet(standingTable, settledOf(a))
+		tx.AddSet(routedRelayTable, leavingOf(a))
+		tx.AddSet(routedRelayTable, settledOf(a))
 	}
 	if l.hasCloud() {
 		l.addNodes(tx)
 	}
-	addSplitChains(tx, standingTable)
+	addSplitChains(tx, routedRelayTable)
 	for _, v := range l.VIPs {
 		for _, kind := range []string{sent, received, outbound} {
-			tx.AddCounter(standingTable, v.name(kind), wire.Counts{})
+			tx.AddCounter(routedRelayTable, v.name(kind), wire.Counts{})
 		}
 		l.relayInbound(r, v)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Probe returns an error if the kernel would refuse the rules of a Standing for the VIP. It changes nothing.
+// Probe returns an error if the kernel would refuse the rules of a RoutedRelay for the VIP. It changes nothing.
 func Probe(v vip.VIP) error {
 	nft, err := wire.Open()
 	if err != nil {

@@ -40,9 +40,9 @@ func tap(t *testing.T, n *ns.NS) *os.File {
 
 // All that comes while nobody has the VIP waits and leaves for the one who has it then,
 // more than the kernel's own setting has room for; and that is as before afterwards.
-func TestManyPacketsWaitForTheHeir(t *testing.T) { ethernet.Both(t, testManyPacketsWaitForTheHeir) }
+func TestManyPacketsWaitForTheSuccessor(t *testing.T) { ethernet.Both(t, testManyPacketsWaitForTheSuccessor) }
 
-func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
+func testManyPacketsWaitForTheSuccessor(t *testing.T, addr netip.Addr) {
 	const many = 2000
 	n := ethernet.Namespace(t, "queue")
 	w := tap(t, n)
@@ -55,7 +55,7 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 	ethernet.Must(t, r.Take(addr))
 	own, err := net.ParseMAC(before.MAC)
 	ethernet.Must(t, err)
-	partner, heir := net.HardwareAddr{2, 0, 0, 0, 0, 9}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
+	partner, successor := net.HardwareAddr{2, 0, 0, 0, 0, 9}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	for i := range many {
 		_, err := w.Write(datagram(partner, own, addr, uint32(i)))
 		ethernet.Must(t, err)
@@ -65,7 +65,7 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 		return n == many
 	})
-	_, err = w.Write(ethernet.Announcement(addr, heir))
+	_, err = w.Write(ethernet.Announcement(addr, successor))
 	ethernet.Must(t, err)
 	came, buf := 0, make([]byte, 2048)
 	for came < many {
@@ -76,7 +76,7 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 		if k != len(datagram(partner, own, addr, 0)) || !bytes.Contains(buf[:k], []byte{0, 7, 0x9c, 0x40}) {
 			continue // what a host says of itself
 		}
-		if got := net.HardwareAddr(buf[:6]); got.String() != heir.String() {
+		if got := net.HardwareAddr(buf[:6]); got.String() != successor.String() {
 			t.Fatalf("datagram %d goes to %v", came, got)
 		}
 		if got := binary.BigEndian.Uint32(buf[k-4:]); int(got) != came {

@@ -21,7 +21,7 @@ import (
 // get an ICMP redirect. Nothing is translated and nothing leaves with the VIP as source. The relay acts on an
 // address from Take until Leave.
 //
-// Tunnel packets from the heir's own node would return to it with its own address as source, which no kernel accepts
+// Tunnel packets from the successor's own node would return to it with its own address as source, which no kernel accepts
 // from outside in IPv4 (martian source). Such a packet gets this host's address as source instead.
 //
 // Each address family has its own table, so that a failure in one does not affect the other.
@@ -50,7 +50,7 @@ func (r *Relay) of(addr netip.Addr) *familyRelay {
 func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()) }
 
 // Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing before
-// Take. Others are the addresses of all hosts that may be the heir.
+// Take. Others are the addresses of all hosts that may be the successor.
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
 	return r.of(addr).up(addr, others)
 }

@@ -14,25 +14,25 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// What hosts sent to the one before the heir waits for it: the heir's own, which no
+// What hosts sent to the one before the successor waits for it: the successor's own, which no
 // kernel would take back as it is, and everybody else's, as it came.
-func TestRelayKeepsPacketsForTheHeir(t *testing.T) { ethernet.Both(t, testRelayKeepsPacketsForTheHeir) }
+func TestRelayKeepsPacketsForTheSuccessor(t *testing.T) { ethernet.Both(t, testRelayKeepsPacketsForTheSuccessor) }
 
-func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
+func testRelayKeepsPacketsForTheSuccessor(t *testing.T, addr netip.Addr) {
 	s := ethernet.New(t, "a", "b", "c")
-	before, heir, third := s["a"], s["b"], s["c"]
+	before, successor, third := s["a"], s["b"], s["c"]
 	r, _ := open(t, before, addr)
 	before.Put(t, addr)
-	for _, n := range []*ethernet.Station{heir, third} {
+	for _, n := range []*ethernet.Station{successor, third} {
 		n.Sends(t, addr, before.MAC)
 	}
 	// What waits, waits for as many questions: a busy machine may need longer than three seconds.
 	before.Sh(t, "echo 60 >/proc/sys/net/"+settings(addr)+"mcast_solicit")
 	at, home := netip.AddrPortFrom(addr, tunnel), before.UDP(t, addr, tunnel)
-	fromHeir, fromThird := heir.UDP(t, heir.Self(addr), 0), third.UDP(t, third.Self(addr), 0)
-	ethernet.Must(t, r.Up(t.Context(), addr, []netip.Addr{heir.Self(addr)}))
+	fromSuccessor, fromThird := successor.UDP(t, successor.Self(addr), 0), third.UDP(t, third.Self(addr), 0)
+	ethernet.Must(t, r.Up(t.Context(), addr, []netip.Addr{successor.Self(addr)}))
 	ethernet.Must(t, r.Up(t.Context(), addr, []netip.Addr{addr.Next()})) // of another VIP, meanwhile
-	_, err := fromHeir.WriteToUDPAddrPort([]byte("home"), at)
+	_, err := fromSuccessor.WriteToUDPAddrPort([]byte("home"), at)
 	ethernet.Must(t, err)
 	if got := ethernet.Read(t, home); got != "home" {
 		t.Errorf("a relay of an address that is here passed on: got %q", got)
@@ -46,7 +46,7 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 	ethernet.Must(t, err)
 	third.Sends(t, addr, before.MAC)
 	for _, text := range []string{"1", "2", "3"} {
-		_, err = fromHeir.WriteToUDPAddrPort([]byte(text), at)
+		_, err = fromSuccessor.WriteToUDPAddrPort([]byte(text), at)
 		ethernet.Must(t, err)
 		_, err = fromThird.WriteToUDPAddrPort([]byte(text), at)
 		ethernet.Must(t, err)
@@ -56,8 +56,8 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 		return n == 6
 	})
-	in := heir.UDP(t, netip.IPv6Unspecified(), tunnel)
-	heir.Put(t, addr)
+	in := successor.UDP(t, netip.IPv6Unspecified(), tunnel)
+	successor.Put(t, addr)
 	from := map[netip.Addr]string{}
 	for range 6 {
 		buf := make([]byte, 64)
@@ -65,7 +65,7 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 		from[sender.Addr().Unmap()] += string(buf[:n])
 	}
-	own := heir.Self(addr)
+	own := successor.Self(addr)
 	if addr.Is4() { // which takes nothing from outside that has its own source
 		own = before.Self(addr)
 	}
@@ -120,9 +120,9 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		return err
 	}
 	for range 50 {
-		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
+		interfaceAddrs, err := h.InterfaceAddrs(vip.VIP{Addr: addr, Interface: "eth0"})
 		ethernet.Must(t, err)
-		ethernet.Must(t, h.Add(ends[0]))
+		ethernet.Must(t, h.Add(interfaceAddrs[0]))
 		ethernet.Must(t, r.Leave(addr))
 		ethernet.Must(t, h.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, take))
 	}

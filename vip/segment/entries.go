@@ -123,7 +123,7 @@ func (s *Segment) Former() (m Members) {
 	return m
 }
 
-// Resolve has the kernel find a VIP's holder before a packet needs it. An heir that queued packets itself during a
+// Resolve has the kernel find a VIP's holder before a packet needs it. A successor that queued packets itself during a
 // handover would lose them, because a host is not its own neighbour.
 func (s *Segment) Resolve(d Device, addr netip.Addr) error {
 	if err := s.links.NeighSet(&netlink.Neigh{LinkIndex: d.Index, IP: addr.AsSlice(), Flags: netlink.NTF_USE}); err != nil {

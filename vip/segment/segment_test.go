@@ -120,7 +120,7 @@ func TestAFlushedGuardComesBack(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
 	ethernet.Must(t, h.segment.nft.Close())
 	ethernet.Must(t, h.Do(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
-		h.segment.nft, err = nft.NewKeeper()
+		h.segment.nft, err = nft.NewTableReconciler()
 		return err
 	}))
 	const list = "nft --handle list table ip sally_segment_gw"

@@ -40,7 +40,7 @@ func (h Host) onlyGiven(iface string) (only netip.Addr) {
 
 // NeedOwn reports whether the shared ways, which Plan has returned, cannot serve all VIPs. For VIPs on several networks
 // the answer does not depend on the routes, so that no tenant's edit changes how another tenant's packets are routed.
-func NeedOwn(plan cluster.Plan, h Host, shared []Way) bool {
+func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
 	for vip, iface := range h.Awaited {
 		// Only its own table drops a VIP's packets between the claim and the apply that adds the new interface's routes.
@@ -74,7 +74,7 @@ func NeedOwn(plan cluster.Plan, h Host, shared []Way) bool {
 // MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them.
 // That happens when a connection outlives its destination, and when the VIP's interface goes down. Own tables cost each
 // packet of the host some ip rules, so a host with one way out does without them.
-func MayStray(shared []Way, h Host) bool {
+func MayStray(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
 		if iface != "" && (h.Given[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
 			return true
@@ -131,7 +131,7 @@ func leavesOutPartners(plan cluster.Plan) bool {
 
 // PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
 // exceptions. They also cover all other addresses, because a connection can outlive its destination.
-func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
+func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
 		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.onlyGiven(e.iface), e.router)}
 	}
@@ -143,37 +143,37 @@ func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
 		return nil, strays
 	}
 	for _, s := range strays {
-		t.lead(Way{Dst: s.Dst}, s.Leaves)
+		t.lead(Route{Dst: s.Dst}, s.Leaves)
 	}
 	_, given := h.Given[vip]
 	if given || e.iface != h.Default {
-		t.lead(Way{Dst: everywhere(vip), Interface: e.iface, Via: e.router}, e.iface)
+		t.lead(Route{Dst: everywhere(vip), Interface: e.iface, Via: e.router}, e.iface)
 		for _, p := range h.Segments[e.iface] {
-			t.lead(Way{Dst: p.Masked(), Interface: e.iface}, e.iface)
+			t.lead(Route{Dst: p.Masked(), Interface: e.iface}, e.iface)
 		}
 	}
 	if !given { // the host's own routes would lead straight into the other VIPs' networks
 		for _, other := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 			for _, p := range h.Segments[other] {
 				if !slices.ContainsFunc(h.Segments[e.iface], p.Overlaps) {
-					t.lead(Way{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
+					t.lead(Route{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
 				}
 			}
 		}
 	}
 	// With src_valid_mark, the reverse-path filter looks a steered pod up in this table: see tunnel.Config.reversePathRule.
 	for _, pod := range h.Pods {
-		t.lead(Way{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
+		t.lead(Route{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
 	}
-	return withoutIdleThrows(t.ways), strays
+	return withoutIdleThrows(t.routes), strays
 }
 
 // withoutIdleThrows removes the ways without an interface that are no exception from a wider way. In IPv6, the fast path's lookup
 // ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
-func withoutIdleThrows(ways []Way) []Way {
-	wide := slices.DeleteFunc(slices.Clone(ways), func(w Way) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
-	return slices.DeleteFunc(ways, func(w Way) bool {
-		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Way) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
+func withoutIdleThrows(routes []Route) []Route {
+	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
+	return slices.DeleteFunc(routes, func(w Route) bool {
+		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Route) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
 	})
 }
 

@@ -145,11 +145,11 @@ func TestEachVIPUsesItsOwnRouter(t *testing.T) {
 	own := map[netip.Addr]Own{}
 	var remotes []tunnel.Remote
 	for addr := range h.Interfaces {
-		ways, _ := PlanOwn(addr, plan, h)
-		own[addr] = Own{Ways: ways}
+		routes, _ := PlanOwn(addr, plan, h)
+		own[addr] = Own{Routes: routes}
 		remotes = append(remotes, tunnel.Remote{VIP: addr, Inside: addr})
 	}
-	vips, err := cfg.Ways(remotes)
+	vips, err := cfg.PolicyRoutes(remotes)
 	shared, _ := Plan(plan, h)
 	kernel := applier(t)
 	if err := errors.Join(err, kernel.Apply(t.Context(), cfg.Up(netip.MustParseAddr("192.0.2.1"), vips)), // an agent on the same host
@@ -189,10 +189,10 @@ func TestAVIPWithoutARouterUsesTheOnlyOneOfItsInterface(t *testing.T) {
 		"@eth2 198.18.3.11@eth3,gateway=198.18.3.254":                                       "",
 		"@eth1 198.18.2.11@eth1,gateway=198.18.2.254":                                       "198.51.100.254",
 	} {
-		ways, strays := PlanOwn(netip.MustParseAddr(bare), plan, hostWith(t, strings.Fields(bare+flags)...))
+		routes, strays := PlanOwn(netip.MustParseAddr(bare), plan, hostWith(t, strings.Fields(bare+flags)...))
 		got := ""
 		if len(strays) == 0 {
-			got = ways[0].Via.String()
+			got = routes[0].Via.String()
 		}
 		if got != want {
 			t.Errorf("%s%s: the router is %q, want %q", bare, flags, got, want)
@@ -216,8 +216,8 @@ func TestPartnersThatNeedNoRouter(t *testing.T) {
 			h.Segments["eth1"] = []netip.Prefix{netip.MustParsePrefix(c.subnet)}
 			routers, err := Routers(v6)
 			h.Routers = routers
-			ways, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(c.vip, c.partner)}}, h)
-			if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, ways))); err != nil {
+			routes, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(c.vip, c.partner)}}, h)
+			if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, routes))); err != nil {
 				t.Fatal(err)
 			}
 			if got := ip(t, c.family+" route show table all proto 83"); !strings.Contains(got, c.partner+" dev "+iface) || len(strays) > 0 {
@@ -232,8 +232,8 @@ func TestAnotherVIPsRouterOutranksADefaultRouteWithoutOne(t *testing.T) {
 	const borrower = "198.51.100.11"
 	h := hostWith(t, "198.51.100.10@eth1,gateway=198.51.100.200", borrower+"@eth1")
 	h.Routers["eth1"] = netip.IPv4Unspecified()
-	ways, _ := PlanOwn(netip.MustParseAddr(borrower), cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(borrower, "203.0.113.9/32")}}, h)
-	if ways[0].Via.String() != "198.51.100.200" {
-		t.Errorf("ways %v", ways)
+	routes, _ := PlanOwn(netip.MustParseAddr(borrower), cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(borrower, "203.0.113.9/32")}}, h)
+	if routes[0].Via.String() != "198.51.100.200" {
+		t.Errorf("ways %v", routes)
 	}
 }

@@ -51,28 +51,28 @@ type Stray struct {
 // Plan returns the shared ways to the routes' destinations in one address family, in the routes' precedence: if two routes
 // have the same destination, the first decides. The ways to the callers of callbacks follow. Plan returns no ways if
 // the host's own routes already use the right interfaces.
-func Plan(plan cluster.Plan, h Host) ([]Way, []Stray) {
+func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	t, strays := planDestinations(plan, h)
-	if !slices.ContainsFunc(t.ways, func(w Way) bool { return w.Interface != "" }) {
+	if !slices.ContainsFunc(t.routes, func(w Route) bool { return w.Interface != "" }) {
 		return nil, strays
 	}
 	for _, e := range slices.Concat(t.except, plan.Excluded) {
-		t.lead(Way{Dst: e.Masked()}, "")
+		t.lead(Route{Dst: e.Masked()}, "")
 	}
-	return t.ways, strays
+	return t.routes, strays
 }
 
 // table collects the first way to each destination.
 type table struct {
-	ways   []Way
+	routes []Route
 	by     map[netip.Prefix]string // the interface that each destination leaves by
 	except []netip.Prefix          // of the destinations
 }
 
-func (t *table) lead(w Way, leaves string) {
+func (t *table) lead(w Route, leaves string) {
 	if _, taken := t.by[w.Dst]; !taken {
 		t.by[w.Dst] = leaves
-		t.ways = append(t.ways, w)
+		t.routes = append(t.routes, w)
 	}
 }
 
@@ -106,17 +106,17 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				nowhere = append(nowhere, dst)
 			case iface == "": // the host's own routes decide
 			case leaves == iface && (taken || !given):
-				t.lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
+				t.lead(Route{Dst: dst}, leaves) // a wider range may lead elsewhere
 			case taken || !router.IsValid():
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves})
-				t.lead(Way{Dst: dst}, leaves)
+				t.lead(Route{Dst: dst}, leaves)
 			case h.onSegment(iface, dst): // a stateful router would see only one direction
-				t.lead(Way{Dst: dst, Interface: iface}, iface)
+				t.lead(Route{Dst: dst, Interface: iface}, iface)
 			default:
-				t.lead(Way{Dst: dst, Interface: iface, Via: router}, iface)
+				t.lead(Route{Dst: dst, Interface: iface, Via: router}, iface)
 				for _, p := range h.Segments[iface] {
 					if dst.Bits() <= p.Bits() && dst.Contains(p.Addr()) {
-						t.lead(Way{Dst: p.Masked(), Interface: iface}, iface)
+						t.lead(Route{Dst: p.Masked(), Interface: iface}, iface)
 					}
 				}
 			}
@@ -166,9 +166,9 @@ func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 }
 
 // To returns the interface by which the ways send to an address, or "" if the host's own routes decide.
-func To(ways []Way, dst netip.Addr) string {
+func To(routes []Route, dst netip.Addr) string {
 	longest, iface := -1, ""
-	for _, w := range ways {
+	for _, w := range routes {
 		if w.Dst.Contains(dst) && w.Dst.Bits() > longest {
 			longest, iface = w.Dst.Bits(), w.Interface
 		}
@@ -177,10 +177,10 @@ func To(ways []Way, dst netip.Addr) string {
 }
 
 // Lost returns the earlier ways with an interface whose destination has no way now.
-func Lost(earlier, now []Way) []Way {
+func Lost(earlier, now []Route) []Route {
 	has := make(map[netip.Prefix]bool, len(now))
 	for _, w := range now {
 		has[w.Dst] = true
 	}
-	return slices.DeleteFunc(slices.Clone(earlier), func(w Way) bool { return w.Interface == "" || has[w.Dst] })
+	return slices.DeleteFunc(slices.Clone(earlier), func(w Route) bool { return w.Interface == "" || has[w.Dst] })
 }

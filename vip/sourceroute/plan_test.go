@@ -20,8 +20,8 @@ func TestPlanOfEverythingInIPv6(t *testing.T) {
 		t.Errorf("strays %v, want one by eth0", strays)
 	}
 	h.Routers["eth1"] = netip.MustParseAddr("fe80::2")
-	if ways, _ := Plan(cluster.Plan{Routes: routes}, h); !slices.Equal(ways, []Way{{all, "eth1", h.Routers["eth1"]}}) {
-		t.Errorf("ways %v", ways)
+	if routes, _ := Plan(cluster.Plan{Routes: routes}, h); !slices.Equal(routes, []Route{{all, "eth1", h.Routers["eth1"]}}) {
+		t.Errorf("ways %v", routes)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestPlan(t *testing.T) {
 		},
 	}
 	all := cluster.Destination{CIDR: prefix("0.0.0.0/0"), Except: []netip.Prefix{prefix("10.244.0.0/16")}}
-	ways, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{
+	routes, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{
 		route("default", "192.0.2.10", cluster.Destination{CIDR: prefix("203.0.113.0/24")}),
 		route("led", "198.51.100.10", cluster.Destination{CIDR: prefix("203.0.113.64/26")}),
 		route("partners", "198.51.100.10", cluster.Destination{CIDR: prefix("203.0.113.5/32")}, all),
@@ -50,13 +50,13 @@ func TestPlan(t *testing.T) {
 		route("no router", "10.9.0.10", cluster.Destination{CIDR: prefix("203.0.113.9/32")}),
 		route("elsewhere", "192.0.2.99", cluster.Destination{CIDR: prefix("203.0.113.9/32")}),
 	}}, h)
-	want := []Way{
+	want := []Route{
 		{Dst: prefix("203.0.113.0/24")}, {Dst: prefix("203.0.113.64/26")},
 		{prefix("203.0.113.5/32"), "eth1", addr("198.51.100.254")}, {prefix("0.0.0.0/0"), "eth1", addr("198.51.100.254")},
 		{prefix("198.51.100.0/24"), "eth1", netip.Addr{}}, {Dst: prefix("203.0.113.9/32")}, {Dst: prefix("10.244.0.0/16")},
 	}
-	if !slices.Equal(ways, want) {
-		t.Errorf("ways %v\nwant %v", ways, want)
+	if !slices.Equal(routes, want) {
+		t.Errorf("ways %v\nwant %v", routes, want)
 	}
 	lost := []Stray{
 		{"late", addr("192.0.2.10"), "eth0", prefix("203.0.113.5/32"), "eth1", false, false},
@@ -65,8 +65,8 @@ func TestPlan(t *testing.T) {
 	if !slices.Equal(strays, lost) {
 		t.Errorf("strays %v\nwant %v", strays, lost)
 	}
-	if ways, _ := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route("default", "192.0.2.10", all)}}, h); len(ways) > 0 {
-		t.Errorf("%v, where the host's own routes lead right", ways)
+	if routes, _ := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route("default", "192.0.2.10", all)}}, h); len(routes) > 0 {
+		t.Errorf("%v, where the host's own routes lead right", routes)
 	}
 	// Who may call is answered by the VIP's interface, too. A range with pods is the host's to route.
 	ours := route("ours", "198.51.100.10", cluster.Destination{CIDR: prefix("203.0.113.7/32")})
@@ -75,7 +75,7 @@ func TestPlan(t *testing.T) {
 	got, _ := Plan(cluster.Plan{
 		Routes: []cluster.PlannedRoute{ours}, Callbacks: []cluster.PlannedCallback{call, call}, Members: []cluster.Member{{Addr: addr("10.244.1.10")}},
 	}, h)
-	if want := []Way{{prefix("203.0.113.7/32"), "eth1", addr("198.51.100.254")}, {prefix("203.0.113.8/32"), "eth1", addr("198.51.100.254")}}; !slices.Equal(got, want) {
+	if want := []Route{{prefix("203.0.113.7/32"), "eth1", addr("198.51.100.254")}, {prefix("203.0.113.8/32"), "eth1", addr("198.51.100.254")}}; !slices.Equal(got, want) {
 		t.Errorf("with a caller ways %v, want %v", got, want)
 	}
 	// Where another destination is reached it may be meant: a wide range has parts that are nowhere.
@@ -104,11 +104,11 @@ func TestPlan(t *testing.T) {
 		route("no router", "10.9.0.10", cluster.Destination{CIDR: prefix("203.0.113.9/32")}),
 		route("default", "192.0.2.10", cluster.Destination{CIDR: prefix("203.0.113.0/24")}),
 	}}, h)
-	if want := []Way{{prefix("203.0.113.9/32"), "eth2", addr("10.9.0.1")}, {prefix("203.0.113.0/24"), "eth0", addr("192.0.2.253")}}; !slices.Equal(given, want) || len(strays) > 0 {
+	if want := []Route{{prefix("203.0.113.9/32"), "eth2", addr("10.9.0.1")}, {prefix("203.0.113.0/24"), "eth0", addr("192.0.2.253")}}; !slices.Equal(given, want) || len(strays) > 0 {
 		t.Errorf("ways %v, strays %v\nwant %v", given, strays, want)
 	}
 	for dst, iface := range map[string]string{"203.0.113.5": "eth1", "203.0.113.6": "", "8.8.8.8": "eth1", "10.244.1.1": "", "198.51.100.7": "eth1"} {
-		if got := To(ways, addr(dst)); got != iface {
+		if got := To(routes, addr(dst)); got != iface {
 			t.Errorf("to %s by %q, want %q", dst, got, iface)
 		}
 	}
@@ -132,10 +132,10 @@ func TestARoutedVIPWithoutAnUplinkNeedsRoutesToo(t *testing.T) {
 	vip := netip.MustParseAddr("198.51.100.10")
 	reached := netip.MustParsePrefix("203.0.113.5/32")
 	lost := netip.MustParsePrefix("203.0.113.9/32")
-	ways, strays := Plan(
+	routes, strays := Plan(
 		cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "r", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: reached}, {CIDR: lost}}}}},
 		Host{Interfaces: map[netip.Addr]string{vip: ""}, Leaves: func(to netip.Addr) string { return map[bool]string{true: "eth0"}[reached.Contains(to)] }})
-	if want := []Stray{{Route: "r", VIP: vip, Dst: lost}}; len(ways) > 0 || !slices.Equal(strays, want) {
-		t.Errorf("ways %v and strays %v, want only the strays %v", ways, strays, want)
+	if want := []Stray{{Route: "r", VIP: vip, Dst: lost}}; len(routes) > 0 || !slices.Equal(strays, want) {
+		t.Errorf("ways %v and strays %v, want only the strays %v", routes, strays, want)
 	}
 }

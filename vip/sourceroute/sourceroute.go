@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Way is the route to one destination.
-type Way struct {
+// Route is the route to one destination.
+type Route struct {
 	Dst netip.Prefix
 	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
 	Interface string
@@ -23,10 +23,10 @@ type Way struct {
 // Routes returns the routes and the ip rule for the shared ways of an address family. They use the first of our routing tables,
 // to which no mark leads. No two ways may have the same destination. The packets from the sources use that table too, and so
 // does the reverse-path filter for packets to them.
-func Routes(cfg tunnel.Config, v6 bool, ways []Way, sources ...netip.Addr) tunnel.Plan {
+func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
-	p.Routes = routesOf(cfg.TableBase, ways)
-	if len(ways) > 0 {
+	p.Routes = routesOf(cfg.TableBase, routes)
+	if len(routes) > 0 {
 		p.Rules = []tunnel.Rule{{IPv6: v6, From: cfg.Device, Table: cfg.TableBase, Priority: cfg.Unmarked()}}
 	}
 	for _, source := range sources {
@@ -37,7 +37,7 @@ func Routes(cfg tunnel.Config, v6 bool, ways []Way, sources ...netip.Addr) tunne
 
 // Own is the table of one VIP.
 type Own struct {
-	Ways []Way
+	Routes []Route
 	// Only is the interface of all the VIP's packets, or "" if the host's own routes have a say.
 	Only string
 	// Closed rejects the VIP's packets.
@@ -45,13 +45,13 @@ type Own struct {
 }
 
 // OwnRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
-func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.Way, own map[netip.Addr]Own) tunnel.Plan {
+func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]Own) tunnel.Plan {
 	if len(own) == 0 {
 		return cfg.Outward(v6, nil)
 	}
 	p := cfg.Outward(v6, vips)
 	for _, v := range vips {
-		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Ways)...)
+		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Routes)...)
 		if own[v.VIP].Closed {
 			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: everywhere(v.VIP), Type: tunnel.Prohibit})
 		}
@@ -59,7 +59,7 @@ func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.Way, own map[netip.Addr
 	return p
 }
 
-func routesOf(table int, ways []Way) (routes []tunnel.Route) {
+func routesOf(table int, ways []Route) (routes []tunnel.Route) {
 	for _, w := range ways {
 		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface}
 		if !w.Via.IsUnspecified() {
@@ -85,7 +85,7 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 		link, err := netlink.LinkByIndex(hop.Index)
 		router := cmp.Or(hop.Router, everywhere(uplink.Anywhere(v6)).Addr())
 		if err != nil || router.Is6() != v6 {
-			continue // the interface has gone, or a Way cannot have this next hop
+			continue // the interface has gone, or a Route cannot have this next hop
 		}
 		if name := link.Attrs().Name; !routers[name].IsValid() || routers[name].IsUnspecified() {
 			routers[name] = router

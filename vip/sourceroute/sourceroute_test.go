@@ -47,8 +47,8 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			run("route add default via " + c.router0 + " dev eth0 metric 9")
 			kernel := applier(t)
 			v6 := c.everything.Addr().Is6()
-			apply := func(ways []Way) error {
-				return kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, ways))
+			apply := func(routes []Route) error {
+				return kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, routes))
 			}
 			routers, err := Routers(v6)
 			if want := map[string]netip.Addr{"eth0": netip.MustParseAddr(c.router0), "eth1": netip.MustParseAddr(c.router1)}; err != nil || !maps.Equal(routers, want) {
@@ -63,13 +63,13 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			leaves(c.to, "eth0")
 			one := netip.MustParseAddr(c.to)
 			for range 2 {
-				if err := apply([]Way{{c.everything, "eth1", routers["eth1"]}, {Dst: netip.PrefixFrom(one, one.BitLen())}}); err != nil {
+				if err := apply([]Route{{c.everything, "eth1", routers["eth1"]}, {Dst: netip.PrefixFrom(one, one.BitLen())}}); err != nil {
 					t.Fatal(err)
 				}
 				leaves(c.to, "eth0")
 				leaves(c.other, "eth1")
 			}
-			if err := apply([]Way{{netip.PrefixFrom(one, one.BitLen()), "eth1", routers["eth1"]}}); err != nil {
+			if err := apply([]Route{{netip.PrefixFrom(one, one.BitLen()), "eth1", routers["eth1"]}}); err != nil {
 				t.Fatal(err)
 			}
 			leaves(c.to, "eth1")

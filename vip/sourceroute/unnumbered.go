@@ -14,7 +14,7 @@ import (
 
 // ThroughUnnumbered returns such shared ways. It also returns the VIPs on the interface of their default route, whose own
 // packets must use them too: see Routes. If the host has VIPs on other networks, they need their own tables.
-func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (ways []Way, vips []netip.Addr) {
+func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
 	var order []netip.Addr // the first VIP gets the default route
 	for _, r := range plan.Routes {
 		if slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Bits() == 0 }) {
@@ -32,13 +32,13 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 			t.lead(w, w.Interface)
 		}
 	}
-	if len(t.ways) == 0 {
+	if len(t.routes) == 0 {
 		return nil, nil
 	}
 	for _, pods := range podRanges {
 		if pods.Addr().Is4() && !slices.ContainsFunc(plan.Peers, pods.Contains) {
-			t.lead(Way{Dst: pods.Masked()}, "")
+			t.lead(Route{Dst: pods.Masked()}, "")
 		}
 	}
-	return t.ways, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[everywhere(vip)] })
+	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[everywhere(vip)] })
 }

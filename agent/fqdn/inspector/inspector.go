@@ -38,7 +38,7 @@ type Names interface {
 type Inspector struct {
 	names    Names
 	view     atomic.Pointer[view]
-	held     *semaphore.Places
+	held     *semaphore.Semaphore
 	Aliases  *Aliases
 	Findings *Findings
 }
@@ -77,7 +77,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	c := inspection{Inspector: in, response: r, hosts: hosts, known: known, from: source{pod, server}}
 	sets := c.addressSets()
 	if claims := c.unconfirmed(sets); len(claims) > 0 {
-		leave := in.held.Take(pod)
+		leave := in.held.Acquire(pod)
 		if leave == nil {
 			return Verdict{Unsafe: true} // the pod will ask again
 		}

@@ -25,7 +25,7 @@ var (
 
 // holder stands for the store and the VIP's holder: it looks claims up in a fixed zone.
 type holder struct {
-	dnscache.Book
+	dnscache.Cache
 	claims []string
 }
 

@@ -44,7 +44,7 @@ type Config struct {
 	UnsettledFile string
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader
-	Hidden        func() bool // see host.Clashes.HidesLeaks
+	Hidden        func() bool // see host.Conflicts.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catch // may be nil

@@ -25,16 +25,16 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Fate is what the agent does to a conntrack entry.
-type Fate string
+// Verdict is what the agent does to a conntrack entry.
+type Verdict string
 
 // The fates.
 const (
-	Keep   Fate = "keep"
-	Delete Fate = "delete" // the next packet is classified again
-	Reset  Fate = "reset"  // the pod gets a TCP reset
-	Prompt Fate = "prompt" // the pod is made to send an ACK, from which the holder creates its entry again
-	Ask    Fate = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
+	Keep   Verdict = "keep"
+	Delete Verdict = "delete" // the next packet is classified again
+	Reset  Verdict = "reset"  // the pod gets a TCP reset
+	Prompt Verdict = "prompt" // the pod is made to send an ACK, from which the holder creates its entry again
+	Ask    Verdict = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
 )
 
 // Change is the difference between the last sweep and now.
@@ -42,8 +42,8 @@ type Change struct {
 	Before, After cluster.Plan
 	// Owners have the node's pod addresses now. Former are those that have lost an address, and nil in the first sweep.
 	Owners, Former cluster.Owners
-	// Ways are those of the current and the former VIPs, by their marks.
-	Ways map[uint32]tunnel.Way
+	// PolicyRoutes are those of the current and the former VIPs, by their marks.
+	PolicyRoutes map[uint32]tunnel.PolicyRoute
 	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
@@ -53,14 +53,14 @@ type Change struct {
 }
 
 // Of returns the fate of an entry of zone 0.
-func Of(c *Change, e *conntrack.Entry) Fate {
+func Of(c *Change, e *conntrack.Entry) Verdict {
 	mark := c.MarkOf(e)
 	if mark == 0 {
 		return ofUnsteered(c, e)
 	}
-	way, hasWay := c.Ways[mark]
+	policyRoute, hasWay := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
-	from := c.Routes.originOf(e, way.VIP)
+	from := c.Routes.originOf(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
 		return Delete
@@ -68,19 +68,19 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 		return Keep
 	case !hasWay && outbound:
 		return end(e)
-	case !hasWay, way.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
+	case !hasWay, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
 		return Delete
-	case outbound && c.revoked(e, way.VIP):
+	case outbound && c.revoked(e, policyRoute.VIP):
 		return end(e)
 	case !outbound, from.mayReturn:
 		return Keep
-	case !answered(e) && steeringOf(c.After, e).chosen != way.VIP:
+	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP:
 		return end(e)
 	case !from.deleted && (from.living || !from.podLostSome):
 		return Keep
 	}
 	certain := from.deleted && !from.living
-	switch admitted := slices.Contains(steeringOf(c.After, e).pool, way.VIP); {
+	switch admitted := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
 	case admitted && !e.Open():
 		return Keep
 	case admitted && e.Promptable():
@@ -94,26 +94,26 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 // Outlives reports whether an open TCP connection or another answered flow depends on the holder's entry, because the plan
 // would not admit it at its VIP again.
 func Outlives(c *Change, e *conntrack.Entry) bool {
-	way, hasWay := c.Ways[c.MarkOf(e)]
+	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
-	return hasWay && !way.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
-		!slices.Contains(steeringOf(c.After, e).pool, way.VIP)
+	return hasWay && !policyRoute.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
+		!slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP)
 }
 
 func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
 
 // IfLost returns the fate of a connection for which the holder has no entry. It may be Prompt although the
 // connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
-func IfLost(c *Change, e *conntrack.Entry) Fate {
-	way, hasWay := c.Ways[c.MarkOf(e)]
+func IfLost(c *Change, e *conntrack.Entry) Verdict {
+	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
 	switch {
-	case !hasWay, c.Routes.originOf(e, way.VIP).mayReturn:
+	case !hasWay, c.Routes.originOf(e, policyRoute.VIP).mayReturn:
 		return Keep
 	case !isTCP(e) && Outlives(c, e):
 		return Delete
 	case !e.Open():
 		return Keep
-	case slices.Contains(steeringOf(c.After, e).pool, way.VIP):
+	case slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP):
 		return Prompt
 	}
 	return Reset
@@ -131,7 +131,7 @@ func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
 	return is
 }
 
-func ofUnsteered(c *Change, e *conntrack.Entry) Fate {
+func ofUnsteered(c *Change, e *conntrack.Entry) Verdict {
 	switch {
 	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:
 		return Delete // it would keep the node's IP for as long as the pod keeps trying
@@ -143,7 +143,7 @@ func ofUnsteered(c *Change, e *conntrack.Entry) Fate {
 }
 
 // end resets a TCP connection, and lets any other flow start again.
-func end(e *conntrack.Entry) Fate {
+func end(e *conntrack.Entry) Verdict {
 	if isTCP(e) && !e.Over() {
 		return Reset
 	}

@@ -74,8 +74,8 @@ func ownersOf(addrs ...netip.Addr) cluster.Owners {
 func changeOf(views string) *Change {
 	c := &Change{
 		Owners: ownersOf(web, db), Former: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
-		Ways:   map[uint32]tunnel.Way{oldMark: {Remote: tunnel.Remote{VIP: oldVIP}}, newMark: {Remote: tunnel.Remote{VIP: newVIP}}},
-		MarkOf: func(e *conntrack.Entry) uint32 { return e.Mark },
+		PolicyRoutes: map[uint32]tunnel.PolicyRoute{oldMark: {Remote: tunnel.Remote{VIP: oldVIP}}, newMark: {Remote: tunnel.Remote{VIP: newVIP}}},
+		MarkOf:       func(e *conntrack.Entry) uint32 { return e.Mark },
 	}
 	now := time.Unix(1, 0)
 	for view := range strings.SplitSeq(views, ">") {
@@ -103,13 +103,15 @@ func entryOf(from, to netip.Addr, protocol, state uint8, status, mark uint32) *c
 
 func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 	const unsteered, synSent = 0, 1
-	noWay := func(c *Change) { delete(c.Ways, oldMark) }
-	noHolder := func(c *Change) { c.Ways[oldMark] = tunnel.Way{Remote: tunnel.Remote{VIP: oldVIP}, Gone: true} }
+	noWay := func(c *Change) { delete(c.PolicyRoutes, oldMark) }
+	noHolder := func(c *Change) {
+		c.PolicyRoutes[oldMark] = tunnel.PolicyRoute{Remote: tunnel.Remote{VIP: oldVIP}, Gone: true}
+	}
 	podGone := func(c *Change) {
 		c.Former = ownersOf(web)
 		c.Owners = ownersOf(db)
 	}
-	type fates struct{ tcp, connect, udp, unansweredUDP Fate }
+	type fates struct{ tcp, connect, udp, unansweredUDP Verdict }
 	untouched := fates{Keep, Keep, Keep, Keep}
 	for _, row := range []struct {
 		edit  string
@@ -168,7 +170,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 			row.also(c)
 		}
 		for _, dialled := range []netip.Addr{partner, netip.MustParseAddr("10.96.0.5")} { // the second is a Service
-			of := func(protocol, state uint8, status uint32) Fate {
+			of := func(protocol, state uint8, status uint32) Verdict {
 				e := entryOf(web, partner, protocol, state, status, row.mark)
 				e.Original.Dst = dialled
 				return Of(c, e)
@@ -188,7 +190,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 }
 
 func TestAConnectionThatTheHolderLacks(t *testing.T) {
-	for views, want := range map[string]Fate{"pay:old": Prompt, "pay:old > pay:new": Reset, "pay:old > ": Keep} {
+	for views, want := range map[string]Verdict{"pay:old": Prompt, "pay:old > pay:new": Reset, "pay:old > ": Keep} {
 		if got := IfLost(changeOf(views), entryOf(web, partner, unix.IPPROTO_TCP, conntrack.TCPEstablished, conntrack.SeenReply, oldMark)); got != want {
 			t.Errorf("after %q, its fate is %s, want %s", views, got, want)
 		}

@@ -34,7 +34,7 @@ const (
 // Endpoint is an http.Handler of GET /allowlist.
 type Endpoint struct {
 	current func() (allowlist.List, bool)
-	waiting *semaphore.Places
+	waiting *semaphore.Semaphore
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -133,7 +133,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		if q.wait > 0 && !waits {
 			from, _ := netip.ParseAddrPort(r.RemoteAddr)
-			leave := e.waiting.Take(from.Addr())
+			leave := e.waiting.Acquire(from.Addr())
 			if leave == nil {
 				w.Header().Set("Retry-After", "1")
 				http.Error(w, fmt.Sprintf("too many long polls (the limit is %d, or %d from one address): use another gateway", maxWaiting, maxWaitingPerAddr), http.StatusServiceUnavailable)

@@ -62,7 +62,7 @@ var (
 )
 
 // anyPlan returns routes and pods. Pods 0 to 7 are in the node's range, and pod 8 is outside it.
-func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.Hold) {
+func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.UnknownPodRanges) {
 	for i := range rapid.IntRange(1, 3).Draw(t, "routes") {
 		r := cluster.PlannedRoute{Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(v6, 0, 10)}, FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0}
 		for range rapid.IntRange(1, 3).Draw(t, "destinations") {
@@ -205,9 +205,9 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		caught, tables := steer.NewCaught(), map[bool]nf.Table{}
 		for _, v6 := range []bool{false, true} {
-			plan, hold := anyPlan(t, v6)
-			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, hold, nil, steer.Marked{})
-			caught.Add(v6, plan, hold, cluster.Hairpin{}, steer.Responses{})
+			plan, unknownPodRanges := anyPlan(t, v6)
+			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, unknownPodRanges, nil, steer.Marked{})
+			caught.Add(v6, plan, unknownPodRanges, cluster.Hairpin{}, steer.Responses{})
 		}
 		if rapid.IntRange(0, 9).Draw(t, "restart") == 0 {
 			c.tables = nil

@@ -23,7 +23,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	sh("ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 10.0.0.1/24 dev eth0; ip addr add 10.0.0.2/24 dev eth0; ip route add default dev eth0")
 	cfg := tunnel.DefaultConfig()
 	kernel := applier(t)
-	ways := sourceroute.Routes(cfg, false, []sourceroute.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}) // a gateway on the same host
+	ways := sourceroute.Routes(cfg, false, []sourceroute.Route{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}) // a gateway on the same host
 	prefixes := func(text string) (all []netip.Prefix) {
 		for _, p := range strings.Fields(text) {
 			all = append(all, netip.MustParsePrefix(p))

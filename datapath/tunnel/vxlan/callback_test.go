@@ -17,15 +17,15 @@ import (
 )
 
 // calledBack is a gateway's plan with pods that answer at a VIP.
-func calledBack(t *testing.T, cfg tunnel.Config, from, vip netip.Addr, all, called map[netip.Addr]netip.Addr) (tunnel.Plan, tunnel.Way) {
+func calledBack(t *testing.T, cfg tunnel.Config, from, vip netip.Addr, all, called map[netip.Addr]netip.Addr) (tunnel.Plan, tunnel.PolicyRoute) {
 	t.Helper()
-	ways, err := cfg.Ways([]tunnel.Remote{{VIP: vip, Inside: vip}})
+	policyRoutes, err := cfg.PolicyRoutes([]tunnel.Remote{{VIP: vip, Inside: vip}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	plan := cfg.Downward(from, maps.All(all))
-	cfg.Callbacks(&plan, ways[0], maps.All(called))
-	return plan, ways[0]
+	cfg.Callbacks(&plan, policyRoutes[0], maps.All(called))
+	return plan, policyRoutes[0]
 }
 
 // TestTheOuterSourceTellsTheVIP of the first packets to a pod, and of no others.
@@ -35,7 +35,7 @@ func TestTheOuterSourceTellsTheVIP(t *testing.T) {
 			l := newLab(t)
 			one, two := l.twoHosts(s)
 			pod := map[netip.Addr]netip.Addr{s.pod: s.one}
-			plan, way := calledBack(t, l.cfg, s.two, s.vip, pod, pod)
+			plan, policyRoute := calledBack(t, l.cfg, s.two, s.vip, pod, pod)
 			apply(t, two, plan)
 			apply(t, one, l.up[s])
 			l.sh(l.one, fmt.Sprintf(`nft 'table %s outer { counter seen { }; chain c { type filter hook prerouting priority raw; udp dport %d %[1]s saddr %[3]s counter name seen; }; }'`,
@@ -51,7 +51,7 @@ func TestTheOuterSourceTellsTheVIP(t *testing.T) {
 			for _, c := range []struct {
 				mark uint32
 				seen string
-			}{{way.Mark, "packets 1 "}, {l.cfg.Marks.Value(l.cfg.Marks.Down()), "packets 1 "}} {
+			}{{policyRoute.Mark, "packets 1 "}, {l.cfg.Marks.Value(l.cfg.Marks.Down()), "packets 1 "}} {
 				l.call(s, c.mark)
 				if _, from, err := server.ReadFrom(make([]byte, 10)); err != nil || netip.MustParseAddrPort(from.String()).Addr() != s.partner {
 					t.Fatalf("from %s: %v", from, err)
@@ -92,13 +92,13 @@ func TestCallbacksHaveTablesOfTheirOwn(t *testing.T) {
 	a := applier(t, cfg)
 	apply(t, a, cfg.Downward(local, maps.All(pods(9))))
 	before := state(t)
-	plan, way := calledBack(t, cfg, local, vipA, pods(9), pods(2))
+	plan, policyRoute := calledBack(t, cfg, local, vipA, pods(9), pods(2))
 	apply(t, a, plan)
-	table := cfg.TableBase + 32 + int(way.Mark>>8)
+	table := cfg.TableBase + 32 + int(policyRoute.Mark>>8)
 	if routes := shell(t, fmt.Sprintf("ip -d route show table %d 10.244.0.1", table)); !strings.Contains(routes, "src 192.0.2.10 dst 192.0.2.2") {
 		t.Errorf("table %d has %q", table, routes)
 	}
-	if rules := shell(t, "ip -d rule show pref 94"); rules != fmt.Sprintf("94:\tfrom all fwmark %#x/0x1f00 lookup %d proto 83\n", way.Mark, table) {
+	if rules := shell(t, "ip -d rule show pref 94"); rules != fmt.Sprintf("94:\tfrom all fwmark %#x/0x1f00 lookup %d proto 83\n", policyRoute.Mark, table) {
 		t.Errorf("rules are %q", rules)
 	}
 	if n := writes(a, func() { apply(t, a, plan) }); n != 0 {

@@ -19,7 +19,7 @@ type directPlan struct {
 
 // ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel
 // end. Routes through an interface that is missing or down are left out. The plan stays in effect until the next one
-// for its tables: Watch, Mend and Pending cover it.
+// for its tables: Watch, Repair and Pending cover it.
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -32,8 +32,8 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	return errors.Join(refused, a.applyDirect(ctx, p))
 }
 
-// Mend applies a family's plans of ApplyRoutes again of which Watch has reported a loss.
-func (a *Applier) Mend(ctx context.Context, v6 bool) (err error) {
+// Repair applies a family's plans of ApplyRoutes again of which Watch has reported a loss.
+func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, p := range a.direct {

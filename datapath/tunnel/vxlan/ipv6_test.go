@@ -25,11 +25,11 @@ func podsIPv6(n int) map[netip.Addr]netip.Addr {
 
 func upIPv6(t *testing.T, cfg tunnel.Config) tunnel.Plan {
 	t.Helper()
-	ways, err := cfg.Ways([]tunnel.Remote{{VIP: ipv6.vip, Inside: ipv6.vip}})
+	policyRoutes, err := cfg.PolicyRoutes([]tunnel.Remote{{VIP: ipv6.vip, Inside: ipv6.vip}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Up(ipv6.one, ways)
+	return cfg.Up(ipv6.one, policyRoutes)
 }
 
 func TestIPv6AsTheKernelListsIt(t *testing.T) {
@@ -236,7 +236,7 @@ func TestSlotsAreOneSpace(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	cfg.Marks.Mask = 0x700 // six VIPs
 	gateway, agent := applier(t, cfg), applier(t, cfg)
-	claim := func(a *Applier, marks tunnel.Marks, plan func(tunnel.Config, []tunnel.Way) tunnel.Plan, vips ...netip.Addr) tunnel.Marks {
+	claim := func(a *Applier, marks tunnel.Marks, plan func(tunnel.Config, []tunnel.PolicyRoute) tunnel.Plan, vips ...netip.Addr) tunnel.Marks {
 		t.Helper()
 		marks, err := a.Reserve(t.Context(), marks, func(m tunnel.Marks) (tunnel.Plan, error) {
 			c := cfg
@@ -245,16 +245,18 @@ func TestSlotsAreOneSpace(t *testing.T) {
 			for _, v := range vips {
 				remotes = append(remotes, tunnel.Remote{VIP: v, Inside: v})
 			}
-			ways, err := c.Ways(remotes)
-			return plan(c, ways), err
+			policyRoutes, err := c.PolicyRoutes(remotes)
+			return plan(c, policyRoutes), err
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return marks
 	}
-	down := func(c tunnel.Config, ways []tunnel.Way) tunnel.Plan { return c.Downward(local, nil, ways...) }
-	upward := func(c tunnel.Config, ways []tunnel.Way) tunnel.Plan { return c.Up(local, ways) }
+	down := func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
+		return c.Downward(local, nil, policyRoutes...)
+	}
+	upward := func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan { return c.Up(local, policyRoutes) }
 	had := claim(gateway, cfg.Marks, down, ipv6.vip, ipv6.vip.Next())
 	got := claim(agent, cfg.Marks, upward, vipA, vipB, vipB.Next(), ipv6.vip)
 	if got.Given[ipv6.vip] != had.Given[ipv6.vip] {

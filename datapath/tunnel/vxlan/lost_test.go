@@ -66,7 +66,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		if a, err = New(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			return err
 		}
-		f := (&watch{applier: a, mtus: mtus{}, moved: func() { moved.Store(true) }, mend: func(what string) { told <- what }}).follower()
+		f := (&watch{applier: a, mtus: mtus{}, moved: func() { moved.Store(true) }, repair: func(what string) { told <- what }}).follower()
 		sock, err := f.Open()
 		if err != nil {
 			return err
@@ -133,7 +133,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		}
 		await.True(t, "an event leads to the repair after "+lines[0], func() bool {
 			reported := moved.Load() || len(told) > 0
-			return reported && a.Mend(ctx, false) == nil && a.Mend(ctx, true) == nil && lacking() == 0
+			return reported && a.Repair(ctx, false) == nil && a.Repair(ctx, true) == nil && lacking() == 0
 		})
 		for len(told) > 0 {
 			await.From(t, told)

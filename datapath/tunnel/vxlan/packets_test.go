@@ -87,12 +87,12 @@ ip addr add 203.0.113.5/32 dev lo; ip addr add 2001:db8:5::5/128 dev lo
 ip route add 10.244.1.0/24 via 192.0.2.254; ip route add 2001:db8:244:1::/64 via 2001:db8:2::fe`)
 	l.sh(l.pod, `ip addr add 10.244.1.10/24 dev eth0; ip addr add 2001:db8:244:1::10/64 dev eth0 nodad; ip link set eth0 up
 ip route add default via 10.244.1.1; ip route add default via 2001:db8:244:1::1`)
-	ways, err := l.cfg.Ways([]tunnel.Remote{{VIP: ipv4.vip, Inside: ipv4.vip}, {VIP: ipv6.vip, Inside: ipv6.vip}})
+	policyRoutes, err := l.cfg.PolicyRoutes([]tunnel.Remote{{VIP: ipv4.vip, Inside: ipv4.vip}, {VIP: ipv6.vip, Inside: ipv6.vip}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range bothStacks {
-		l.up[s] = l.cfg.Up(s.one, ways[i:i+1])
+		l.up[s] = l.cfg.Up(s.one, policyRoutes[i:i+1])
 		l.down[s] = l.cfg.Downward(s.two, maps.All(map[netip.Addr]netip.Addr{s.pod: s.one}))
 	}
 	return l

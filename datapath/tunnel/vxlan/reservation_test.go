@@ -28,15 +28,15 @@ func TestASlotStays(t *testing.T) {
 				v := netip.AddrFrom4([4]byte{192, 0, 2, n})
 				ends = append(ends, tunnel.Remote{VIP: v, Inside: v})
 			}
-			ways, err := c.Ways(ends)
+			policyRoutes, err := c.PolicyRoutes(ends)
 			clear(slots)
-			for _, w := range ways {
+			for _, w := range policyRoutes {
 				slots[w.VIP] = w.Table - cfg.TableBase
 			}
 			if a == agent {
-				return c.Up(local, ways), err
+				return c.Up(local, policyRoutes), err
 			}
-			return c.Downward(local, nil, ways...), err
+			return c.Downward(local, nil, policyRoutes...), err
 		})
 		return marks, slots, err
 	}
@@ -90,11 +90,13 @@ func agentAndGatewayAgree(t *testing.T, s *stack) {
 	programs := []struct {
 		a        *Applier
 		from, to int
-		plan     func(c tunnel.Config, ways []tunnel.Way) tunnel.Plan
+		plan     func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan
 		marks    tunnel.Marks
 	}{
-		{a: applier(t, cfg), from: 10, to: 30, plan: func(c tunnel.Config, ways []tunnel.Way) tunnel.Plan { return c.Up(s.one, ways) }},
-		{a: applier(t, cfg), from: 20, to: 38, plan: func(c tunnel.Config, ways []tunnel.Way) tunnel.Plan { return c.Downward(s.one, nil, ways...) }},
+		{a: applier(t, cfg), from: 10, to: 30, plan: func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan { return c.Up(s.one, policyRoutes) }},
+		{a: applier(t, cfg), from: 20, to: 38, plan: func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
+			return c.Downward(s.one, nil, policyRoutes...)
+		}},
 	}
 	before := map[netip.Addr]int{}
 	for more := range 3 {
@@ -110,8 +112,8 @@ func agentAndGatewayAgree(t *testing.T, s *stack) {
 				marks, err := p.a.Reserve(context.Background(), p.marks, func(m tunnel.Marks) (tunnel.Plan, error) {
 					c := cfg
 					c.Marks = m
-					ways, err := c.Ways(vips)
-					return p.plan(c, ways), err
+					policyRoutes, err := c.PolicyRoutes(vips)
+					return p.plan(c, policyRoutes), err
 				})
 				if err != nil {
 					t.Error(err)

@@ -26,11 +26,11 @@ func TestPacketsWithoutAMarkSkipOurRulesAndNoOthers(t *testing.T) {
 			for v := c.vip; len(remotes) < 30; v = v.Next() {
 				remotes = append(remotes, tunnel.Remote{VIP: v, Inside: v})
 			}
-			ways, err := cfg.Ways(remotes)
+			policyRoutes, err := cfg.PolicyRoutes(remotes)
 			if err != nil {
 				t.Fatal(err)
 			}
-			plan := cfg.Up(c.local, ways)
+			plan := cfg.Up(c.local, policyRoutes)
 			takes := func(when string, mark uint32, table int) {
 				t.Helper()
 				if way, err := a.Lookup(netip.MustParseAddr(c.partner), mark); err != nil || way.Table != table {
@@ -42,13 +42,13 @@ func TestPacketsWithoutAMarkSkipOurRulesAndNoOthers(t *testing.T) {
 			if n := writes(a, func() { apply(t, a, plan) }); n != 0 {
 				t.Errorf("the second Apply sent %d messages", n)
 			}
-			for _, w := range ways {
+			for _, w := range policyRoutes {
 				takes("with the shortcut", w.Mark, w.Table)
 			}
 
 			for priority := 92; priority <= 95; priority++ {
 				told, tell := context.WithCancel(t.Context())
-				follower := (&watch{applier: a, mtus: mtus{}, moved: tell, mend: func(string) {}}).follower()
+				follower := (&watch{applier: a, mtus: mtus{}, moved: tell, repair: func(string) {}}).follower()
 				sock, err := follower.Open()
 				if err != nil {
 					t.Fatal(err)

@@ -84,11 +84,11 @@ func up(t *testing.T, cfg tunnel.Config, vips ...netip.Addr) tunnel.Plan {
 	for _, v := range vips {
 		ends = append(ends, tunnel.Remote{VIP: v, Inside: v})
 	}
-	ways, err := cfg.Ways(ends)
+	policyRoutes, err := cfg.PolicyRoutes(ends)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Up(local, ways)
+	return cfg.Up(local, policyRoutes)
 }
 
 // pods spreads n pods over a few nodes.

@@ -21,10 +21,10 @@ import (
 // then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when an
 // interface that has lost its routes can have them again.
 //
-// It calls mend with the name of an object of ours that another program has removed or changed. systemd-networkd removes
+// It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
 // every ip rule when it restarts.
-func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string)) error {
-	w := &watch{applier: a, mtus: mtus{}, moved: moved, mend: mend} // outlives a subscription, so no change is missed between two
+func (a *Applier) Watch(ctx context.Context, moved func(), repair func(what string)) error {
+	w := &watch{applier: a, mtus: mtus{}, moved: moved, repair: repair} // outlives a subscription, so no change is missed between two
 	return w.follower().Run(ctx)
 }
 
@@ -35,7 +35,7 @@ func (w *watch) follower() listwatch.Follower {
 			w.applier.mu.Lock()
 			w.applier.damage(func(tunnel.Plan) bool { return true })
 			w.applier.mu.Unlock()
-			w.mend("possibly routes or ip rules (netlink events were lost)")
+			w.repair("possibly routes or ip rules (netlink events were lost)")
 		},
 		Failed: func(err error) {
 			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply", "error", err)
@@ -49,7 +49,7 @@ type watch struct {
 	mtus    mtus
 	device  link // ours, as of its last event
 	moved   func()
-	mend    func(what string)
+	repair  func(what string)
 }
 
 // open subscribes, and then lists the interfaces to catch changes from before the subscription.
@@ -91,7 +91,7 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 		}
 	case unix.RTM_DELADDR, unix.RTM_DELRULE, unix.RTM_DELROUTE, unix.RTM_NEWROUTE:
 		if what := w.applier.lost(m); what != "" {
-			w.mend(what)
+			w.repair(what)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (w *watch) checkDevice() {
 	}
 	a.mu.Unlock()
 	if len(faults) > 0 {
-		w.mend("interface " + a.cfg.Device)
+		w.repair("interface " + a.cfg.Device)
 	}
 }
 

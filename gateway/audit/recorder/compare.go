@@ -12,15 +12,15 @@ import (
 // tooMany is the cause of a loss to a full queue.
 const tooMany = "more connections than were written down in time"
 
-// compare reconciles the book with a dump of the kernel's table. A connection that began and vanished while events were
+// compare reconciles the tracker with a dump of the kernel's table. A connection that began and vanished while events were
 // dropped has no record; compare counts those in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
 	gap := a.queue.takeGaps()
 	d := a.directory.Load()
-	var present []audit.Sighting
+	var present []audit.Observation
 	_, err := conntrack.Filter{Zone: a.zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == a.zone && d.Concerns(snat.RouteOf(e.Mark)) {
-			s, _ := a.sighting(&conntrack.Event{Entry: *e})
+			s, _ := a.observation(&conntrack.Event{Entry: *e})
 			s.Kind = audit.Present
 			present = append(present, s)
 		}
@@ -31,13 +31,13 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 		a.queue.addGaps(gap)
 		return out
 	}
-	out, missing := a.book.Compare(out, present, gap.newRoutes, time.Now(), d)
+	out, missing := a.tracker.Compare(out, present, gap.newRoutes, time.Now(), d)
 	// Process the events so far first: they may explain the missing connections, and they change the count.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
 		out = a.drain(out, spare)
-		out = a.book.Miss(out, missing, time.Now(), d)
+		out = a.tracker.Miss(out, missing, time.Now(), d)
 	}
-	found := a.book.Found() - a.found
+	found := a.tracker.Found() - a.found
 	if gap.overrun || gap.newRoutes { // the found connections may be old, and say nothing about the dropped events
 		a.found += found
 	}

@@ -29,7 +29,7 @@ func (a *Recorder) Hear(batch []conntrack.Event) {
 			continue
 		}
 		var ok bool
-		if t.seen, ok = a.sighting(ev); ok {
+		if t.seen, ok = a.observation(ev); ok {
 			a.queue.put(&t)
 			some = true
 		}
@@ -40,12 +40,12 @@ func (a *Recorder) Hear(batch []conntrack.Event) {
 	}
 }
 
-// sighting converts an event. It returns false if the event does not matter to the audit.
-func (a *Recorder) sighting(ev *conntrack.Event) (audit.Sighting, bool) {
+// observation converts an event. It returns false if the event does not matter to the audit.
+func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	e := &ev.Entry
 	pods, partners := &e.Original, &e.Reply // what each side sends
 	sent, received := e.Sent, e.Received
-	s := audit.Sighting{
+	s := audit.Observation{
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
 		Over: e.Over(), Reset: e.Broken(), Callback: e.Callback(),
 	}

@@ -32,7 +32,7 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 	if len(got) != 2 {
 		t.Fatalf("sightings %+v, want 2", got)
 	}
-	for i, want := range []audit.Sighting{
+	for i, want := range []audit.Observation{
 		{Key: audit.KeyOf(pod, partner, 40000, 443, 6), Port: 40001, Sent: audit.Traffic{Bytes: 1}, Received: audit.Traffic{Bytes: 2}},
 		{Key: audit.KeyOf(pod, partner, target, seen, 6), Port: service, Callback: true, Caller: caller, Sent: audit.Traffic{Bytes: 2}, Received: audit.Traffic{Bytes: 1}},
 	} {

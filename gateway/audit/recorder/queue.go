@@ -8,11 +8,11 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit"
 )
 
-// item is one element of the queue: a sighting, or a change in the state of a VIP.
+// item is one element of the queue: an observation, or a change in the state of a VIP.
 type item struct {
 	at     time.Time
 	kind   itemKind
-	seen   audit.Sighting
+	seen   audit.Observation
 	vip    netip.Addr
 	holder string
 }
@@ -31,7 +31,7 @@ const (
 
 // queue buffers items for the goroutine that writes. Adding an item never waits for that goroutine.
 type queue struct {
-	limit int // the length at which sightings are dropped; other items are few, and never dropped
+	limit int // the length at which observations are dropped; other items are few, and never dropped
 
 	mu        sync.Mutex
 	waiting   []item
@@ -39,9 +39,9 @@ type queue struct {
 	unsettled map[netip.Addr]int // how often each VIP was out of step
 }
 
-// gaps are the reasons to compare the book with the kernel's table.
+// gaps are the reasons to compare the tracker with the kernel's table.
 type gaps struct {
-	began     uint64 // Began sightings that were dropped since the last comparison
+	began     uint64 // Began observations that were dropped since the last comparison
 	dropped   bool   // an event was dropped
 	overrun   bool   // the kernel dropped events
 	newRoutes bool   // a route has become audited, and its existing connections must be looked up
@@ -51,7 +51,7 @@ func (g gaps) merge(o gaps) gaps {
 	return gaps{g.began + o.began, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
 }
 
-// put appends an item, or drops a sighting if the queue is full. The caller must have locked q.mu.
+// put appends an item, or drops an observation if the queue is full. The caller must have locked q.mu.
 func (q *queue) put(t *item) {
 	if len(q.waiting) < q.limit || t.kind != sighted {
 		q.waiting = append(q.waiting, *t)

@@ -13,12 +13,12 @@ import (
 func TestAStandbyGivesWhatTheHolderLacks(t *testing.T) {
 	for _, whole := range []bool{true, false} {
 		t.Run(fmt.Sprintf("whole %t", whole), func(t *testing.T) {
-			h := hold(t, ring(t, "a"), 3)
+			h := hold(t, credentials(t, "a"), 3)
 			for n := range 2999 {
 				h.table.has[flow(n).Key] = flow(n)
 			}
 			h.change(flows.Put, 2999) // since it was elected
-			a := follower(h, "a", 3, h.ring)
+			a := follower(h, "a", 3, h.credentials)
 			a.Have, a.Whole = flows.Position{Term: 2, Seq: 5}, whole
 			for n := 1000; n < 2999; n++ {
 				a.table.has[flow(n).Key] = flow(n)
@@ -35,7 +35,7 @@ func TestAStandbyGivesWhatTheHolderLacks(t *testing.T) {
 				}
 			}
 			// What it had then is no news to who has heard of it.
-			b := follower(h, "b", 3, h.ring)
+			b := follower(h, "b", 3, h.credentials)
 			b.Have, b.table.has[flow(9999).Key] = flows.Position{Term: 2, Seq: 4}, flow(9999)
 			b.run(t)
 			await.Until(t, b.equals(h))
@@ -52,11 +52,11 @@ func TestAStandbyGivesWhatTheHolderLacks(t *testing.T) {
 // What takes another's place must not be taken for ended when the end of the other is told,
 // and who follows already hears of what was taken over.
 func TestWhatIsTakenOverIsToldToAll(t *testing.T) {
-	h := hold(t, ring(t, "a"), 3)
+	h := hold(t, credentials(t, "a"), 3)
 	h.table.has[flow(1).Key] = flow(1)
-	b := follow(t, h, "b", 3, h.ring)
+	b := follow(t, h, "b", 3, h.credentials)
 	await.Until(t, b.equals(h))
-	a := follower(h, "a", 3, h.ring)
+	a := follower(h, "a", 3, h.credentials)
 	a.Have, a.Whole = flows.Position{Term: 2, Seq: 5}, true
 	other := flow(1)
 	other.Port = 7777
@@ -91,11 +91,11 @@ func TestWhatIsTakenOverIsToldToAll(t *testing.T) {
 }
 
 func TestAStandbyWithAnotherBlockEndsNoFlowOfTheBlock(t *testing.T) {
-	h := hold(t, ring(t, "a"), 3)
+	h := hold(t, credentials(t, "a"), 3)
 	f := flow(1)
 	f.As = f.Src.Next()
 	h.table.has[f.Key] = f
-	a := follower(h, "a", 3, h.ring)
+	a := follower(h, "a", 3, h.credentials)
 	a.Have = flows.Position{Term: 2, Seq: 5}
 	a.Whole = true
 	a.Block = 7

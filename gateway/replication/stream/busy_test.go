@@ -43,12 +43,12 @@ func TestAStandbyCatchesUpAlthoughDumpsOutlastTheSilenceTimeout(t *testing.T) {
 	const silence = 250 * time.Millisecond
 	stream.ShortenSilence(t, silence)
 	slowly := func() { time.Sleep(2 * silence) }
-	h := hold(t, ring(t, "a"), 1)
+	h := hold(t, credentials(t, "a"), 1)
 	for n := range 100_000 { // more than the sockets hold
 		h.table.has[numbered(n).Key] = numbered(n)
 	}
 	h.feed = h.server.Lead(vip, 1, flows.Position{Seq: 1}, false, busyTable{h.table, slowly})
-	w := follower(h, "a", 1, h.ring)
+	w := follower(h, "a", 1, h.credentials)
 	w.Table = busyTable{w.table, slowly}
 	w.run(t)
 	await.Until(t, w.caughtUp(h))
@@ -56,13 +56,13 @@ func TestAStandbyCatchesUpAlthoughDumpsOutlastTheSilenceTimeout(t *testing.T) {
 
 func TestTheChangesDuringALargeSnapshotDoNotCauseTheNext(t *testing.T) {
 	const size = 100_000
-	h := hold(t, ring(t, "a"), 1)
+	h := hold(t, credentials(t, "a"), 1)
 	var all []flows.Change
 	for n := range size {
 		h.table.has[numbered(n).Key] = numbered(n)
 		all = append(all, flows.Change{Op: flows.Put, Flow: numbered(n)})
 	}
-	w := follower(h, "a", 1, h.ring)
+	w := follower(h, "a", 1, h.credentials)
 	w.Table = busyTable{w.table, sync.OnceFunc(func() {
 		for kept := -1; kept < h.feed.Feedback().Kept && h.feed.Feedback().Kept <= 8<<20; {
 			kept = h.feed.Feedback().Kept

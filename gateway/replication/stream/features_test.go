@@ -26,7 +26,7 @@ func TestHelloAndAskHaveTheFeatureBits(t *testing.T) {
 			t.Errorf("got %+v (%v), want kind %d with the bits %b", m, err, kind, callbacksAndBlocks)
 		}
 	}
-	r := ring(t, "a")
+	r := credentials(t, "a")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)
 	defer listener.Close()

@@ -44,7 +44,7 @@ func threads(t *testing.T) int {
 // Connections that say nothing cost the holder some threads in all, and standbys at other addresses nothing.
 func TestIdleConnectionsTakeNoThreads(t *testing.T) {
 	said := &text{}
-	h := holdAnd(t, ring(t, "a"), 1, slog.New(slog.NewTextHandler(said, nil)))
+	h := holdAnd(t, credentials(t, "a"), 1, slog.New(slog.NewTextHandler(said, nil)))
 	h.change(flows.Put, 1)
 	before := threads(t)
 	idle := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
@@ -65,7 +65,7 @@ func TestIdleConnectionsTakeNoThreads(t *testing.T) {
 		}
 		return nil
 	})
-	w := follow(t, h, "a", 1, h.ring)
+	w := follow(t, h, "a", 1, h.credentials)
 	await.Until(t, w.equals(h))
 	if n := strings.Count(said.String(), refused); n != 1 || !strings.Contains(said.String(), "from=127.0.0.2") {
 		t.Errorf("the refusals are logged %d times: %s", n, said)

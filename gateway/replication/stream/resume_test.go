@@ -13,17 +13,17 @@ import (
 // Standbys that were in step with the last holder go on with the next one without a snapshot, for
 // which the kernels' tables would be read. One whose table may be another gets one.
 func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
-	r := ring(t, "a")
+	r := credentials(t, "a")
 	last := hold(t, r, 1)
 	last.change(flows.Put, 1)
-	heir, third := follower(last, "heir", 1, r), follower(last, "third", 1, r)
-	for _, w := range []*following{heir, third} {
+	successor, third := follower(last, "heir", 1, r), follower(last, "third", 1, r)
+	for _, w := range []*following{successor, third} {
 		w.run(t)
 		await.Until(t, w.equals(last))
 	}
 	last.change(flows.Put, 2) // after both snapshots: from here on they are exact
 	last.change(flows.Delete, 1)
-	await.Until(t, heir.equals(last))
+	await.Until(t, successor.equals(last))
 	await.Until(t, third.equals(last))
 	for _, name := range []string{"heir", "third"} { // a table has a batch before its position says so
 		if err := last.feed.Await(t.Context(), name); err != nil {
@@ -33,8 +33,8 @@ func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
 	last.server.Retire(vip)
 
 	next := hold(t, r, 2)
-	next.table.has = heir.table.copy()
-	have, exact := heir.Position()
+	next.table.has = successor.table.copy()
+	have, exact := successor.Position()
 	if at, same := third.Position(); !exact || !same || at != have {
 		t.Fatalf("the heir is at %v, exact %t, the third at %v, exact %t", have, exact, at, same)
 	}
@@ -76,7 +76,7 @@ func (e ending) Apply(changes []flows.Change) error {
 
 // A hand-over ends the streams at any moment, and a table that is not exact then costs a snapshot.
 func TestAMessageThatWasTakenWholeCountsThoughTheStreamEnds(t *testing.T) {
-	r := ring(t, "a")
+	r := credentials(t, "a")
 	h := hold(t, r, 1)
 	h.change(flows.Put, 1)
 	ctx, end := context.WithCancel(t.Context())

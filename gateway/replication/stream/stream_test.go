@@ -29,13 +29,13 @@ const vip = "192.0.2.10"
 
 func key(secret string) []byte { sum := sha256.Sum256([]byte(secret)); return sum[:] }
 
-func ring(t *testing.T, secrets ...string) *stream.Ring {
+func credentials(t *testing.T, secrets ...string) *stream.Credentials {
 	t.Helper()
 	var keys [][]byte
 	for _, s := range secrets {
 		keys = append(keys, key(s))
 	}
-	r, err := stream.NewRing(keys)
+	r, err := stream.NewCredentials(keys)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,24 +133,24 @@ func (t *table) copy() map[flows.Key]flows.Flow {
 
 // holder is a member that holds the VIP.
 type holder struct {
-	t      *testing.T
-	at     netip.AddrPort
-	ring   *stream.Ring
-	server *stream.Server
-	feed   *stream.Feed
-	table  *table
-	lags   atomic.Int64
+	t           *testing.T
+	at          netip.AddrPort
+	credentials *stream.Credentials
+	server      *stream.Server
+	feed        *stream.Feed
+	table       *table
+	lags        atomic.Int64
 }
 
-func hold(t *testing.T, r *stream.Ring, term uint64) *holder {
+func hold(t *testing.T, r *stream.Credentials, term uint64) *holder {
 	t.Helper()
 	return holdAnd(t, r, term, slog.New(slog.DiscardHandler))
 }
 
-func holdAnd(t *testing.T, r *stream.Ring, term uint64, log *slog.Logger) *holder {
+func holdAnd(t *testing.T, r *stream.Credentials, term uint64, log *slog.Logger) *holder {
 	t.Helper()
 	began := time.Now()
-	h := &holder{t: t, ring: r, table: newTable()}
+	h := &holder{t: t, credentials: r, table: newTable()}
 	h.server = stream.NewServer(r, func() time.Duration { return time.Since(began) }, log)
 	h.server.Lag = func(time.Duration) { h.lags.Add(1) }
 	free, err := net.Listen("tcp", "127.0.0.1:0")
@@ -198,21 +198,21 @@ func (h *holder) change(op flows.Op, n int) {
 
 // following runs one stream after the other until the test ends, as a gateway does.
 type following struct {
-	*stream.Following
+	*stream.Follower
 	table *table
 	errs  chan error // of the streams that ended
 }
 
-func follow(t *testing.T, h *holder, name string, term uint64, r *stream.Ring) *following {
+func follow(t *testing.T, h *holder, name string, term uint64, r *stream.Credentials) *following {
 	t.Helper()
 	w := follower(h, name, term, r)
 	w.run(t)
 	return w
 }
 
-func follower(h *holder, name string, term uint64, r *stream.Ring) *following {
+func follower(h *holder, name string, term uint64, r *stream.Credentials) *following {
 	w := &following{table: newTable(), errs: make(chan error, 1000)}
-	w.Following = &stream.Following{Ring: r, Name: name, VIP: vip, Term: term, At: h.at, Table: w.table}
+	w.Follower = &stream.Follower{Credentials: r, Name: name, VIP: vip, Term: term, At: h.at, Table: w.table}
 	return w
 }
 
@@ -265,13 +265,13 @@ func (w *following) equals(h *holder) func() error {
 }
 
 func TestStandbysHaveWhatTheHolderHas(t *testing.T) {
-	h := hold(t, ring(t, "a"), 4)
+	h := hold(t, credentials(t, "a"), 4)
 	for n := range 3000 { // several parts of a snapshot
 		h.change(flows.Put, n)
 	}
-	a := follow(t, h, "a", 4, h.ring)
+	a := follow(t, h, "a", 4, h.credentials)
 	await.Until(t, a.equals(h))
-	b := follow(t, h, "b", 3, h.ring) // its election has not heard of term 4 yet
+	b := follow(t, h, "b", 3, h.credentials) // its election has not heard of term 4 yet
 	b.table.has[flow(9999).Key] = flow(9999)
 	for n := range 2000 {
 		h.change(flows.Delete, n)
@@ -295,8 +295,8 @@ func TestStandbysHaveWhatTheHolderHas(t *testing.T) {
 // A standby that is stopped costs the others nothing, and the holder a bounded
 // memory; when it goes on it catches up by a snapshot.
 func TestAStoppedStandbyHurtsNobody(t *testing.T) {
-	h := hold(t, ring(t, "a"), 1)
-	slow, fast := follow(t, h, "slow", 1, h.ring), follow(t, h, "fast", 1, h.ring)
+	h := hold(t, credentials(t, "a"), 1)
+	slow, fast := follow(t, h, "slow", 1, h.credentials), follow(t, h, "fast", 1, h.credentials)
 	await.Until(t, slow.equals(h))
 	await.Until(t, fast.equals(h))
 	goOn := slow.table.stop(t)
@@ -328,10 +328,10 @@ func TestAStoppedStandbyHurtsNobody(t *testing.T) {
 	}
 }
 
-// A hand-over waits for the heir, and for no other: with what is told to it alone it is not caught up.
+// A hand-over waits for the successor, and for no other: with what is told to it alone it is not caught up.
 func TestAwaitIsForOneStandbyWithEverything(t *testing.T) {
-	h := hold(t, ring(t, "a"), 1)
-	slow, fast := follow(t, h, "slow", 1, h.ring), follow(t, h, "fast", 1, h.ring)
+	h := hold(t, credentials(t, "a"), 1)
+	slow, fast := follow(t, h, "slow", 1, h.credentials), follow(t, h, "fast", 1, h.credentials)
 	await.Until(t, slow.equals(h))
 	await.Until(t, fast.equals(h))
 	goOn := slow.table.stop(t)
@@ -359,16 +359,16 @@ func TestAwaitIsForOneStandbyWithEverything(t *testing.T) {
 }
 
 func TestOnlyMembersOfTheKeyAreHeard(t *testing.T) {
-	h := hold(t, ring(t, "ours"), 1)
+	h := hold(t, credentials(t, "ours"), 1)
 	h.change(flows.Put, 1)
-	stranger := follow(t, h, "stranger", 1, ring(t, "theirs"))
+	stranger := follow(t, h, "stranger", 1, credentials(t, "theirs"))
 	if err := stranger.ended(t); err == nil || !strings.Contains(err.Error(), "key") {
 		t.Errorf("a stranger's stream ended with %v, want it to name the key", err)
 	}
 	// The other way round: a member is not taken in by a stranger's holder.
-	impostor := hold(t, ring(t, "theirs"), 9)
+	impostor := hold(t, credentials(t, "theirs"), 9)
 	impostor.change(flows.Put, 666)
-	member := follow(t, impostor, "member", 1, ring(t, "ours"))
+	member := follow(t, impostor, "member", 1, credentials(t, "ours"))
 	for range 3 {
 		_, _ = member.ended(t), stranger.ended(t)
 	}
@@ -396,38 +396,38 @@ func TestOnlyMembersOfTheKeyAreHeard(t *testing.T) {
 }
 
 func TestKeysChangeWithoutALoss(t *testing.T) {
-	h := hold(t, ring(t, "old"), 1)
-	w := follow(t, h, "a", 1, ring(t, "old"))
+	h := hold(t, credentials(t, "old"), 1)
+	w := follow(t, h, "a", 1, credentials(t, "old"))
 	n := 0
 	for _, step := range []struct {
-		ring *stream.Ring
-		keys []string
+		credentials *stream.Credentials
+		keys        []string
 	}{
-		{h.ring, []string{"old", "new"}}, {w.Ring, []string{"old", "new"}},
-		{w.Ring, []string{"new", "old"}}, {h.ring, []string{"new", "old"}},
-		{h.ring, []string{"new"}}, {w.Ring, []string{"new"}},
+		{h.credentials, []string{"old", "new"}}, {w.Credentials, []string{"old", "new"}},
+		{w.Credentials, []string{"new", "old"}}, {h.credentials, []string{"new", "old"}},
+		{h.credentials, []string{"new"}}, {w.Credentials, []string{"new"}},
 	} {
 		var keys [][]byte
 		for _, s := range step.keys {
 			keys = append(keys, key(s))
 		}
-		if err := step.ring.Set(keys); err != nil {
+		if err := step.credentials.Set(keys); err != nil {
 			t.Fatal(err)
 		}
 		n++
 		h.change(flows.Put, n)
 		await.Until(t, w.equals(h))
 	}
-	old := follow(t, h, "old", 1, ring(t, "old"))
+	old := follow(t, h, "old", 1, credentials(t, "old"))
 	if err := old.ended(t); err == nil {
 		t.Error("a key that was taken away is still accepted")
 	}
 }
 
 func TestNobodyFollowsAHolderOfAnEarlierTerm(t *testing.T) {
-	h := hold(t, ring(t, "a"), 4)
+	h := hold(t, credentials(t, "a"), 4)
 	h.change(flows.Put, 1)
-	w := follow(t, h, "a", 5, h.ring)
+	w := follow(t, h, "a", 5, h.credentials)
 	for range 3 {
 		if err := w.ended(t); err == nil {
 			t.Error("the stream ended without a reason")
@@ -466,7 +466,7 @@ func TestAnAddressThatCannotBeListenedOn(t *testing.T) {
 		"192.0.2.99:7965":     "--node-ip",
 		taken.Addr().String(): "--flows-port",
 	} {
-		s := stream.NewServer(ring(t, "k"), func() time.Duration { return 0 }, slog.New(slog.DiscardHandler))
+		s := stream.NewServer(credentials(t, "k"), func() time.Duration { return 0 }, slog.New(slog.DiscardHandler))
 		err := s.Run(t.Context(), netip.MustParseAddrPort(at))
 		if err == nil || !strings.Contains(err.Error(), cure) || !strings.Contains(err.Error(), at) {
 			t.Errorf("%s: %v, want %s named", at, err, cure)

@@ -24,22 +24,22 @@ func (s *Store) Await(routes []cluster.Route) {
 	}
 	for _, r := range routes {
 		for _, d := range r.Destinations {
-			book := s.books[r.VIP()]
-			if d.Host != "" && !r.FailOpen && (book == nil || !earlier[d.Host] || !hasResult(*book, d.Host)) {
+			cache := s.caches[r.VIP()]
+			if d.Host != "" && !r.FailOpen && (cache == nil || !earlier[d.Host] || !hasResult(*cache, d.Host)) {
 				s.awaited[d.Host] = true
 			}
 		}
 	}
 }
 
-// hasResult reports whether a holder's book has the result of a lookup of the host. A wildcard is never looked up.
-func hasResult(book dnscache.Book, host string) bool {
-	n := book.Names[host]
+// hasResult reports whether a holder's cache has the result of a lookup of the host. A wildcard is never looked up.
+func hasResult(cache dnscache.Cache, host string) bool {
+	n := cache.Names[host]
 	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Trouble != ""))
 }
 
-// endWaits takes a book of the VIP's holder, and reports whether it has an awaited host. The caller holds s.mu.
-func (s *Store) endWaits(vip netip.Addr, told dnscache.Book) (changed bool) {
+// endWaits takes a cache of the VIP's holder, and reports whether it has an awaited host. The caller holds s.mu.
+func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 	for host := range s.awaited {
 		if _, ofVIP := slices.BinarySearch(s.hosts[vip], host); ofVIP && hasResult(told, host) {
 			delete(s.awaited, host)

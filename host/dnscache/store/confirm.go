@@ -32,7 +32,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 	// Claims for one name share a lookup. The first may have begun before this claim's addresses were in DNS.
 	for range 2 {
 		var needed bool
-		s.Change(vip, func(b *dnscache.Book) bool {
+		s.Change(vip, func(b *dnscache.Cache) bool {
 			needed = b.NeedsLookup(claim, time.Now())
 			return b.Ask(claim.Name, time.Now())
 		})
@@ -54,7 +54,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		}
 	}
 	var record dnscache.Name
-	s.Change(vip, func(b *dnscache.Book) bool {
+	s.Change(vip, func(b *dnscache.Cache) bool {
 		if n := b.Names[claim.Name]; n != nil {
 			record = *n
 			record.Addresses, record.Targets = slices.Clone(n.Addresses), slices.Clone(n.Targets)
@@ -73,7 +73,7 @@ func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 		name = target.Name
 	}
 	answer, err := resolver.Resolve(ctx, name, claim.Family())
-	s.Change(vip, func(b *dnscache.Book) (changed bool) {
+	s.Change(vip, func(b *dnscache.Cache) (changed bool) {
 		switch {
 		case err != nil:
 			changed = name == claim.Name && b.LeadsTo(name, answer.Targets, time.Now())
@@ -156,7 +156,7 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.inForce[vip].Names[name]
-	holders, follows := s.holderBooks[vip]
+	holders, follows := s.holderCaches[vip]
 	s.mu.Unlock()
 	theirs := holders.Names[name]
 	switch {

@@ -41,8 +41,8 @@ func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolve
 		hostsChanged := s.hostsChanged
 		var due []string
 		next := time.Now().Add(forgetEvery)
-		if book := s.books[vip]; book != nil {
-			due, next = book.Due(time.Now())
+		if cache := s.caches[vip]; cache != nil {
+			due, next = cache.Due(time.Now())
 		}
 		s.mu.Unlock()
 		for _, name := range due {
@@ -53,7 +53,7 @@ func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolve
 				if ctx.Err() != nil {
 					return
 				}
-				s.Change(vip, func(b *dnscache.Book) bool {
+				s.Change(vip, func(b *dnscache.Cache) bool {
 					if err != nil {
 						changed := b.LeadsTo(name, answer.Targets, time.Now())
 						return b.Failed(name, err.Error(), time.Now()) || changed
@@ -76,12 +76,12 @@ func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolve
 	}
 }
 
-// Follow merges each new book of the VIP's holder into the store, until the context ends.
+// Follow merges each new cache of the VIP's holder into the store, until the context ends.
 func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Client) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.holderBooks, vip)
+		delete(s.holderCaches, vip)
 	}()
 	for pause := time.Duration(0); ctx.Err() == nil; {
 		told, err := holder.Next(ctx)
@@ -98,8 +98,8 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			continue
 		}
 		if pause = 0; told != nil {
-			s.Change(vip, func(b *dnscache.Book) bool {
-				s.holderBooks[vip] = *told
+			s.Change(vip, func(b *dnscache.Cache) bool {
+				s.holderCaches[vip] = *told
 				s.announce() // the holder may have confirmed an address that is already in effect
 				changed := b.Follow(*told, time.Now())
 				changed = s.endWaits(vip, *told) || changed

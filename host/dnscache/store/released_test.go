@@ -17,7 +17,7 @@ func TestReleasedListsOfNamesOpenWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			now, err := json.Marshal(stored{Format: format, VIPs: New(Config{File: path, Log: slog.New(slog.DiscardHandler)}).books})
+			now, err := json.Marshal(stored{Format: format, VIPs: New(Config{File: path, Log: slog.New(slog.DiscardHandler)}).caches})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -32,12 +32,12 @@ const forgetEvery = time.Minute
 const format = 1
 
 type stored struct {
-	Format      int                           `json:"format"`
-	VIPs        map[netip.Addr]*dnscache.Book `json:"vips"`
-	Transitions dnscache.Transitions          `json:"transitions,omitempty"`
-	Retired     dnscache.Retired              `json:"retired,omitempty"`
-	Evicted     dnscache.Evicted              `json:"evicted,omitempty"`
-	Awaited     []string                      `json:"awaited,omitempty"`
+	Format      int                            `json:"format"`
+	VIPs        map[netip.Addr]*dnscache.Cache `json:"vips"`
+	Transitions dnscache.Transitions           `json:"transitions,omitempty"`
+	Retired     dnscache.Retired               `json:"retired,omitempty"`
+	Evicted     dnscache.Evicted               `json:"evicted,omitempty"`
+	Awaited     []string                       `json:"awaited,omitempty"`
 }
 
 // Config of a Store.
@@ -52,18 +52,18 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Store keeps a book of names for each VIP.
+// Store keeps a cache of names for each VIP.
 type Store struct {
 	Config
 
 	mu             sync.Mutex
-	books          map[netip.Addr]*dnscache.Book
+	caches         map[netip.Addr]*dnscache.Cache
 	hosts          map[netip.Addr][]string
 	standIns       map[netip.Addr][]netip.Addr
 	retired        dnscache.Retired
-	holderBooks    map[netip.Addr]dnscache.Book // the holder's last book, with names that no route here has yet
-	taken          map[netip.Addr]dnscache.Book // what Take returned last
-	inForce        map[netip.Addr]dnscache.Book
+	holderCaches   map[netip.Addr]dnscache.Cache // the holder's last cache, with names that no route here has yet
+	taken          map[netip.Addr]dnscache.Cache // what Take returned last
+	inForce        map[netip.Addr]dnscache.Cache
 	version        uint64        // of what is in force
 	inForceChanged chan struct{} // closed when inForce changes
 	hostsChanged   chan struct{} // closed when hosts changes
@@ -83,8 +83,8 @@ type Store struct {
 // New returns a Store with the names that an earlier run saved.
 func New(cfg Config) *Store {
 	s := &Store{
-		Config: cfg, books: map[netip.Addr]*dnscache.Book{}, hosts: map[netip.Addr][]string{},
-		holderBooks: map[netip.Addr]dnscache.Book{}, inForce: map[netip.Addr]dnscache.Book{},
+		Config: cfg, caches: map[netip.Addr]*dnscache.Cache{}, hosts: map[netip.Addr][]string{},
+		holderCaches: map[netip.Addr]dnscache.Cache{}, inForce: map[netip.Addr]dnscache.Cache{},
 		version: uint64(time.Now().UnixNano()), inForceChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
 	}
 	before, err := restore(cfg.File)
@@ -97,10 +97,10 @@ func New(cfg Config) *Store {
 	for _, host := range before.Awaited {
 		s.awaited[host] = true
 	}
-	for vip, book := range before.VIPs {
-		if book != nil {
-			book.Sanitize()
-			s.books[vip] = book
+	for vip, cache := range before.VIPs {
+		if cache != nil {
+			cache.Sanitize()
+			s.caches[vip] = cache
 		}
 	}
 	return s
@@ -135,8 +135,8 @@ func (s *Store) transit(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resolved := func(r cluster.Route, host string) bool {
-		book := s.books[r.VIP()]
-		return book != nil && len(book.Names[host].Current(dnscache.BothFamilies)) > 0
+		cache := s.caches[r.VIP()]
+		return cache != nil && len(cache.Names[host].Current(dnscache.BothFamilies)) > 0
 	}
 	s.transitions, s.Routes = s.transitions.Next(s.Routes, routes, resolved, time.Now()), routes
 	if s.transitionEnds != nil {
@@ -187,26 +187,26 @@ func (s *Store) track(routes []cluster.Route) {
 	if maps.EqualFunc(hosts, s.hosts, slices.Equal) {
 		return
 	}
-	before, books := s.hosts, make(map[netip.Addr]*dnscache.Book, len(hosts))
+	before, caches := s.hosts, make(map[netip.Addr]*dnscache.Cache, len(hosts))
 	for vip, all := range hosts {
-		book := &dnscache.Book{}
-		if s.books[vip] != nil {
-			*book = s.books[vip].Clone()
+		cache := &dnscache.Cache{}
+		if s.caches[vip] != nil {
+			*cache = s.caches[vip].Clone()
 		}
-		book.Recall(s.retired, time.Now(), s.Admits)
-		for other, theirs := range s.books {
+		cache.Recall(s.retired, time.Now(), s.Admits)
+		for other, theirs := range s.caches {
 			// A route that moves to another VIP keeps the addresses that its pods were given.
 			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
-				book.Follow(theirs.Clone(), time.Now())
+				cache.Follow(theirs.Clone(), time.Now())
 			}
 		}
-		book.Follow(s.holderBooks[vip], time.Now())
-		book.Want(all)
-		books[vip] = book
+		cache.Follow(s.holderCaches[vip], time.Now())
+		cache.Want(all)
+		caches[vip] = cache
 	}
-	s.retired = s.retired.Next(s.books, books, time.Now(), s.Admits)
-	s.hosts, s.books = hosts, books
-	for vip, told := range s.holderBooks {
+	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.Admits)
+	s.hosts, s.caches = hosts, caches
+	for vip, told := range s.holderCaches {
 		s.endWaits(vip, told)
 	}
 	close(s.hostsChanged)
@@ -218,10 +218,10 @@ func (s *Store) Take() cluster.Names {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.taken
-	s.taken = make(map[netip.Addr]dnscache.Book, len(s.books))
-	all := make(cluster.Names, len(s.books))
-	for vip, book := range s.books {
-		s.taken[vip], all[vip] = book.Clone(), book.Addresses()
+	s.taken = make(map[netip.Addr]dnscache.Cache, len(s.caches))
+	all := make(cluster.Names, len(s.caches))
+	for vip, cache := range s.caches {
+		s.taken[vip], all[vip] = cache.Clone(), cache.Addresses()
 	}
 	if !s.Admits {
 		hosts := slices.Concat(slices.Collect(maps.Values(s.hosts))...)
@@ -231,12 +231,12 @@ func (s *Store) Take() cluster.Names {
 	return all
 }
 
-// Applied records that the result of the last Take is in the kernel. It saves those books, and then publishes them.
+// Applied records that the result of the last Take is in the kernel. It saves those caches, and then publishes them.
 func (s *Store) Applied() {
 	s.mu.Lock()
 	taken, transitions := s.taken, s.transitions
 	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.takenAwaited}
-	same := maps.EqualFunc(taken, s.inForce, func(a, b dnscache.Book) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
+	same := maps.EqualFunc(taken, s.inForce, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
 	if same {
@@ -249,8 +249,8 @@ func (s *Store) Applied() {
 		s.Log.Error("cannot save the addresses of FQDN destinations: a restart would use older ones", "error", err)
 	}
 	targets := map[string][]string{}
-	for _, book := range taken {
-		for name, n := range book.Names {
+	for _, cache := range taken {
+		for name, n := range cache.Names {
 			for _, target := range n.Targets {
 				targets[target.Name] = append(targets[target.Name], name)
 			}
@@ -270,11 +270,11 @@ func (s *Store) announce() {
 	s.inForceChanged = make(chan struct{})
 }
 
-// save writes the books with the other fields of s.
-func save(file string, books map[netip.Addr]dnscache.Book, s stored) error {
-	s.VIPs = make(map[netip.Addr]*dnscache.Book, len(books))
-	for vip, book := range books {
-		s.VIPs[vip] = &book
+// save writes the caches with the other fields of s.
+func save(file string, caches map[netip.Addr]dnscache.Cache, s stored) error {
+	s.VIPs = make(map[netip.Addr]*dnscache.Cache, len(caches))
+	for vip, cache := range caches {
+		s.VIPs[vip] = &cache
 	}
 	text, err := json.Marshal(s)
 	if err != nil {
@@ -284,9 +284,9 @@ func save(file string, books map[netip.Addr]dnscache.Book, s stored) error {
 	return atomicfile.WriteUnsynced(file, 0o600, text)
 }
 
-// InForce returns the VIP's book as the kernel has it, its version, and a channel that is closed when the version
+// InForce returns the VIP's cache as the kernel has it, its version, and a channel that is closed when the version
 // changes.
-func (s *Store) InForce(vip netip.Addr) (book dnscache.Book, version uint64, news <-chan struct{}) {
+func (s *Store) InForce(vip netip.Addr) (cache dnscache.Cache, version uint64, news <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.inForce[vip], s.version, s.inForceChanged
@@ -306,11 +306,11 @@ func (s *Store) StandIns(vip netip.Addr) []netip.Addr {
 	return cluster.SortedAddrs(slices.Clone(s.standIns[vip]))
 }
 
-// Change calls change on the VIP's book with the lock held, and then Changed if change returned true.
-func (s *Store) Change(vip netip.Addr, change func(*dnscache.Book) bool) {
+// Change calls change on the VIP's cache with the lock held, and then Changed if change returned true.
+func (s *Store) Change(vip netip.Addr, change func(*dnscache.Cache) bool) {
 	s.mu.Lock()
-	book := s.books[vip]
-	changed := book != nil && change(book)
+	cache := s.caches[vip]
+	changed := cache != nil && change(cache)
 	s.mu.Unlock()
 	if changed {
 		s.Changed()
@@ -352,7 +352,7 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 			expired := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
 			s.mu.Unlock()
 			for _, vip := range vips {
-				s.Change(vip, func(b *dnscache.Book) bool { return b.Forget(now, s.Admits) || expired })
+				s.Change(vip, func(b *dnscache.Cache) bool { return b.Forget(now, s.Admits) || expired })
 			}
 		}
 	}
@@ -363,8 +363,8 @@ func (s *Store) Entries() []dnscache.Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []dnscache.Entry
-	for vip, book := range s.books {
-		all = append(all, book.Clone().Entries(vip)...)
+	for vip, cache := range s.caches {
+		all = append(all, cache.Clone().Entries(vip)...)
 	}
 	dnscache.Sort(all)
 	return all
@@ -373,9 +373,9 @@ func (s *Store) Entries() []dnscache.Entry {
 // Used records which addresses have connections now.
 func (s *Store) Used(used map[netip.Addr]bool) {
 	s.mu.Lock()
-	vips := slices.Collect(maps.Keys(s.books))
+	vips := slices.Collect(maps.Keys(s.caches))
 	s.mu.Unlock()
 	for _, vip := range vips {
-		s.Change(vip, func(b *dnscache.Book) bool { return b.Used(func(a netip.Addr) bool { return used[a] }, time.Now()) })
+		s.Change(vip, func(b *dnscache.Cache) bool { return b.Used(func(a netip.Addr) bool { return used[a] }, time.Now()) })
 	}
 }

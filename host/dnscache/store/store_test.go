@@ -51,7 +51,7 @@ func open(t *testing.T, file string) *Store {
 }
 
 func found(s *Store, vip netip.Addr, addrs ...netip.Addr) {
-	s.Change(vip, func(b *dnscache.Book) bool { return b.Found(host, dnscache.Answer{Addrs: addrs, TTL: 5}, time.Now()) })
+	s.Change(vip, func(b *dnscache.Cache) bool { return b.Found(host, dnscache.Answer{Addrs: addrs, TTL: 5}, time.Now()) })
 }
 
 func TestNoRestartAndNoOtherVIPForgetsWhatPodsWereTold(t *testing.T) {
@@ -94,11 +94,11 @@ func TestNobodyIsToldBeforeItIsInForce(t *testing.T) {
 	s.Want([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
 	told := func() int {
-		book, _, _ := s.InForce(vip)
-		if book.Names[host] == nil {
+		cache, _, _ := s.InForce(vip)
+		if cache.Names[host] == nil {
 			return 0
 		}
-		return len(book.Names[host].Addresses)
+		return len(cache.Names[host].Addresses)
 	}
 	if told() != 0 {
 		t.Error("it is told before anybody took it")
@@ -190,24 +190,24 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	follower.Changed()
 	hears(host)
 	// A day after the last question the follower has forgotten the name, and the holder has not yet.
-	holder.Change(vip, func(b *dnscache.Book) bool {
+	holder.Change(vip, func(b *dnscache.Cache) bool {
 		b.Shift(-25 * time.Hour)
 		return false
 	})
-	follower.Change(vip, func(b *dnscache.Book) bool {
+	follower.Change(vip, func(b *dnscache.Cache) bool {
 		delete(b.Names, "eu1.pay.example")
 		return true
 	})
 	asks()
 	// The holder drops the name, as it does beyond the limit of a wildcard. The follower still steers to its address.
-	holder.Change(vip, func(b *dnscache.Book) bool {
+	holder.Change(vip, func(b *dnscache.Cache) bool {
 		delete(b.Names, "eu1.pay.example")
 		return true
 	})
 	if err := follower.await(ctx, vip, "eu1.pay.example", func(n *dnscache.Name) bool { return n == nil }); err != nil {
 		t.Error(err)
 	}
-	if book, _, _ := follower.InForce(vip); book.Names["eu1.pay.example"] == nil {
+	if cache, _, _ := follower.InForce(vip); cache.Names["eu1.pay.example"] == nil {
 		t.Error("the follower no longer steers an address that pods may have cached")
 	}
 	asks()
@@ -250,9 +250,9 @@ func TestAFollowerOffersItsOwnAddressesUntilItHasTheHoldersNewerOnes(t *testing.
 	s := open(t, filepath.Join(t.TempDir(), "names.json"))
 	s.Want([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
-	holders := s.books[vip].Clone()
+	holders := s.caches[vip].Clone()
 	holders.Found(host, dnscache.Answer{Addrs: []netip.Addr{partner.Next()}}, time.Now())
-	s.holderBooks[vip] = holders
+	s.holderCaches[vip] = holders
 	if got := s.Steered(vip, host).Current(dnscache.IPv4); len(got) != 1 || got[0] != partner {
 		t.Errorf("the current addresses are %v", got)
 	}
@@ -288,7 +288,7 @@ func TestAFollowerAsksAStandInUntilTheHolderIsBack(t *testing.T) {
 	client.StandIns = func() []*holderapi.Client { return []*holderapi.Client{clients[follower.StandIns(vip)[0]]().For(vip)} }
 	all.Go(func() { follower.Follow(ctx, vip, client) })
 	finds := func(holder netip.Addr, name string) {
-		holders[holder].Change(vip, func(b *dnscache.Book) bool {
+		holders[holder].Change(vip, func(b *dnscache.Cache) bool {
 			return b.Add(name, "*.pay.example", dnscache.Answer{Addrs: []netip.Addr{partner}}, time.Now())
 		})
 	}
@@ -308,7 +308,7 @@ func TestARouteThatIsCreatedAgainHasItsAddresses(t *testing.T) {
 	s.Want(pay)
 	found(s, vip, partner)
 	found(s, vip, partner.Next())
-	s.Change(vip, func(b *dnscache.Book) bool {
+	s.Change(vip, func(b *dnscache.Cache) bool {
 		return b.Add("eu.pay.example", "*.pay.example", dnscache.Answer{Addrs: []netip.Addr{partner.Prev()}}, time.Now())
 	})
 	want := fmt.Sprint(s.Take())

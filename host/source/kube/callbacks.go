@@ -23,14 +23,14 @@ type callbackServices struct {
 	needCallbacks func() // closes needed, which starts the watch of EndpointSlices
 	needed        chan struct{}
 
-	services *table[*objects.Called] // a Service of another class is nil
+	services *table[*objects.CallbackService] // a Service of another class is nil
 	slices   *table[objects.Endpoints]
 }
 
 func newCallbackServices(client *Client, forAgent bool, changed func()) *callbackServices {
 	c := &callbackServices{client: client, forAgent: forAgent, needed: make(chan struct{})}
 	c.needCallbacks = sync.OnceFunc(func() { close(c.needed) })
-	c.services = newTable(string(cluster.KindService), changed, func(obj any) (*objects.Called, field.ErrorList) {
+	c.services = newTable(string(cluster.KindService), changed, func(obj any) (*objects.CallbackService, field.ErrorList) {
 		s, ours := objects.Service(obj.(*corev1.Service))
 		if !ours {
 			return nil, nil
@@ -104,7 +104,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 		c.needCallbacks()
 	}
 	services, _, read := c.services.values()
-	var ours []objects.Called
+	var ours []objects.CallbackService
 	for _, s := range services {
 		if s != nil {
 			ours = append(ours, *s)
@@ -124,7 +124,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 }
 
 // unanswered returns a Problem for each Service of our class, for the case that no route has callbacks.
-func unanswered(services []objects.Called) (problems []cluster.Problem) {
+func unanswered(services []objects.CallbackService) (problems []cluster.Problem) {
 	for _, s := range services {
 		problems = append(problems, cluster.Problem{
 			Object: cluster.KindService.Named(s.Namespace + "/" + s.Name), Field: "spec.loadBalancerClass", Reason: cluster.NotAllowed,

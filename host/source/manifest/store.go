@@ -180,7 +180,7 @@ func (s *store) snapshot() cluster.Snapshot {
 	}
 	snap.Pods = make([]cluster.Pod, 0, pods)
 	locations := map[key]location{} // only of duplicates
-	var services []objects.Called
+	var services []objects.CallbackService
 	var endpoints []objects.Endpoints
 	for _, f := range s.sorted {
 		snap.Problems = append(snap.Problems, f.problems...)
@@ -210,7 +210,7 @@ func (s *store) snapshot() cluster.Snapshot {
 				snap.Namespaces = append(snap.Namespaces, *v)
 			case *cluster.Node:
 				snap.Nodes = append(snap.Nodes, *v)
-			case *objects.Called:
+			case *objects.CallbackService:
 				services = append(services, *v)
 			case *objects.Endpoints:
 				endpoints = append(endpoints, *v)

@@ -99,10 +99,10 @@ func APIServers(endpoints []Endpoints) []netip.AddrPort {
 }
 
 // slicesOf returns each Service's EndpointSlices, sorted by name. endpoints may be those of the whole cluster.
-func slicesOf(called []Called, endpoints []Endpoints) [][]Endpoints {
+func slicesOf(callbackService []CallbackService, endpoints []Endpoints) [][]Endpoints {
 	type name struct{ namespace, name string }
-	index, of := make(map[name]int, len(called)), make([][]Endpoints, len(called))
-	for i, c := range called {
+	index, of := make(map[name]int, len(callbackService)), make([][]Endpoints, len(callbackService))
+	for i, c := range callbackService {
 		index[name{c.Namespace, c.Name}] = i
 	}
 	for _, e := range endpoints {
@@ -118,9 +118,9 @@ func slicesOf(called []Called, endpoints []Endpoints) [][]Endpoints {
 
 // Services returns the Services with each port's pods filled in from the endpoints, and a Problem for each part of a
 // Service that is ignored.
-func Services(called []Called, endpoints []Endpoints) (services []cluster.Service, problems []cluster.Problem) {
-	for i, own := range slicesOf(called, endpoints) {
-		c := called[i]
+func Services(callbackService []CallbackService, endpoints []Endpoints) (services []cluster.Service, problems []cluster.Problem) {
+	for i, own := range slicesOf(callbackService, endpoints) {
+		c := callbackService[i]
 		report := func(field string, reason cluster.Reason, message string) {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindService.Named(c.Namespace + "/" + c.Name), Field: field, Reason: reason, Message: message,
@@ -152,7 +152,7 @@ func Services(called []Called, endpoints []Endpoints) (services []cluster.Servic
 
 // withPods returns the Service with at most so many pods for each port and address family, and whether it had more. As
 // with kube-proxy, terminating pods that still serve are used where no pod is ready.
-func (c Called) withPods(own []Endpoints, most int) (s cluster.Service, cut bool) {
+func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service, cut bool) {
 	s = c.Service
 	s.Ports = slices.Clone(s.Ports)
 	targets := make([]map[portName]uint16, len(own))
@@ -197,19 +197,19 @@ func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16
 
 // SliceProblems returns the mistakes in the Services' EndpointSlices. It is for slices that people write: those of a
 // controller are valid, and lag behind a changed Service for a moment.
-func SliceProblems(called []Called, endpoints []Endpoints) (problems []cluster.Problem) {
+func SliceProblems(callbackService []CallbackService, endpoints []Endpoints) (problems []cluster.Problem) {
 	report := func(e Endpoints, field, message string) {
 		problems = append(problems, cluster.Problem{
 			Object: cluster.Object{Kind: "EndpointSlice", Name: e.Namespace + "/" + e.Name}, Field: field, Reason: cluster.Misconfigured, Message: message,
 		})
 	}
 	for _, e := range endpoints {
-		if e.Service == "" && len(called) > 0 {
+		if e.Service == "" && len(callbackService) > 0 {
 			report(e, "metadata.labels", "the EndpointSlice belongs to no Service: add the label "+discoveryv1.LabelServiceName+" with the Service's name")
 		}
 	}
-	for i, own := range slicesOf(called, endpoints) {
-		c, has := called[i], map[portName]bool{}
+	for i, own := range slicesOf(callbackService, endpoints) {
+		c, has := callbackService[i], map[portName]bool{}
 		for j, p := range c.Ports {
 			has[portName{c.names[j], p.Protocol}] = true
 		}

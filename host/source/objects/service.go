@@ -23,8 +23,8 @@ const (
 // longestAffinity is the API server's limit of sessionAffinityConfig.clientIP.timeoutSeconds.
 const longestAffinity = 24 * 60 * 60
 
-// Called is a Service of our load balancer class. Its pods are listed separately, in Endpoints.
-type Called struct {
+// CallbackService is a Service of our load balancer class. Its pods are listed separately, in Endpoints.
+type CallbackService struct {
 	cluster.Service
 	// Ignored says which parts of the Service are not in effect. They do not invalidate it: its last valid version
 	// might allow more callers than this one.
@@ -34,12 +34,12 @@ type Called struct {
 }
 
 // Service converts an API Service. It returns false if the Service is not of our class or is being deleted.
-func Service(s *corev1.Service) (Called, bool) {
+func Service(s *corev1.Service) (CallbackService, bool) {
 	class := s.Spec.LoadBalancerClass
 	if s.Spec.Type != corev1.ServiceTypeLoadBalancer || class == nil || *class != v1alpha1.LoadBalancerClass || s.DeletionTimestamp != nil {
-		return Called{}, false
+		return CallbackService{}, false
 	}
-	out := Called{Service: cluster.Service{
+	out := CallbackService{Service: cluster.Service{
 		Namespace: s.Namespace, Name: s.Name, UID: string(s.UID), Created: s.CreationTimestamp.Time.UTC(), Annotation: s.Annotations[v1alpha1.RoutesAnnotation],
 		Requested: s.Spec.LoadBalancerIP,
 	}}
@@ -59,7 +59,7 @@ func Service(s *corev1.Service) (Called, bool) {
 // effect. The update may have been meant to withdraw a permission. It returns "" for an object that gives none.
 func StillAllowed(kept any) string {
 	route, isRoute := kept.(*cluster.Route)
-	if _, isService := kept.(*Called); isService || isRoute && len(route.Callbacks) > 0 {
+	if _, isService := kept.(*CallbackService); isService || isRoute && len(route.Callbacks) > 0 {
 		return "; until then the last valid version stays in effect, and its callers are still allowed"
 	}
 	if isRoute {
@@ -71,21 +71,21 @@ func StillAllowed(kept any) string {
 // mostIgnored is how many mistakes of one Service are reported.
 const mostIgnored = 20
 
-func (c *Called) ignore(err *field.Error) {
+func (c *CallbackService) ignore(err *field.Error) {
 	if len(c.Ignored) < mostIgnored {
 		c.Ignored = append(c.Ignored, err)
 	}
 }
 
 // within returns the first entries of a list, and reports the others.
-func within[T any](c *Called, path *field.Path, all []T, most int) []T {
+func within[T any](c *CallbackService, path *field.Path, all []T, most int) []T {
 	if len(all) > most {
 		c.ignore(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))
 	}
 	return all[:min(len(all), most)]
 }
 
-func (c *Called) readSources(path *field.Path, all []string) {
+func (c *CallbackService) readSources(path *field.Path, all []string) {
 	if len(all) > 0 {
 		c.Sources = []netip.Prefix{} // not nil, which would allow everybody if no entry is valid
 	}
@@ -100,7 +100,7 @@ func (c *Called) readSources(path *field.Path, all []string) {
 }
 
 // readPorts also checks what an API server would have refused: a directory has no API server.
-func (c *Called) readPorts(path *field.Path, all []corev1.ServicePort) {
+func (c *CallbackService) readPorts(path *field.Path, all []corev1.ServicePort) {
 	if len(all) == 0 {
 		c.ignore(field.Required(path, "the Service has no ports: write one such as {port: 443, targetPort: 8443}"))
 	}
@@ -137,7 +137,7 @@ func checkPort(path *field.Path, name corev1.Protocol, port int32) (cluster.Prot
 	return protocol, nil
 }
 
-func (c *Called) readAffinity(path *field.Path, spec *corev1.ServiceSpec) {
+func (c *CallbackService) readAffinity(path *field.Path, spec *corev1.ServiceSpec) {
 	switch spec.SessionAffinity {
 	case "", corev1.ServiceAffinityNone:
 		return

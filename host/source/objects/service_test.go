@@ -28,8 +28,8 @@ func serviceOf(ports int, change func(*corev1.ServiceSpec), endpoints ...discove
 	if change != nil {
 		change(&s.Spec)
 	}
-	called, _ := Service(&s)
-	services, problems := Services([]Called{called}, []Endpoints{EndpointSlice(&slice)})
+	callbackService, _ := Service(&s)
+	services, problems := Services([]CallbackService{callbackService}, []Endpoints{EndpointSlice(&slice)})
 	return services[0], fmt.Sprint(problems)
 }
 

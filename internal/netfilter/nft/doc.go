@@ -3,7 +3,7 @@
 // with what it last wrote, so the next Apply repairs whatever others do to our tables, and an Apply with nothing to do
 // writes nothing.
 //
-// An Applier keeps the large tables of the agent and the gateway. A Keeper keeps the small tables that are written
+// An Applier keeps the large tables of the agent and the gateway. A TableReconciler keeps the small tables that are written
 // whole: the fence, the relays, the segment's guard and the DNS queue. Each rule's comment starts with a digest of the
 // rule, by which both recognise it in the kernel. If a table must be deleted and created again, a temporary copy of it
 // handles the packets meanwhile.

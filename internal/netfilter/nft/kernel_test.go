@@ -78,12 +78,12 @@ func realTables(t *testing.T) []nf.Table {
 	}
 	ends := []tunnel.Remote{{VIP: addr("192.0.2.10"), Inside: addr("192.0.2.10")}, {VIP: addr("192.0.2.11"), Inside: addr("192.0.2.11")}}
 	cfg := tunnel.DefaultConfig()
-	ways, err := cfg.Ways(ends)
+	policyRoutes, err := cfg.PolicyRoutes(ends)
 	if err != nil {
 		t.Fatal(err)
 	}
 	gw := snat.Config{Tunnel: cfg, Zone: 7, NodePorts: nf.Ports{First: 30000, Last: 32767}}
-	return []nf.Table{steer.Table(cfg, false, plan, cluster.Hold{}, ways, steer.Marked{}), snat.Table(gw, false, plan, ways)}
+	return []nf.Table{steer.Table(cfg, false, plan, cluster.UnknownPodRanges{}, policyRoutes, steer.Marked{}), snat.Table(gw, false, plan, policyRoutes)}
 }
 
 func TestApplyWithNothingToDoWritesNothing(t *testing.T) {

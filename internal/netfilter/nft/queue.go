@@ -17,7 +17,7 @@ const QueueTable = "sally_dns"
 const queuePriority = 201
 
 // KeepQueue makes the kernel's QueueTable of one address family equal to q, or removes the table if q is nil.
-func KeepQueue(k *Keeper, v6 bool, q *netfilter.Queue) error {
+func KeepQueue(k *TableReconciler, v6 bool, q *netfilter.Queue) error {
 	table := wire.Table{Family: wire.IP(v6), Name: QueueTable}
 	if q == nil {
 		return k.Remove(table)

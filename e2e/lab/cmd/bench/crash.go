@@ -120,7 +120,7 @@ func (b *bench) crashAmong(ctx context.Context, r *crashes) (err error) {
 	if _, err := w.PowerCut(holder); err != nil { // or who asks its gateway would wait
 		return err
 	}
-	heir, err := w.holder()
+	successor, err := w.holder()
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (b *bench) crashAmong(ctx context.Context, r *crashes) (err error) {
 	}
 	r.trials++
 	r.talking, r.silenced = r.talking+talkers, r.silenced+talk.silenced(ctx, time.Now())
-	idle, err := c.idle(heir)
+	idle, err := c.idle(successor)
 	if err != nil {
 		return err
 	}

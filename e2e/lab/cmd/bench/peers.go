@@ -43,8 +43,8 @@ type blow struct {
 	name, title string
 	// strike gives the moment of the fault.
 	strike func(*world, side, int) (time.Time, error)
-	// mend undoes it; nil: nothing does, and the lab has had its day.
-	mend func(*world, side, int) error
+	// repair undoes it; nil: nothing does, and the lab has had its day.
+	repair func(*world, side, int) error
 }
 
 func acting(act func(side, int) error) func(*world, side, int) (time.Time, error) {
@@ -54,22 +54,22 @@ func acting(act func(side, int) error) func(*world, side, int) (time.Time, error
 	}
 }
 
-func mending(act func(side, int) error) func(*world, side, int) error {
+func repairing(act func(side, int) error) func(*world, side, int) error {
 	return func(_ *world, s side, holder int) error { return act(s, holder) }
 }
 
 // blows are struck in this order in one lab.
 var blows = []blow{
-	{name: "stop", title: "graceful stop (`SIGTERM`)", strike: acting(side.stop), mend: mending(side.start)},
-	{name: "pause", title: "`SIGSTOP`", strike: acting(side.pause), mend: mending(side.resume)},
-	{name: "kill", title: "`kill -9`", strike: acting(side.kill), mend: mending(side.start)},
+	{name: "stop", title: "graceful stop (`SIGTERM`)", strike: acting(side.stop), repair: repairing(side.start)},
+	{name: "pause", title: "`SIGSTOP`", strike: acting(side.pause), repair: repairing(side.resume)},
+	{name: "kill", title: "`kill -9`", strike: acting(side.kill), repair: repairing(side.start)},
 	{
 		name: "silence", title: "silent death, carrier kept",
 		strike: func(w *world, _ side, holder int) (time.Time, error) {
 			at := time.Now()
 			return at, w.CutOutsideSilently(holder)
 		},
-		mend: func(w *world, _ side, _ int) error { return w.Heal() },
+		repair: func(w *world, _ side, _ int) error { return w.Heal() },
 	},
 	{
 		name: "crash", title: "crash of the node",
@@ -135,7 +135,7 @@ func (p peer) here() bool {
 
 // inLabOf measures in a new lab, once the contender carries its traffic.
 func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
-	// The clients' node is no gateway: what is measured is never the heir's own pod.
+	// The clients' node is no gateway: what is measured is never the successor's own pod.
 	o := lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, Starvable: p.starvable}
 	if p.beside {
 		o.Binary = b.beside
@@ -298,8 +298,8 @@ func (r *suffered) strike(ctx context.Context, w *world, s side, f blow) error {
 	if c.pushed.Broken() == nil {
 		r.pushed.add(longest(pushed, at, over))
 	}
-	if f.mend != nil {
-		err = errors.Join(f.mend(w, s, holder), s.whole())
+	if f.repair != nil {
+		err = errors.Join(f.repair(w, s, holder), s.whole())
 	}
 	if len(arp.Proven()) > 0 {
 		r.both++

@@ -29,7 +29,7 @@ type routedBlow struct {
 	name, title string
 	// moves is true if the VIP gets another holder. bounded is true if the gap may be at most routedTarget times an ARP VIP's.
 	moves, bounded bool
-	strike, mend   func(r *racks, holder int) error
+	strike, repair func(r *racks, holder int) error
 }
 
 const routedTarget = 1.5
@@ -191,5 +191,5 @@ func (r *racks) measure(ctx context.Context, f routedBlow, result *suffered) err
 	echo, _, _, _ := c.stop()
 	result.lost, result.streams = result.lost+lost, result.streams+2
 	result.echo.add(longest(echo, at, over))
-	return f.mend(r, holder)
+	return f.repair(r, holder)
 }

@@ -36,7 +36,7 @@ func (b *bench) young(ctx context.Context) (string, error) {
 	return table(rows), nil
 }
 
-// crashAmongYoung cuts the holder's power while a pod opens connections, and looks which of them the heir's kernel lacks.
+// crashAmongYoung cuts the holder's power while a pod opens connections, and looks which of them the successor's kernel lacks.
 func (b *bench) crashAmongYoung(ctx context.Context, rate int) (lost int, oldest time.Duration, err error) {
 	w, err := b.up("y", lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}})
 	if err != nil {
@@ -74,7 +74,7 @@ func (b *bench) crashAmongYoung(ctx context.Context, rate int) (lost int, oldest
 	if err := errors.Join(err, haltErr, g.Wait()); err != nil {
 		return 0, 0, err
 	}
-	kept, err := portsAtHeir(w, holder)
+	kept, err := portsAtSuccessor(w, holder)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -131,21 +131,21 @@ func listenOnly(w *world) (hangUp func(), err error) {
 	return func() { l.Close() }, nil
 }
 
-// portsAtHeir returns the pod's source ports of the connections that the next holder's kernel has.
-func portsAtHeir(w *world, crashed int) (map[uint16]bool, error) {
+// portsAtSuccessor returns the pod's source ports of the connections that the next holder's kernel has.
+func portsAtSuccessor(w *world, crashed int) (map[uint16]bool, error) {
 	if _, err := w.PowerCut(crashed); err != nil { // a stopped gateway would not answer the question who holds
 		return nil, err
 	}
-	heir, err := w.holder()
+	successor, err := w.holder()
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCrowd(w, heir)
+	c, err := newCrowd(w, successor)
 	if err != nil {
 		return nil, err
 	}
 	ports := map[uint16]bool{}
-	err = c.inside(heir, func() error {
+	err = c.inside(successor, func() error {
 		_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			if c.scope.Has(e) && e.Original.DstPort == talkPort {
 				ports[e.Original.SrcPort] = true

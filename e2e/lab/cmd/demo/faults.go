@@ -17,9 +17,9 @@ type fault struct {
 	takesNode bool
 	// do strikes node j and says when exactly.
 	do func(j int) (time.Time, error)
-	// mend undoes it, and what that was.
-	mend   func(j int) error
-	mended string
+	// repair undoes it, and what that was.
+	repair   func(j int) error
+	repaired string
 }
 
 func (d *demo) faults() []fault {
@@ -41,58 +41,58 @@ func (d *demo) faults() []fault {
 		{
 			name: "power cut", title: "the node's power is cut: links dark, programs dead",
 			takesNode: true, do: d.PowerCut,
-			mend: func(j int) error {
+			repair: func(j int) error {
 				if err := d.Reboot(j); err != nil {
 					return err
 				}
 				_, err := d.StartAgent(j)
 				return errors.Join(err, restart(j))
 			},
-			mended: "rebooted, programs started",
+			repaired: "rebooted, programs started",
 		},
 		{
 			name: "kill -9", title: "its gateway process is killed (kill -9)",
-			do: onGateway((*lab.Program).Kill), mend: restart, mended: "gateway started again",
+			do: onGateway((*lab.Program).Kill), repair: restart, repaired: "gateway started again",
 		},
 		{
 			name: "SIGTERM", title: "its gateway is stopped in good order (SIGTERM)",
-			do: onGateway((*lab.Program).Stop), mend: restart, mended: "gateway started again",
+			do: onGateway((*lab.Program).Stop), repair: restart, repaired: "gateway started again",
 		},
 		{
 			name: "SIGSTOP", title: "its gateway hangs (SIGSTOP): it neither ends nor renews",
 			do: onGateway((*lab.Program).Pause),
-			mend: func(j int) error {
+			repair: func(j int) error {
 				p, err := d.Program(lab.Gateway, j)
 				if err != nil {
 					return err
 				}
 				return p.Continue()
 			},
-			mended: "gateway goes on (SIGCONT) without its lease",
+			repaired: "gateway goes on (SIGCONT) without its lease",
 		},
 	}
 }
 
 // stroke is a fault under way.
 type stroke struct {
-	zero   time.Time
-	holder int
-	heir   lab.Tenure // the next to answer ARP; Node 0: none yet
-	back   time.Time  // when every client had an answer by the heir
+	zero      time.Time
+	holder    int
+	successor lab.Tenure // the next to answer ARP; Node 0: none yet
+	back      time.Time  // when every client had an answer by the successor
 }
 
 // look sees how far it has come.
 func (s *stroke) look(d *demo) error {
 	for _, t := range d.arp.Owners(d.vip) {
-		if t.First.After(s.zero) && t.Node != s.holder && s.heir.Node == 0 {
-			s.heir = t
+		if t.First.After(s.zero) && t.Node != s.holder && s.successor.Node == 0 {
+			s.successor = t
 		}
 	}
-	if s.heir.Node == 0 {
+	if s.successor.Node == 0 {
 		return fmt.Errorf("nobody took over from %s", lab.NodeName(s.holder))
 	}
 	if s.back.IsZero() {
-		back, err := d.flowing(s.heir.First)
+		back, err := d.flowing(s.successor.First)
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ const (
 	shown = 1500 * time.Millisecond
 )
 
-// strike does a fault to whoever holds the VIP, shows what follows, and mends it.
+// strike does a fault to whoever holds the VIP, shows what follows, and repairs it.
 func (d *demo) strike(ctx context.Context, f fault) error {
 	if err := rest(ctx, calm); err != nil {
 		return err
@@ -147,7 +147,7 @@ func (d *demo) strike(ctx context.Context, f fault) error {
 	}
 	d.struck = append(d.struck, s.zero)
 	d.report(f, &s)
-	return d.mend(ctx, f, holder)
+	return d.repair(ctx, f, holder)
 }
 
 // watch paints until the fault was done and its end has been seen.
@@ -185,14 +185,14 @@ func (d *demo) watch(ctx context.Context, s *stroke, done func() (bool, error)) 
 
 // report says in words what the picture shows.
 func (d *demo) report(f fault, s *stroke) {
-	old, heir := lab.NodeName(s.holder), lab.NodeName(s.heir.Node)
+	old, successor := lab.NodeName(s.holder), lab.NodeName(s.successor.Node)
 	lastWord := "was silent"
 	for _, u := range d.arp.Utterances(d.vip) {
-		if u.Node == s.holder && u.At.After(s.zero) && u.At.Before(s.heir.First) {
+		if u.Node == s.holder && u.At.After(s.zero) && u.At.Before(s.successor.First) {
 			lastWord = fmt.Sprintf("answered %s until %+d ms", d.question(), u.At.Sub(s.zero).Milliseconds())
 		}
 	}
-	d.screen.printf("  %s took over. %s %s, %s since %+d ms.\n", d.screen.paint(bold, heir), old, lastWord, heir, s.heir.First.Sub(s.zero).Milliseconds())
+	d.screen.printf("  %s took over. %s %s, %s since %+d ms.\n", d.screen.paint(bold, successor), old, lastWord, successor, s.successor.First.Sub(s.zero).Milliseconds())
 	var gaps, stalls []string
 	for _, c := range d.clients {
 		gap := fmt.Sprintf("%d ms", gapAfter(c.since(s.zero.Add(-time.Second)), s.zero).Milliseconds())
@@ -203,7 +203,7 @@ func (d *demo) report(f fault, s *stroke) {
 			stalls = append(stalls, gap)
 		}
 	}
-	o := outcome{f.name, old + " > " + heir, strings.Join(gaps, ", "), "kept, stalled " + strings.Join(stalls, ", ")}
+	o := outcome{f.name, old + " > " + successor, strings.Join(gaps, ", "), "kept, stalled " + strings.Join(stalls, ", ")}
 	for _, st := range d.streams {
 		if err := st.Broken(); err != nil {
 			o.stalls = d.screen.paint(red, fmt.Sprintf("BROKEN: %v", err))
@@ -213,12 +213,12 @@ func (d *demo) report(f fault, s *stroke) {
 	d.screen.printf("  Longest gap between echo replies: %s. Open connections: %s.\n", d.screen.paint(bold, o.gaps), o.stalls)
 }
 
-// mend undoes the fault and sees that nobody notices.
-func (d *demo) mend(ctx context.Context, f fault, j int) error {
+// repair undoes the fault and sees that nobody notices.
+func (d *demo) repair(ctx context.Context, f fault, j int) error {
 	begin := time.Now()
 	holder, err := d.holder(ctx)
 	if err == nil {
-		err = f.mend(j)
+		err = f.repair(j)
 	}
 	if err == nil {
 		err = d.awaitReady(ctx, j)
@@ -245,7 +245,7 @@ func (d *demo) mend(ctx context.Context, f fault, j int) error {
 		stays = lab.NodeName(now) + " holds the VIP now"
 	}
 	d.screen.printf("  %s: %s; ready to stand by after %d ms. %s; echoes lost meanwhile: %d.\n",
-		lab.NodeName(j), f.mended, ready.Milliseconds(), stays, lostEchoes)
+		lab.NodeName(j), f.repaired, ready.Milliseconds(), stays, lostEchoes)
 	return nil
 }
 

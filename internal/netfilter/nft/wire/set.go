@@ -109,7 +109,7 @@ func (s Set) flags() (flags uint32) {
 // AddSet creates a set. Its user data holds only what every version of nft understands: nft before 1.1.2 crashes on
 // the description of a verdict that later versions store.
 func (tx *Transaction) AddSet(t Table, s Set) {
-	if w := tx.wholes[t]; w != nil {
+	if w := tx.tableSpecs[t]; w != nil {
 		w.Sets[s.Name] = s
 	}
 	tx.add(t, "add set "+s.Name, func(e *encoder) { e.set(s) })
@@ -198,7 +198,7 @@ type Element struct {
 
 // AddElements adds elements to a set.
 func (tx *Transaction) AddElements(t Table, s Set, list ...Element) {
-	if w := tx.wholes[t]; w != nil {
+	if w := tx.tableSpecs[t]; w != nil {
 		w.Elements[s.Name] = append(w.Elements[s.Name], list...)
 	}
 	if len(list) > 0 {

@@ -14,7 +14,7 @@ import (
 // exists already is no error. The zero Transaction is empty.
 type Transaction struct {
 	operations []operation
-	wholes     map[Table]*Whole
+	tableSpecs map[Table]*TableSpec
 }
 
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
@@ -53,7 +53,7 @@ func (tx *Transaction) DeleteTable(t Table) {
 
 // AddChain creates a chain. A base chain gets the policy accept.
 func (tx *Transaction) AddChain(t Table, name string, h Hook) {
-	if w := tx.wholes[t]; w != nil {
+	if w := tx.tableSpecs[t]; w != nil {
 		w.Chains[name] = h
 	}
 	tx.add(t, "add chain "+name, func(e *encoder) {
@@ -92,7 +92,7 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 // digest precedes the comment.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
-	if w := tx.wholes[t]; w != nil {
+	if w := tx.tableSpecs[t]; w != nil {
 		comment = rule.Comment(t.Family, comment)
 		w.Rules[chain] = append(w.Rules[chain], comment)
 	}
@@ -110,7 +110,7 @@ func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Sta
 
 // AddCounter creates a counter that starts at the given value.
 func (tx *Transaction) AddCounter(t Table, name string, start Counts) {
-	w := tx.wholes[t]
+	w := tx.tableSpecs[t]
 	if w != nil {
 		w.Counters[name] = start
 	}

@@ -1,0 +1,125 @@
+package keepalive
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// mostRefreshed limits the memory and the look-ups. With more connections, each pass dumps.
+const mostRefreshed = 32_768
+
+// TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to those that
+// have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
+// The leak search's sample shows those whose timeout other repeated ACKs have cut.
+type TimeoutRefresher struct {
+	mask   uint32 // of the VIPs' marks
+	markOf ctmark.Reader
+	log    *slog.Logger
+	swept  chan struct{} // closed after the first sweep
+
+	mu         sync.Mutex
+	marks      []uint32 // nil before the first sweep
+	tuples     map[conntrack.Tuple]bool
+	incomplete bool
+}
+
+// NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.
+func NewTimeoutRefresher(mask uint32, markOf ctmark.Reader, log *slog.Logger) *TimeoutRefresher {
+	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+}
+
+// Follow takes in the ways after a sweep.
+func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.marks == nil {
+		close(t.swept)
+	}
+	t.marks = make([]uint32, len(policyRoutes))
+	for i, w := range policyRoutes {
+		t.marks[i] = w.Mark
+	}
+}
+
+// Add has a connection refreshed for as long as it is established. The tuple may be that of either direction.
+func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.tuples) < mostRefreshed {
+		t.tuples[tuple] = true
+	} else {
+		t.incomplete = true
+	}
+}
+
+// Observe refreshes an entry if it may expire early.
+func (t *TimeoutRefresher) Observe(e *conntrack.Entry) {
+	if t.markOf(e) != 0 && e.MayExpireEarly() {
+		t.Add(e.Original)
+	}
+}
+
+// Run refreshes the entries from the first sweep on, until the context ends.
+func (t *TimeoutRefresher) Run(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-t.swept:
+	}
+	for ctx.Err() == nil {
+		reconcile.Pause(ctx, t.Pass(false))
+	}
+}
+
+// Pass refreshes the entries once, and returns the time until the next pass.
+func (t *TimeoutRefresher) Pass(last bool) time.Duration {
+	next := time.Minute
+	timeouts, err := conntrack.ReadTimeouts()
+	if err == nil {
+		next = timeouts.RefreshEvery()
+		err = t.refresh(timeouts, last)
+	}
+	if err != nil {
+		t.log.Warn("idle connections may expire early", "error", err)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.incomplete = true
+	}
+	return next
+}
+
+func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, last bool) (err error) {
+	t.mu.Lock()
+	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, Last: last}
+	tuples := t.tuples
+	incomplete := t.incomplete
+	t.tuples = map[conntrack.Tuple]bool{}
+	t.incomplete = false
+	t.mu.Unlock()
+	if incomplete {
+		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+			if t.markOf(e) != 0 {
+				refresh.See(e)
+				t.Observe(e)
+			}
+			return false
+		})
+	} else {
+		err = conntrack.LookUp(slices.Collect(maps.Keys(tuples)), func(e *conntrack.Entry) {
+			refresh.See(e)
+			if e.TCPState == conntrack.TCPEstablished {
+				t.Add(e.Original)
+			}
+		})
+	}
+	return errors.Join(err, refresh.Finish())
+}

@@ -1,0 +1,146 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// UnknownPodRanges says from which sources a node holds back packets to the routes' destinations: from the addresses in its pod
+// ranges that belong to no known pod.
+type UnknownPodRanges struct {
+	Ranges []netip.Prefix // sorted, none inside another
+	Known  []netip.Addr   // sorted
+	// Told lists the namespaces of the node's pods whose dropped packets get a counter of their own. It has at most
+	// ToldMost entries, sorted by name.
+	Told []Resident
+}
+
+// Resident is a namespace with its pods on one node.
+type Resident struct {
+	Namespace string
+	Addrs     []netip.Addr // sorted
+}
+
+// ToldMost limits the namespaces in UnknownPodRanges.Told. Each costs a counter, and a rule that dropped packets must pass.
+const ToldMost = 20
+
+// NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. If ranges has any of the
+// family, they replace those of the Node object.
+func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix) UnknownPodRanges {
+	var h UnknownPodRanges
+	take := func(ranges []netip.Prefix) {
+		for _, r := range ranges {
+			if r.Addr().Is6() == v6 {
+				h.Ranges = append(h.Ranges, r.Masked())
+			}
+		}
+	}
+	take(ranges)
+	for _, n := range s.Nodes {
+		if n.Name == node && h.Ranges == nil {
+			take(n.PodCIDRs)
+		}
+	}
+	h.Ranges = normalize(h.Ranges)
+	h.Known = addrsOfFamily(v6, SortedAddrs(AddrsOf(pods)))
+	h.Told = residents(v6, pods)
+	return h
+}
+
+// residents returns the ToldMost namespaces with the most addresses, sorted by name.
+func residents(v6 bool, pods []Pod) []Resident {
+	of := map[string][]netip.Addr{}
+	for len(pods) > 0 { // the pods of a namespace are often adjacent
+		n := 1
+		for n < len(pods) && pods[n].Namespace == pods[0].Namespace {
+			n++
+		}
+		if addrs := AddrsOf(pods[:n]); len(addrs) > 0 {
+			of[pods[0].Namespace] = append(of[pods[0].Namespace], addrs...)
+		}
+		pods = pods[n:]
+	}
+	all := make([]Resident, 0, len(of))
+	for namespace, addrs := range of {
+		if addrs = addrsOfFamily(v6, SortedAddrs(addrs)); len(addrs) > 0 {
+			all = append(all, Resident{namespace, addrs})
+		}
+	}
+	slices.SortFunc(all, func(a, b Resident) int {
+		return cmp.Or(cmp.Compare(len(b.Addrs), len(a.Addrs)), strings.Compare(a.Namespace, b.Namespace))
+	})
+	all = all[:min(ToldMost, len(all))]
+	slices.SortFunc(all, func(a, b Resident) int { return strings.Compare(a.Namespace, b.Namespace) })
+	return all
+}
+
+// Problems reports the pods outside every range, where only the CNI plugin can have a new pod's first packets held back.
+func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Problem {
+	if !slices.ContainsFunc(routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIPs, r.Destinations) }) {
+		return nil
+	}
+	var found problems
+	outside := slices.DeleteFunc(slices.Clone(h.Known), func(a netip.Addr) bool {
+		return slices.ContainsFunc(h.Ranges, func(r netip.Prefix) bool { return r.Contains(a) })
+	})
+	switch {
+	case len(h.Ranges) == 0 && len(h.Known) == 0:
+	case len(h.Ranges) == 0:
+		found.add(nodeObject(node), "spec.podCIDRs", Misconfigured,
+			"the node has no pod CIDR, so new pods wait while the agent is down, or without the CNI plugin use the node's IP at first: give the agent --pod-cidr, or set the Node's podCIDRs")
+	case len(outside) > 0:
+		var ranges []string
+		for _, r := range h.Ranges {
+			ranges = append(ranges, r.String())
+		}
+		found.add(nodeObject(node), "spec.podCIDRs", Misconfigured,
+			"%s is outside the node's pod CIDR %s, so new pods there wait while the agent is down, or without the CNI plugin use the node's IP at first: "+
+				"give the agent --pod-cidr with all CIDRs that this node's pods use",
+			describeAddrs(outside), strings.Join(ranges, ","))
+	}
+	return found
+}
+
+// describeAddrs names the first address and counts the others, for a message.
+func describeAddrs(addrs []netip.Addr) string {
+	if len(addrs) == 1 {
+		return fmt.Sprintf("pod address %s", addrs[0])
+	}
+	return fmt.Sprintf("pod address %s (with %d others)", addrs[0], len(addrs)-1)
+}
+
+// Held returns a classifier for the packets that must wait until their pod is known: all those to a destination of a
+// route that fails closed.
+func Held(name string, plan Plan, value uint32) netfilter.Classifier {
+	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
+}
+
+// Exclusive returns a classifier for the packets to destinations of exclusive routes. Such a packet may leave only by
+// one of its pod's own routes.
+func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
+	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
+	c.Others = slices.DeleteFunc(c.Others, func(t netfilter.Target) bool { return t.Tier == impliedTier }) // other pods cannot leak
+	return c
+}
+
+// Takes reports whether any route takes packets to the destination.
+func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
+	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
+		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Matches(dst, protocol, port) })
+	})
+}
+
+func forAnySource(name string, plan Plan, value uint32, applies func(PlannedRoute) bool) netfilter.Classifier {
+	c := netfilter.Classifier{Name: name, Except: plan.Excluded}
+	for _, r := range plan.Routes {
+		if applies(r) {
+			c.Others = append(c.Others, targetsOf(r, value)...)
+		}
+	}
+	return c
+}

@@ -1,0 +1,84 @@
+package vxlan
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// Conflicts returns what other programs on this host use of our resources: the tunnel's port, our routing tables, the
+// priority of our ip rules, our bits of the mark. A conflict may work by luck, so it is only reported.
+func (a *Applier) Conflicts() ([]cluster.Problem, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var problems []cluster.Problem
+	found := func(object cluster.Object, flag, format string, args ...any) {
+		problems = append(problems, cluster.Problem{Object: object, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
+	}
+	links, err := a.conn.links()
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range links {
+		if l.kind == "vxlan" && !ours(l) && l.vxlan.port == a.cfg.Port {
+			found(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
+		}
+	}
+	kind := map[uint8]string{unix.AF_INET: "routing table"}
+	if a.localIPv6.IsValid() {
+		kind[unix.AF_INET6] = "IPv6 routing table"
+	}
+	rules, err := a.conn.allRules(unix.AF_UNSPEC)
+	if err != nil {
+		return nil, err
+	}
+	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Field()
+	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
+	outward := a.cfg.Outward(false, nil)
+	for _, r := range rules { // callbacks and package sourceroute use further tables and priorities
+		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
+		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
+			last, priorities = max(last, r.Table), append(priorities, r.Priority)
+		}
+	}
+	for _, r := range rules {
+		if r.protocol == tunnel.Protocol || kind[familyOf(r.IPv6)] == "" {
+			continue
+		}
+		r.Src = netip.Prefix{} // the released name of the problem has no source
+		object := cluster.Object{Name: ruleString(r.Rule)}
+		if first <= r.Table && r.Table <= last {
+			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", first, last)
+		}
+		if slices.Contains(priorities, r.Priority) {
+			found(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
+		}
+		// A rule for one exact mark without any of our bits leaves our packets alone.
+		if r.Mask&mask != 0 && (r.Mask != 1<<32-1 || r.Value&mask != 0) {
+			found(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&mask)
+		}
+	}
+	for _, family := range slices.Sorted(maps.Keys(kind)) {
+		routes, err := a.conn.routes(family, 0, 0, 0)
+		if err != nil {
+			return nil, err
+		}
+		foreign := map[int]int{}
+		for _, e := range routes {
+			if e.protocol != tunnel.Protocol && first <= e.table && e.table <= last {
+				foreign[e.table]++
+			}
+		}
+		for _, table := range slices.Sorted(maps.Keys(foreign)) {
+			found(cluster.Object{Name: fmt.Sprintf("%s %d", kind[family], table)}, "--table-base",
+				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreign[table], first, last)
+		}
+	}
+	return problems, nil
+}

@@ -1,0 +1,28 @@
+package election
+
+import "time"
+
+// A member that has just started lacks the holder's connections, and would give their packets other source ports. So it
+// stands after the members that have them. Like impairment, this plays no part in votes and promises.
+
+// emptyWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
+const emptyWait = 500 * time.Millisecond
+
+// Filled tells the machine that this member has received the connections of the VIP.
+func (m *Machine) Filled(now time.Duration, vip string) Ready {
+	now = m.advance(now)
+	if c := m.vipState(vip); c != nil {
+		c.filled = true
+	}
+	m.run(now)
+	return m.flush()
+}
+
+// waitForFilled returns how long this member lets the others go first. Call it only if the VIP has had a holder, or an
+// election that this member missed. Otherwise no member is known to have connections.
+func (c *vipState) waitForFilled() time.Duration {
+	if !c.m.cfg.Replicates || c.filled {
+		return 0
+	}
+	return emptyWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread
+}

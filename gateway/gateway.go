@@ -1,0 +1,209 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/arrivals"
+	"github.com/sallyport/sallyport/cluster/podstore"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/gateway/agents"
+	"github.com/sallyport/sallyport/gateway/allowlistserver"
+	"github.com/sallyport/sallyport/gateway/arp"
+	"github.com/sallyport/sallyport/gateway/blocks"
+	"github.com/sallyport/sallyport/gateway/cloud"
+	"github.com/sallyport/sallyport/gateway/egress"
+	"github.com/sallyport/sallyport/gateway/holder"
+	"github.com/sallyport/sallyport/gateway/news"
+	"github.com/sallyport/sallyport/gateway/nexthop"
+	"github.com/sallyport/sallyport/gateway/offload"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/gateway/partners"
+	"github.com/sallyport/sallyport/gateway/replication"
+	"github.com/sallyport/sallyport/gateway/routed"
+	"github.com/sallyport/sallyport/gateway/statuspage"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/dnscache/store"
+	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/snat"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/fence"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Gateway is one gateway.
+type Gateway struct {
+	cfg Config
+	// configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	configured []vip.VIP
+	log        *slog.Logger
+	metrics    *host.Metrics
+	applied    *host.Applied
+	started    time.Time
+	priority   string
+	raised     bool
+	locked     uint64 // bytes of the program
+	notLocked  string // the reason
+	wasReady   atomic.Bool
+
+	view     *host.View
+	pods     *podstore.Roster
+	loop     *reconcile.Loop
+	tunnel   *vxlan.Applier
+	filter   *host.Filter
+	conflict *host.Conflicts
+
+	gossip   *gossip.Gossip
+	host     *layer2.Host
+	fence    *fence.Fence
+	owner    *holder.Owner
+	arp      *arp.Announcer
+	routed   *routed.Announcer
+	cloud    *cloud.Announcer
+	splitter *splitter
+	nextHops *nexthop.Watch
+	// assess keeps the election informed of this host's faults. assessing keeps an older result from replacing a newer one.
+	assess    *reconcile.Loop
+	assessing sync.Mutex
+	stale     staleView
+	// outageSearch runs only with a Reporter.
+	outageSearch *reconcile.Loop
+
+	mu       sync.Mutex
+	plan     cluster.Plan
+	problems []cluster.Problem
+	outcome  outcome
+	watched  []cluster.Problem // of the last assessment
+	outages  []cluster.Outage
+	episodes conditions.Outages
+	wanted   *wanted // nil before the first view
+
+	page     *statuspage.Page
+	mirror   *replication.Mirror
+	arrivals *arrivals.List
+
+	env   part.Env
+	parts []part.Part
+	// These parts also have a step in an apply, or in another sequence whose order matters.
+	agents  *agents.Probe
+	allowed *allowlistserver.List
+	blocks  *blocks.Watch
+	egress  *egress.Routes
+	fast    *offload.Path
+
+	board    *news.Board
+	partners partners.Watch
+	keys     atomic.Pointer[keyState]
+	stopped  atomic.Bool // the gateway has given up its VIPs for good
+}
+
+// New builds a replica, locks the program in memory and raises the priority of the process. It starts nothing.
+func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) (*Gateway, error) {
+	timing, ok := election.Profiles[cfg.Timing]
+	if !ok {
+		return nil, fmt.Errorf("--timing %s: choose auto, default, fast, cloud or wan", cfg.Timing)
+	}
+	if cfg.Replicas%2 == 0 {
+		log.Warn(evenReplicas(cfg.Replicas))
+	}
+	host.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
+	metrics := host.NewMetrics()
+	r := &Gateway{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
+	var err error
+	if r.filter, err = host.OpenFilter(snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
+		return nil, err
+	}
+	if r.tunnel, err = vxlan.New(cfg.SNAT.Tunnel, log); err != nil {
+		return nil, err
+	}
+	if r.host, err = layer2.Open(); err != nil {
+		return nil, err
+	}
+	if err := cfg.resolveAnchors(r.host); err != nil {
+		return nil, err
+	}
+	if err := cfg.checkBlocks(r.host); err != nil {
+		return nil, err
+	}
+	if err := cfg.reserveMarks(ctx, r.tunnel); err != nil {
+		return nil, err
+	}
+	r.cfg = cfg
+	a := &applier{Gateway: r, translates: map[bool]bool{}, called: map[netip.Addr]map[netip.Addr]netip.Addr{}}
+	r.loop = reconcile.New("gateway", log, a.reconcile)
+	cfg.Gossip.PeerAdded = r.loop.Kick // for snat.Config.Relays; the periodic apply removes former gateways
+	cfg.Gossip.Advert = cfg.blocks().Advert()
+	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }
+	if r.gossip, err = gossip.New(cfg.Gossip); err != nil {
+		return nil, err
+	}
+	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
+	a.kernel = &host.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.Downward(netip.Addr{}, nil)}
+	r.conflict = host.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
+	r.splitter = newSplitter(log)
+	r.page = statuspage.New(r.pageView)
+	r.assess = reconcile.New("assess", log, r.assessAgain)
+	r.outageSearch = reconcile.New("outages", log, r.findOutages)
+	r.outageSearch.Resync = time.Second
+	r.view = host.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
+	r.view.AddOutside(cfg.Outside)
+	r.pods = podstore.New(cfg.NodeName)
+	r.view.Narrow(r.pods)
+	saved, _ := r.view.Saved()
+	r.arrivals = arrivals.New(r.loop.Kick)
+	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Kick, Log: log})
+	if r.fence, err = fence.New(r.host); err != nil {
+		return nil, err
+	}
+	r.fence.Own()
+	r.fence.SetBlocks(cfg.blocks(), cfg.SNAT.ReplyMark())
+	if r.mirror, err = replication.New(replication.Config{
+		Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
+		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
+		Holds: r, Members: r.gossip.Members, Lag: metrics.Replicates(), Recorder: cfg.Audit, Unplanned: r.keepPod,
+		Answered: r.partners.Answered, Replicated: r.partners.Replicated,
+		OwnEnd: func(v6 bool) netip.Addr { return r.env.End(v6) },
+	}, log); err != nil {
+		return nil, err
+	}
+	if r.owner, err = holder.New(holder.Config{
+		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
+		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), Slowest: election.Slowest(cfg.Timing),
+		HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay, StateDir: cfg.StateDir,
+		PreviousMembers: cfg.PreviousMembers, Longest: election.Longest(cfg.Timing),
+		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
+		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.examine, Reassess: r.assess.Kick, Reapply: r.loop.Kick,
+	}, log); err != nil {
+		return nil, err
+	}
+	r.nextHops = nexthop.New(nexthop.Config{
+		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.Open, Changed: r.assess.Kick, Log: log,
+	})
+	if err := r.addAnnouncers(); err != nil {
+		return nil, err
+	}
+	r.addParts(a)
+	if r.locked, err = priority.LockProgram(); err != nil {
+		r.notLocked = err.Error()
+		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLocked)
+	}
+	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP)
+	if r.priority, r.raised = priority.Raise(cfg.Priority); r.raised {
+		log.Info("priority", "in_force", r.priority)
+	} else {
+		log.Warn("cannot raise the scheduling priority: a busy host may cause needless failovers", "in_force", r.priority)
+	}
+	return r, nil
+}

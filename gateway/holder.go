@@ -1,0 +1,130 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/arp"
+	"github.com/sallyport/sallyport/gateway/cloud"
+	"github.com/sallyport/sallyport/gateway/cloud/mover"
+	"github.com/sallyport/sallyport/gateway/holder"
+	"github.com/sallyport/sallyport/gateway/routed"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/segment"
+)
+
+// addAnnouncers gives each kind of VIP its way of being announced.
+func (r *Gateway) addAnnouncers() (err error) {
+	r.arp, err = holder.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
+		func(env holder.Env) (*arp.Announcer, error) {
+			return arp.New(env, r.cfg.SNAT.Tunnel.Port, r.cfg.SNAT.Zone, r.nextHops)
+		})
+	if err != nil {
+		return err
+	}
+	r.routed, err = holder.Announce(r.owner, func(v vip.VIP) bool { return v.Routed },
+		func(env holder.Env) (*routed.Announcer, error) { return routed.New(env, r.routedConfig()) })
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
+		r.filter.AcceptPort(segment.Gateway.Port(r.cfg.NodeIP, r.cfg.SegmentPort))
+	}
+	movers := mover.Config{Command: r.cfg.Mover, Node: r.cfg.NodeName, StateDir: r.cfg.StateDir, Timing: r.cfg.Timing}
+	r.cloud, err = holder.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },
+		func(env holder.Env) (*cloud.Announcer, error) { return cloud.New(env, r.routed, movers), nil })
+	return err
+}
+
+func (r *Gateway) routedConfig() routed.Config {
+	cfg := routed.Config{
+		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
+		Routes: r.tunnel, HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
+	}
+	for _, v := range r.cfg.VIPs {
+		if v.Routed {
+			resolved := r.owner.VIPs()[v.Addr.String()]
+			resolved.Interface = v.Interface // a gateway that only votes is on the segment too
+			cfg.VIPs = append(cfg.VIPs, resolved)
+		}
+	}
+	return cfg
+}
+
+// State implements replication.Holds.
+func (r *Gateway) State(addr netip.Addr) election.Status { return r.owner.State(addr) }
+
+// Changed implements replication.Holds.
+func (r *Gateway) Changed() <-chan struct{} { return r.owner.Changed() }
+
+// Excluded implements replication.Holds.
+func (r *Gateway) Excluded(addr netip.Addr) (excluded, sure bool) {
+	labelled := r.owner.KnowsLabels() // first, because the labels may arrive in between
+	excluded = r.owner.Excluded(addr)
+	return excluded, labelled || !excluded
+}
+
+// TookOver implements replication.Holds.
+func (r *Gateway) TookOver(addr netip.Addr) bool {
+	_, taken := r.owner.TakenOver()[addr.String()]
+	return taken
+}
+
+// Filled implements replication.Holds.
+func (r *Gateway) Filled(addr netip.Addr) { r.owner.Filled(addr) }
+
+// HandOver gives a VIP that is held here to another gateway.
+func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
+		return host.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
+	}
+	return r.owner.HandOver(ctx, addr, to)
+}
+
+// RunAlone lets this gateway hold VIPs without a quorum.
+func (r *Gateway) RunAlone(confirmed bool) (host.Alone, error) { return r.owner.RunAlone(confirmed) }
+
+// Handlers returns the HTTP handlers that a gateway serves in addition to those of every program.
+func (r *Gateway) Handlers() map[string]http.Handler { return r.allowed.Handlers() }
+
+// Healthy implements host.Program.
+func (r *Gateway) Healthy() error {
+	return errors.Join(r.owner.Healthy(), r.loop.Stuck(), r.filter.Stuck())
+}
+
+// vips returns the state of each VIP. Status, trace and the Reporter all use it.
+func (r *Gateway) vips() []status.VIP {
+	s := host.Status{Dropped: map[string]netfilter.Counts{}}
+	r.owner.Describe(&s)
+	return s.VIPs
+}
+
+func (r *Gateway) currentPlan() cluster.Plan {
+	plan, _ := r.planAndView()
+	return plan
+}
+
+func (r *Gateway) planAndLatestView() (cluster.Plan, cluster.Snapshot) {
+	plan, _ := r.planAndView()
+	snap, _ := r.view.Snapshot()
+	return plan, snap
+}
+
+// planAndView returns the plan and the snapshot that it was built from.
+func (r *Gateway) planAndView() (cluster.Plan, cluster.Snapshot) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.wanted == nil {
+		return cluster.Plan{}, cluster.Snapshot{}
+	}
+	return r.plan, r.wanted.view
+}

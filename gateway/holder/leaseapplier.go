@@ -1,0 +1,264 @@
+package holder
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// opener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
+type opener interface {
+	RenewUntil(addrs []netip.Addr, until time.Duration) error
+	Close(addrs []netip.Addr) error
+}
+
+// claimer puts a VIP on this host's interfaces and announces it.
+type claimer interface {
+	Claim(v vip.VIP) error
+	Release(v vip.VIP) error
+}
+
+// leaseApplier carries leases into the kernel: fence, address, announcement.
+//
+// The election's goroutine renews the fence in the same turn as the lease. If another goroutine did that and hung, the
+// VIP would be silent here while the lease kept it from all other gateways. Addresses are added and removed in the
+// background, in one goroutine per VIP.
+type leaseApplier struct {
+	fence   opener
+	claimer claimer
+	now     func() time.Duration // CLOCK_BOOTTIME
+	log     *slog.Logger
+	// unfit is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
+	// gateways. It may be nil.
+	unfit func(v vip.VIP, why string, pause time.Duration)
+
+	mu     priority.Mutex
+	states map[string]*vipState
+	wake   chan struct{}
+	jobs   sync.WaitGroup
+
+	// fenceMu is held while the fence is opened or closed, so that a release in progress cannot close what a new lease
+	// has opened.
+	fenceMu sync.Mutex
+}
+
+func newLeaseApplier(f opener, c claimer, now func() time.Duration, log *slog.Logger) *leaseApplier {
+	return &leaseApplier{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: make(chan struct{}, 1)}
+}
+
+// lease sets until when the VIP may be held; 0 ends the lease. When a call with 0 returns, the VIP is silent and the
+// other members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
+func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
+	k.fenceMu.Lock()
+	defer k.fenceMu.Unlock()
+	k.mu.Lock()
+	p := k.states[v.Addr.String()]
+	if p == nil {
+		p = &vipState{vip: v}
+		k.states[v.Addr.String()] = p
+	}
+	now := k.now()
+	defer k.kickUnlessSettled(p, now)
+	p.until = until
+	p.span = max(0, until-now)
+	if until == 0 {
+		p.openUntil = 0
+	}
+	k.mu.Unlock()
+	if until == 0 {
+		k.close(v)
+		return
+	}
+	if until <= now {
+		return
+	}
+	k.open(p, until)
+}
+
+// open opens the fence for the VIP until its lease ends.
+func (k *leaseApplier) open(p *vipState, until time.Duration) {
+	err := k.fence.RenewUntil(p.vip.Addrs(), until)
+	k.mu.Lock()
+	fresh := p.noteRenewal(k.now(), until, err)
+	k.mu.Unlock()
+	if fresh {
+		k.log.Error("cannot renew the fence: the VIP will stop answering on this gateway", "vip", p.vip.Addr, "error", err)
+	}
+}
+
+// close silences the VIP. If the kernel refuses, the fence still closes when the lease ends.
+func (k *leaseApplier) close(v vip.VIP) {
+	if err := k.fence.Close(v.Addrs()); err != nil {
+		k.log.Error("cannot close the fence: it closes when the lease expires", "vip", v.Addr, "error", err)
+	}
+}
+
+// run serves until the context ends, then releases what is held.
+func (k *leaseApplier) run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			k.mu.Lock()
+			for _, p := range k.states {
+				p.until = 0
+			}
+			k.mu.Unlock()
+			for k.reconcile() {
+				<-k.wake // every job wakes the loop when it ends
+			}
+			k.jobs.Wait()
+			return nil
+		case <-k.wake:
+			k.reconcile()
+		}
+	}
+}
+
+// reconcile starts the claims and releases that the leases call for, and gives up the leases that the kernel does not
+// follow. It reports whether a claim or release is in progress.
+func (k *leaseApplier) reconcile() (busy bool) {
+	var told []func()
+	k.mu.Lock()
+	now := k.now()
+	for _, name := range slices.Sorted(maps.Keys(k.states)) {
+		p := k.states[name]
+		if why, pause := p.mustYield(now); pause > 0 && k.unfit != nil {
+			told = append(told, func() { k.unfit(p.vip, why, pause) })
+		}
+		switch {
+		case p.busy:
+		case p.wantsClaim(now):
+			p.begin(now)
+			k.jobs.Go(func() { k.claim(p) })
+		case p.until <= now && p.claimed:
+			off := p.withdrawn
+			p.begin(now)
+			k.jobs.Go(func() { k.release(p, off) })
+		}
+		busy = busy || p.busy
+	}
+	k.mu.Unlock()
+	for _, tell := range told {
+		tell()
+	}
+	return busy
+}
+
+// noteProgress restarts the patience of the changes in progress, because another change has ended. An announcer
+// changes one VIP at a time, and a wait for other VIPs is no hang. The caller holds mu.
+func (k *leaseApplier) noteProgress() {
+	for _, p := range k.states {
+		p.busySince = k.now()
+	}
+}
+
+func (k *leaseApplier) claim(p *vipState) {
+	defer k.kick()
+	err := k.claimer.Claim(p.vip)
+	k.mu.Lock()
+	fresh, recovered, pause := p.noteClaim(k.now(), err)
+	if err == nil || p.withheld {
+		k.noteProgress()
+	}
+	k.mu.Unlock()
+	switch {
+	case fresh:
+		k.log.Error("cannot claim the VIP, will retry", "vip", p.vip.Addr, "error", err)
+	case recovered:
+		k.log.Info("claimed the VIP after a retry", "vip", p.vip.Addr)
+	}
+	if pause > 0 && k.unfit != nil {
+		k.unfit(p.vip, err.Error(), pause)
+	}
+}
+
+// release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the
+// meantime. If off is set, the address was withdrawn already.
+func (k *leaseApplier) release(p *vipState, off bool) {
+	defer k.kick()
+	k.fenceMu.Lock()
+	k.mu.Lock()
+	leased := p.until > k.now()
+	k.mu.Unlock()
+	if !leased {
+		k.close(p.vip)
+	}
+	k.fenceMu.Unlock()
+	var err error
+	if !leased && !off {
+		err = k.claimer.Release(p.vip)
+	}
+	k.mu.Lock()
+	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
+	k.noteProgress()
+	k.mu.Unlock()
+	if err != nil {
+		k.log.Error("cannot release the VIP", "vip", p.vip.Addr, "error", err)
+	}
+}
+
+// withdraw removes the address of a VIP but keeps its lease: incoming packets wait, and packets in flight still leave.
+func (k *leaseApplier) withdraw(v vip.VIP) error {
+	k.mu.Lock()
+	p := k.states[v.Addr.String()]
+	if p == nil || p.busy {
+		k.mu.Unlock()
+		return fmt.Errorf("withdraw %s: it is being claimed or released", v.Addr)
+	}
+	p.begin(k.now())
+	p.withdrawn = true
+	k.mu.Unlock()
+	defer k.kick()
+	err := k.claimer.Release(v)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p.busy, p.withdrawn = false, err == nil
+	return err
+}
+
+// restore puts the address of a VIP back if it is still held.
+func (k *leaseApplier) restore(v vip.VIP) {
+	k.mu.Lock()
+	if p := k.states[v.Addr.String()]; p != nil {
+		p.reclaim = true
+	}
+	k.mu.Unlock()
+	k.kick()
+}
+
+// kickUnlessSettled spares the loop a wake-up for each routine renewal.
+func (k *leaseApplier) kickUnlessSettled(p *vipState, now time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !p.settled(now) {
+		k.kick()
+	}
+}
+
+func (k *leaseApplier) kick() {
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+}
+
+// failures returns the reason for each VIP that is leased but not in place.
+func (k *leaseApplier) failures() map[string]string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	failed := map[string]string{}
+	for name, p := range k.states {
+		if why := p.trouble(k.now()); why != "" {
+			failed[name] = why
+		}
+	}
+	return failed
+}

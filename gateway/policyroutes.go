@@ -1,0 +1,77 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// resolveAnchors finds this host's anchors, and the uplinks of cloud VIPs. Conntrack entries contain the anchors,
+// so a change needs a restart: see watchPremises.
+func (c *Config) resolveAnchors(host *layer2.Host) error {
+	if c.VoteOnly {
+		return nil
+	}
+	seen, err := host.Interfaces()
+	if err != nil {
+		return err
+	}
+	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
+	for i, v := range c.VIPs {
+		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover is told the interface
+			c.VIPs[i].DefaultUplink = true
+			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
+		}
+	}
+	return nil
+}
+
+// reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.
+func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
+	cfg := &c.SNAT.Tunnel
+	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
+		cfg.Marks = m
+		c.policyRoutes, err = cfg.PolicyRoutes(remotes(c.VIPs))
+		return cfg.Downward(c.NodeIP, nil, c.policyRoutes...), err
+	})
+	if err != nil {
+		return fmt.Errorf("assign fwmarks to the VIPs: %w", err)
+	}
+	for i, v := range c.VIPs {
+		c.policyRoutes[i].Anchor = v.Anchor
+	}
+	return nil
+}
+
+func remotes(vips []vip.VIP) []tunnel.Remote {
+	remotes := make([]tunnel.Remote, 0, len(vips))
+	for _, v := range vips {
+		remotes = append(remotes, tunnel.Remote{VIP: v.Addr, Inside: v.Inside()})
+	}
+	return remotes
+}
+
+func (c *Config) blocks() cluster.Blocks { return vip.Blocks(c.VIPs) }
+
+// checkBlocks rejects a block whose rules would cut this host off.
+func (c *Config) checkBlocks(host *layer2.Host) error {
+	if len(c.blocks()) == 0 {
+		return nil
+	}
+	seen, errSeen := host.Interfaces()
+	routers, errRouters := host.Routers()
+	errs := []error{errSeen, errRouters}
+	for _, v := range c.VIPs {
+		errs = append(errs, v.CheckBlock(seen, append(routers, c.NodeIP)))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,380 @@
+// Package dnscache tracks the addresses of partners' host names. An address stays for a day after DNS last returned it or
+// a connection last used it, because applications cache addresses for longer than DNS allows. The package is pure.
+package dnscache
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+const (
+	// keptFor is how long an address is steered after DNS last returned it.
+	keptFor = 24 * time.Hour
+	// gatewayGrace is how much longer a gateway admits the address, so that no node steers to one that is refused.
+	gatewayGrace = time.Hour
+	// MostAddresses limits the addresses of one name. Beyond it the oldest are dropped.
+	MostAddresses = 1000
+	// MostOfWildcard limits the names under one wildcard. Beyond it the least recently asked for is dropped.
+	MostOfWildcard = 1000
+	// shortestRefresh and longestRefresh bound the time until a name is resolved again, whatever its TTL.
+	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
+	// troubleAfter is how long DNS must fail for a name with addresses before that is reported.
+	troubleAfter = 15 * time.Second
+	// touchEvery is how old the recorded use of an address, or question for a name, must be before a new one is
+	// recorded. Each such record is sent to all nodes.
+	touchEvery = time.Hour
+)
+
+// mostOfWildcard is lower in tests, which then reach it in a few steps.
+var mostOfWildcard = MostOfWildcard
+
+// Cache has the names of one VIP. The zero value is empty.
+type Cache struct {
+	Names map[string]*Name `json:"names"`
+}
+
+// Name is what is known about one host name.
+type Name struct {
+	Addresses []Address `json:"addresses,omitempty"` // sorted
+	// TTL is the TTL of the last answer, in seconds.
+	TTL uint32 `json:"ttl,omitempty"`
+	// Trouble is why DNS has been giving no addresses, and Since is when that began.
+	Trouble string    `json:"trouble,omitempty"`
+	Since   time.Time `json:"since,omitzero"`
+	// Wanted is when a pod last asked for a name under a wildcard. It is zero for a name that a route spells out.
+	Wanted time.Time `json:"wanted,omitzero"`
+
+	// Targets are the names that CNAME records have led to, sorted. Pods that learn one may ask for it.
+	Targets []Target `json:"targets,omitempty"`
+
+	inUse      time.Time    // when a connection last used one of the addresses
+	dropped    bool         // the holder's last cache lacks the name
+	next       time.Time    // when DNS is asked again
+	restsUntil [3]time.Time // by Family; see LookedUp
+}
+
+// Address of a name.
+type Address struct {
+	Addr  netip.Addr `json:"address"`
+	Since time.Time  `json:"since"`
+	// Last is when DNS last returned the address, or a connection last used it. It is zero while DNS returns it.
+	Last time.Time `json:"last,omitzero"`
+}
+
+// Current reports whether the last DNS answer had the address.
+func (a Address) Current() bool { return a.Last.IsZero() }
+
+// Want adds the hosts of routes to the cache, and removes the names that match none of them. A wildcard adds nothing:
+// its names come in when pods ask for them.
+func (b *Cache) Want(hosts []string) (changed bool) {
+	if b.Names == nil {
+		b.Names = map[string]*Name{}
+	}
+	exact := map[string]bool{}
+	var wild []string
+	for _, h := range hosts {
+		if h[0] == '*' {
+			wild = append(wild, h)
+			continue
+		}
+		exact[h] = true
+		if b.Names[h] == nil {
+			b.Names[h], changed = &Name{}, true
+		}
+		b.Names[h].Wanted = time.Time{} // it may have come in under a wildcard, and must not expire now
+	}
+	for name := range b.Names {
+		if !exact[name] && !slices.ContainsFunc(wild, func(h string) bool { return cluster.HostTakes(h, name) }) {
+			delete(b.Names, name)
+			changed = true
+		}
+	}
+	// A follower keeps all of the holder's names. It also keeps the last that the holder has dropped, because pods may
+	// have cached their addresses.
+	for _, wildcard := range wild {
+		under := b.under(wildcard)
+		dropped := slices.DeleteFunc(slices.Clone(under), func(name string) bool { return !b.Names[name].dropped })
+		held := len(under) - len(dropped)
+		changed = b.trim(dropped, max(mostOfWildcard, 2*mostOfWildcard-held)) || changed
+	}
+	return changed
+}
+
+// under returns the names that are in the cache because a wildcard matches them.
+func (b *Cache) under(wildcard string) (names []string) {
+	for name, n := range b.Names {
+		if !n.Wanted.IsZero() && cluster.HostTakes(wildcard, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// trim drops the least recently used of the names, until no more than keep are left.
+func (b *Cache) trim(names []string, keep int) (changed bool) {
+	if len(names) <= keep {
+		return false
+	}
+	lastUse := func(name string) time.Time {
+		return slices.MaxFunc([]time.Time{b.Names[name].Wanted, b.Names[name].inUse}, time.Time.Compare)
+	}
+	slices.SortFunc(names, func(a, c string) int {
+		return cmp.Or(lastUse(c).Compare(lastUse(a)), b.Names[c].Wanted.Compare(b.Names[a].Wanted))
+	})
+	for _, name := range names[keep:] {
+		delete(b.Names, name)
+	}
+	return true
+}
+
+// Ask records that a pod asked for a name. It reports whether other hosts must learn of the query.
+func (b *Cache) Ask(name string, now time.Time) (news bool) {
+	n := b.Names[name]
+	if news = n != nil && n.Unasked(now); news {
+		n.Wanted = now
+	}
+	return news
+}
+
+// Unasked reports whether this is a name under a wildcard with no question recorded in the last touchEvery.
+func (n *Name) Unasked(now time.Time) bool {
+	return !n.Wanted.IsZero() && now.Sub(n.Wanted) > touchEvery
+}
+
+// Add adds a name under a wildcard, with the addresses that DNS returned. Beyond MostOfWildcard it drops the name that
+// was least recently asked for.
+func (b *Cache) Add(name, wildcard string, answer Answer, now time.Time) (changed bool) {
+	if changed = b.Names[name] == nil; changed {
+		b.trim(b.under(wildcard), mostOfWildcard-1)
+		b.Names[name] = &Name{Wanted: now}
+	}
+	return b.Found(name, answer, now) || changed
+}
+
+// Due returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each
+// is returned once.
+func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
+	next = now.Add(longestRefresh)
+	for name, n := range b.Names {
+		if !n.next.After(now) {
+			due = append(due, name)
+			n.next = now.Add(longestRefresh) // Found or Failed sets the real time
+		} else if n.next.Before(next) {
+			next = n.next
+		}
+	}
+	slices.Sort(due)
+	return due, next
+}
+
+// Found records a DNS answer. It reports whether anything changed that other hosts must learn.
+func (b *Cache) Found(name string, answer Answer, now time.Time) (changed bool) {
+	addrs, ttl := answer.Addrs, answer.TTL
+	n := b.Names[name]
+	if n == nil { // no route has it any more
+		return false
+	}
+	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
+	changed = n.setTargets(answer.Targets, now) || n.Trouble != "" || n.TTL != ttl && len(n.Addresses) == 0
+	n.Trouble, n.Since, n.TTL = "", time.Time{}, ttl
+	for i := range n.Addresses {
+		a := &n.Addresses[i]
+		switch has := slices.Contains(addrs, a.Addr); {
+		case has && !a.Current():
+			a.Last, changed = time.Time{}, true
+		case !has && a.Current() && answer.Family.Has(a.Addr):
+			a.Last, changed = now, true
+		}
+	}
+	for _, addr := range addrs {
+		if !slices.ContainsFunc(n.Addresses, func(a Address) bool { return a.Addr == addr }) {
+			n.Addresses, changed = append(n.Addresses, Address{Addr: addr, Since: now}), true
+		}
+	}
+	n.sortAndTrim()
+	return changed
+}
+
+// sortAndTrim sorts the addresses, and drops the oldest beyond MostAddresses.
+func (n *Name) sortAndTrim() {
+	if len(n.Addresses) > MostAddresses {
+		slices.SortStableFunc(n.Addresses, func(a, b Address) int {
+			if a.Current() != b.Current() {
+				if a.Current() {
+					return -1
+				}
+				return 1
+			}
+			return b.Last.Compare(a.Last)
+		})
+		n.Addresses = n.Addresses[:MostAddresses]
+	}
+	slices.SortFunc(n.Addresses, func(a, b Address) int { return a.Addr.Compare(b.Addr) })
+}
+
+// Failed records that DNS gave no addresses. The last addresses stay in force.
+func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
+	n := b.Names[name]
+	if n == nil {
+		return false
+	}
+	n.next = now.Add(shortestRefresh)
+	if n.Since.IsZero() {
+		n.Since = now
+	}
+	if n.Trouble == why || len(n.Addresses) > 0 && now.Sub(n.Since) < troubleAfter {
+		return false
+	}
+	n.Trouble = why
+	return true
+}
+
+// Used records which addresses have connections now, so that they and their names do not expire.
+func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
+	for _, n := range b.Names {
+		for i := range n.Addresses {
+			a := &n.Addresses[i]
+			if !used(a.Addr) {
+				continue
+			}
+			n.inUse = now
+			if !a.Current() && now.Sub(a.Last) > touchEvery {
+				a.Last, changed = now, true
+			}
+			if n.Unasked(now) {
+				n.Wanted, changed = now, true
+			}
+		}
+	}
+	return changed
+}
+
+// Forget drops the addresses that were not seen for a day, and the names under wildcards that no pod asked for in that
+// time. A gateway sets admits, and keeps both longer than the nodes do.
+func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
+	kept := keptFor
+	if admits {
+		kept += gatewayGrace
+	}
+	for name, n := range b.Names {
+		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+touchEvery { // Wanted may lag by touchEvery
+			delete(b.Names, name)
+			changed = true
+			continue
+		}
+		before := len(n.Addresses) + len(n.Targets)
+		n.Targets = slices.DeleteFunc(n.Targets, func(t Target) bool { return !t.Current() && now.Sub(t.Last) > keptFor })
+		n.Addresses = slices.DeleteFunc(n.Addresses, func(a Address) bool { return !a.Current() && now.Sub(a.Last) > kept })
+		changed = changed || len(n.Addresses)+len(n.Targets) != before
+	}
+	return changed
+}
+
+// Follow merges the holder's cache into b, and reports whether any name changed. An address that the holder
+// lacks stays for a day, because an earlier holder may have given it to pods.
+func (b *Cache) Follow(told Cache, now time.Time) (changed bool) {
+	if b.Names == nil {
+		b.Names = map[string]*Name{}
+	}
+	for name, n := range b.Names {
+		n.dropped = len(told.Names) > 0 && told.Names[name] == nil // an empty cache is that of a holder not heard yet
+	}
+	for name, theirs := range told.Names {
+		n := b.Names[name]
+		if n == nil {
+			n = &Name{}
+			b.Names[name] = n
+		}
+		n.inUse = now // only the holder sees connections, so any of its names may be in use
+		changed = changed || !sameTargets(n.Targets, theirs.Targets) || theirs.Wanted.Sub(n.Wanted) > touchEvery/2
+		n.TTL, n.Trouble, n.Since, n.Wanted, n.Targets, n.next = theirs.TTL, theirs.Trouble, theirs.Since, theirs.Wanted, slices.Clone(theirs.Targets), time.Time{}
+		merged := slices.Clone(theirs.Addresses)
+		for _, mine := range n.Addresses {
+			if !slices.ContainsFunc(merged, func(a Address) bool { return a.Addr == mine.Addr }) {
+				if mine.Current() {
+					mine.Last = now
+				}
+				merged = append(merged, mine)
+			}
+		}
+		before := n.Addresses
+		n.Addresses = merged
+		n.sortAndTrim()
+		changed = changed || !slices.EqualFunc(before, n.Addresses, func(a, b Address) bool { return a.Addr == b.Addr && a.Current() == b.Current() })
+	}
+	return changed
+}
+
+// Addresses returns the sorted addresses of each name.
+func (b *Cache) Addresses() map[string][]netip.Addr {
+	all := make(map[string][]netip.Addr, len(b.Names))
+	for name, n := range b.Names {
+		addrs := make([]netip.Addr, 0, len(n.Addresses))
+		for _, a := range n.Addresses {
+			addrs = append(addrs, a.Addr)
+		}
+		all[name] = addrs
+	}
+	return all
+}
+
+// Clone returns a deep copy.
+func (b Cache) Clone() Cache {
+	c := Cache{Names: maps.Clone(b.Names)}
+	for name, n := range c.Names {
+		copied := *n
+		copied.Addresses, copied.Targets = slices.Clone(n.Addresses), slices.Clone(n.Targets)
+		c.Names[name] = &copied
+	}
+	return c
+}
+
+// Sanitize removes entries that no gateway would write. It is for a cache that comes from a file or from another host.
+func (b *Cache) Sanitize() {
+	for name, n := range b.Names {
+		if n == nil {
+			delete(b.Names, name)
+			continue
+		}
+		n.Addresses = slices.DeleteFunc(n.Addresses, func(a Address) bool { return !a.Addr.IsValid() || a.Addr.Zone() != "" || a.Addr.Is4In6() })
+		n.sortAndTrim()
+	}
+}
+
+// Shift moves the cache's times from another host's clock to this one's.
+func (b *Cache) Shift(by time.Duration) {
+	move := func(t *time.Time) {
+		if !t.IsZero() {
+			*t = t.Add(by)
+		}
+	}
+	for _, n := range b.Names {
+		move(&n.Since)
+		move(&n.Wanted)
+		for i := range n.Targets {
+			move(&n.Targets[i].Last)
+		}
+		for i := range n.Addresses {
+			move(&n.Addresses[i].Since)
+			move(&n.Addresses[i].Last)
+		}
+	}
+}
+
+// Equal reports whether two caches are the same, apart from when names are next resolved.
+func (b Cache) Equal(other Cache) bool {
+	return maps.EqualFunc(b.Names, other.Names, (*Name).Equal)
+}
+
+// Equal is Cache.Equal for one name.
+func (n *Name) Equal(c *Name) bool {
+	return n.TTL == c.TTL && n.Trouble == c.Trouble && n.Since.Equal(c.Since) && n.Wanted.Equal(c.Wanted) && sameTargets(n.Targets, c.Targets) &&
+		slices.EqualFunc(n.Addresses, c.Addresses, func(a, c Address) bool {
+			return a.Addr == c.Addr && a.Since.Equal(c.Since) && a.Last.Equal(c.Last)
+		})
+}

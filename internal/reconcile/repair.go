@@ -1,0 +1,52 @@
+package reconcile
+
+import "time"
+
+const (
+	// promptRepairs is how many changes by other programs are undone immediately within a minute. A program that makes
+	// more is undoing our work just as fast, and the two would keep the host busy.
+	promptRepairs = 10
+	// Further runs are delayed by firstRepairDelay, which doubles each time up to maxRepairDelay. Once the delay reaches
+	// fightDelay, Undone reports the fight.
+	firstRepairDelay = 100 * time.Millisecond
+	maxRepairDelay   = 5 * time.Second
+	fightDelay       = time.Second
+)
+
+// Repair asks for a run because another program has changed the object of ours that what names. It never blocks.
+func (l *Loop) Repair(what string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.repairing {
+		return
+	}
+	l.repairing, l.undone = true, what
+	wait := l.repairDelay()
+	l.Log.Warn("other software changed Sallyport's rules or routes, restoring them", "changed", what, "in_ms", wait.Milliseconds())
+	if wait == 0 {
+		l.Kick()
+		return
+	}
+	time.AfterFunc(wait, l.Kick)
+}
+
+// Undone returns the name of the object that another program keeps changing, or "" if there is none.
+func (l *Loop) Undone() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.repairDelay() < fightDelay {
+		return ""
+	}
+	return l.undone
+}
+
+// repairDelay returns how long the next Repair delays its run. The caller holds l.mu.
+func (l *Loop) repairDelay() time.Duration {
+	for len(l.repaired) > 0 && time.Since(l.repaired[0]) > time.Minute {
+		l.repaired = l.repaired[1:]
+	}
+	if len(l.repaired) < promptRepairs {
+		return 0
+	}
+	return min(firstRepairDelay<<min(len(l.repaired)-promptRepairs, 10), maxRepairDelay)
+}

@@ -1,0 +1,117 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"sync"
+
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Follow repairs the fence when other software changes it, when a renewal finds no rule, and when the interfaces that
+// speak ARP change. It returns when ctx is done.
+func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	f.loop.Log = log
+	watchers.Go(func() {
+		priority.Ordinary(func() { // a service proxy causes thousands of events
+			_ = f.host.Inside(func() error { return f.nft.Watch(ctx, log, f.loop.Repair) })
+		})
+	})
+	watchers.Go(func() { priority.Ordinary(func() { f.followSpeakers(ctx) }) })
+	f.loop.Kick()
+	return f.loop.Run(ctx)
+}
+
+func (f *Fence) followSpeakers(ctx context.Context) {
+	var known map[int]string
+	for range f.host.Changes(ctx, layer2.Links|layer2.Addresses) {
+		if speakers, err := f.host.ARPSpeakers(); err != nil || !maps.Equal(speakers, known) {
+			known = speakers
+			f.loop.Kick()
+		}
+	}
+}
+
+// closedEarly returns the addresses that a table has lost although their renewals last.
+func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
+	f.rulesMu.Lock() // a table that is being replaced is closed for a moment
+	defer f.rulesMu.Unlock()
+	for _, set := range timerSets {
+		found = append(found, f.missingFrom(t, set)...)
+	}
+	return found
+}
+
+func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending) {
+	f.mu.Lock()
+	sure := maps.Clone(f.sureUntil)
+	f.mu.Unlock()
+	if f.nft.Elements(t, set, func(e wire.Element) {
+		a, _ := netip.AddrFromSlice([]byte(e.Key))
+		delete(sure, a)
+	}) != nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for a, until := range sure {
+		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a, boottime.Now()) {
+			found = append(found, netfilter.Pending{Object: fmt.Sprintf("set %s %s", t, set), Text: "lacks " + a.String()})
+		}
+	}
+	return found
+}
+
+// Repair restores the tables that differ from the installed fence. It leaves intact tables alone.
+func (f *Fence) Repair(context.Context) error {
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
+	if f.rungs == nil {
+		return nil
+	}
+	var errs []error
+	for _, family := range families {
+		err := f.writeFamily(family, f.nft.Keep)
+		f.mu.Lock()
+		if err == nil {
+			delete(f.missing, family)
+		} else if f.missing[family] == nil { // otherwise renewals report why the family has no fence
+			errs = append(errs, err)
+		}
+		f.mu.Unlock()
+	}
+	return errors.Join(errs...)
+}
+
+// Pending returns how the kernel differs from the installed fence.
+func (f *Fence) Pending() []netfilter.Pending { return f.nft.Pending() }
+
+// writeAndReopen writes tables of a family. A replaced table is closed, so the leases that still last are renewed, up to
+// the instants that their last renewals asked for. Timeouts written in the transaction could end later than the leases.
+func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, write writer) error {
+	if replaced, err := write(tx); err != nil || !replaced {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var errs []error
+	for _, a := range family.Of(f.addrs) {
+		delete(f.until, a)
+		delete(f.sureUntil, a)
+		if until, is := f.leased[a]; is {
+			_ = f.renew(a, until) // the holder's next renewal reports a failure
+		}
+		errs = append(errs, f.updatePass(a))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,65 @@
+package layer2
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/vip"
+)
+
+// InterfaceAddr is one address, and the interface that carries its packets.
+type InterfaceAddr struct {
+	Addr      netip.Addr
+	Interface string
+	Index     int // of the interface
+	MAC       net.HardwareAddr
+	VRF       int  // the index of the interface's VRF, or 0
+	Routed    bool // the address has a short lifetime
+	Cloud     bool // a broadcast is one packet for each node
+	// PrefixRoute is for BGP: FRR ignores an address with noprefixroute. In IPv6 the kernel would take a cloud VIP's route
+	// into the segment for the address's own, and remove it with the address.
+	PrefixRoute bool
+}
+
+// Speaks returns an error when the kernel does not have the VIP's family.
+func (h *Host) Speaks(v vip.VIP) error {
+	if v.Addr.Is4() {
+		return nil
+	}
+	if _, err := h.icmpv6(); err != nil {
+		return fmt.Errorf("--vip %q: %w", v, err)
+	}
+	return nil
+}
+
+// InterfaceAddrs returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
+// send all traffic there. An interface that the VIP leaves open is looked up by its subnet.
+func (h *Host) InterfaceAddrs(v vip.VIP) ([]InterfaceAddr, error) {
+	if !v.Placed() {
+		seen, err := h.Interfaces()
+		if err != nil {
+			return nil, err
+		}
+		if v, err = vip.Resolve(v, seen); err != nil {
+			return nil, err
+		}
+	}
+	interfaceAddrs := []InterfaceAddr{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, Cloud: v.Cloud, PrefixRoute: v.Routed && !v.Cloud}}
+	if v.Via.IsValid() {
+		interfaceAddrs = []InterfaceAddr{{Addr: v.Via, Interface: v.ViaInterface}, interfaceAddrs[0]}
+	}
+	for i := range interfaceAddrs {
+		link, err := h.links.LinkByName(interfaceAddrs[i].Interface)
+		if err != nil {
+			return nil, fmt.Errorf("find interface %q of %s: %w", interfaceAddrs[i].Interface, interfaceAddrs[i].Addr, err)
+		}
+		interfaceAddrs[i].Index, interfaceAddrs[i].MAC = link.Attrs().Index, link.Attrs().HardwareAddr
+		if _, is := link.Attrs().Slave.(*netlink.VrfSlave); is {
+			interfaceAddrs[i].VRF = link.Attrs().MasterIndex
+		}
+	}
+	return interfaceAddrs, nil
+}

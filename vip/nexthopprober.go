@@ -1,0 +1,263 @@
+package vip
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// AskEvery is the interval of NextHopProber.Tick. A tick sends at most one request, however many VIPs and next hops there are.
+const AskEvery = 250 * time.Millisecond
+
+// RefusalLasts is how long a gateway remembers that a next hop did not answer a VIP. Only the holder can ask from the
+// VIP, so a gateway that forgot this at once would get the VIP back.
+const RefusalLasts = 5 * time.Minute
+
+// A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, and so misses no answers.
+const (
+	calmTicks    = 4 // between two requests that are answered
+	refusalTicks = int(RefusalLasts / AskEvery)
+	// A standby reports a silent next hop sooner than a holder, and for recoveryTicks longer. An outage that all gateways
+	// share therefore neither begins nor ends with a standby that seems better than the holder.
+	standbyMisses = 4
+	holderMisses  = 6
+	recoveryTicks = 12
+	// refusalStrikes is how often a VIP must go unanswered while the next hop answers other addresses.
+	refusalStrikes = 3
+	// After a few answers to the host's own address were lost, the path counts as lossy for lossyTicks. Loss is no refusal.
+	lossyTicks = 20
+)
+
+// Request is an ARP request or a neighbour solicitation for a next hop.
+type Request struct {
+	Hop  netip.Addr
+	From netip.Addr // an address of a VIP; the zero Addr means the host's own address
+}
+
+// Verdict says whether a next hop hears this host.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Heard   Verdict = iota // or not known
+	Silent                 // the next hop answers no address of this host
+	Refused                // the next hop answers other addresses of this host, but not the VIP
+)
+
+// NextHopProber decides which request to send on one interface, and what missing answers mean.
+type NextHopProber struct {
+	holds   func(netip.Addr) bool
+	now     int
+	hops    []*hop
+	pending *line           // asked at the last tick, and not answered yet
+	refused map[Request]int // until which tick
+}
+
+type hop struct {
+	addr     netip.Addr
+	lines    []*line // the host's own address first
+	needed   bool    // the kernel must resolve it, from one address or another
+	heard    bool    // it has answered once
+	asked    int
+	misses   int // since the last answer to any address
+	missedAt int
+	doubted  int // until this tick, a standby still reports the last silence
+	lossy    int // until this tick
+}
+
+// line is the state of one Request.
+type line struct {
+	Request
+	hop      *hop
+	expected bool // a missing answer is a fault
+	checked  int  // when it was last asked or answered
+	answered bool // since the claim
+	missed   bool // since the hop's last answer
+	strikes  int
+}
+
+// NewNextHopProber returns a NextHopProber without next hops. Holds reports whether this host may now send from a VIP's address.
+func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
+	return &NextHopProber{holds: holds, now: calmTicks, refused: map[Request]int{}}
+}
+
+// Set replaces the requests, and keeps the state of those that stay. The value says whether a working next hop is certain
+// to answer. If it is not, the request's misses count only after its first answer. The needed next hops are certain to
+// answer at least one address of a holder.
+func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
+	for _, o := range h.hops {
+		o.lines = slices.DeleteFunc(o.lines, func(l *line) bool { _, stays := requests[l.Request]; return !stays })
+	}
+	h.hops = slices.DeleteFunc(h.hops, func(o *hop) bool { return len(o.lines) == 0 })
+	for _, r := range slices.SortedFunc(maps.Keys(requests), compareRequests) {
+		o := h.hop(r.Hop)
+		if o == nil {
+			o = &hop{addr: r.Hop}
+			h.hops = append(h.hops, o)
+		}
+		o.needed = slices.Contains(needed, r.Hop)
+		if h.line(r) == nil {
+			o.lines = append(o.lines, &line{Request: r, hop: o, expected: requests[r]})
+		}
+	}
+}
+
+func compareRequests(a, b Request) int {
+	if a.Hop != b.Hop {
+		return a.Hop.Compare(b.Hop)
+	}
+	return a.From.Compare(b.From)
+}
+
+func (h *NextHopProber) hop(addr netip.Addr) *hop {
+	if i := slices.IndexFunc(h.hops, func(o *hop) bool { return o.addr == addr }); i >= 0 {
+		return h.hops[i]
+	}
+	return nil
+}
+
+func (h *NextHopProber) line(r Request) *line {
+	if o := h.hop(r.Hop); o != nil {
+		if i := slices.IndexFunc(o.lines, func(l *line) bool { return l.Request == r }); i >= 0 {
+			return o.lines[i]
+		}
+	}
+	return nil
+}
+
+// Claimed notes that the caller has claimed a VIP and sent this request. Without an answer it is repeated first.
+func (h *NextHopProber) Claimed(r Request) {
+	if l := h.line(r); l != nil {
+		*l = line{Request: r, hop: l.hop, expected: l.expected}
+	}
+}
+
+// Answered notes the answer to a request, however late it is.
+func (h *NextHopProber) Answered(r Request) {
+	l := h.line(r)
+	if l == nil || !h.usable(l) {
+		return
+	}
+	o := l.hop
+	if o.misses < standbyMisses && slices.ContainsFunc(o.lines, func(own *line) bool { return !own.From.IsValid() && own.answered && own.missed }) {
+		o.lossy = h.now + lossyTicks
+	}
+	*l = line{Request: r, hop: o, expected: true, checked: h.now, answered: true}
+	o.heard = true
+	delete(h.refused, r)
+	if h.pending == l {
+		h.pending = nil
+	}
+	for _, other := range o.lines {
+		if other.missed && other.expected && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossy {
+			h.strike(other)
+		}
+		other.missed = false
+	}
+	if h.silent(o, standbyMisses) {
+		o.doubted = h.now + recoveryTicks
+	}
+	o.misses = 0
+}
+
+// Struck reports whether the request has gone unanswered while the next hop answered another.
+func (h *NextHopProber) Struck(r Request) bool {
+	l := h.line(r)
+	return l != nil && l.strikes > 0
+}
+
+// strike counts a miss that the next hop's silence does not explain.
+func (h *NextHopProber) strike(l *line) {
+	if l.strikes++; l.strikes < refusalStrikes {
+		return
+	}
+	// A port that lacks one VIP may lack 30, and there is no time to test each as thoroughly.
+	for _, other := range l.hop.lines {
+		if other == l || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
+			h.refused[other.Request] = h.now + refusalTicks
+		}
+	}
+}
+
+// Tick returns the request to send now, if one is due. Pass all answers that have arrived to Answered first.
+func (h *NextHopProber) Tick() (r Request, due bool) {
+	h.now++
+	maps.DeleteFunc(h.refused, func(_ Request, until int) bool { return until <= h.now })
+	if l := h.pending; l != nil && h.counts(l) && h.usable(l) {
+		l.missed = true
+		l.hop.misses++
+		l.hop.missedAt = h.now
+	}
+	h.pending = h.next()
+	if h.pending == nil {
+		return r, false
+	}
+	h.pending.checked = h.now
+	h.pending.hop.asked = h.now
+	return h.pending.Request, true
+}
+
+// next settles doubts first: about a next hop, by asking from another address, and then about a VIP. Otherwise the next
+// hops take turns, and so do the addresses for each of them.
+func (h *NextHopProber) next() *line {
+	inDoubt := func(l *line) bool { return l.hop.misses > 0 && l.hop.misses < holderMisses && h.counts(l) }
+	for _, wanted := range []func(*line) bool{
+		func(l *line) bool { return inDoubt(l) && !l.missed && !l.From.IsValid() },
+		func(l *line) bool { return inDoubt(l) && !l.missed },
+		inDoubt,
+		func(l *line) bool { return l.strikes > 0 && l.strikes < refusalStrikes && h.now >= l.hop.lossy },
+		func(l *line) bool { return h.now-l.checked >= calmTicks },
+	} {
+		var best *line
+		for _, o := range h.hops {
+			for _, l := range o.lines {
+				if wanted(l) && h.usable(l) && (best == nil || o.asked < best.hop.asked || (o == best.hop && l.checked < best.checked)) {
+					best = l
+				}
+			}
+		}
+		if best != nil {
+			return best
+		}
+	}
+	return nil
+}
+
+// counts reports whether a missing answer to the request counts against its next hop.
+func (h *NextHopProber) counts(l *line) bool {
+	isHeld := func(other *line) bool { return other.From.IsValid() && h.holds(other.From) }
+	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.lines, isHeld))
+}
+
+func (h *NextHopProber) usable(l *line) bool { return !l.From.IsValid() || h.holds(l.From) }
+
+// silent forgets misses after RefusalLasts. A host whose own address is never answered cannot disprove them.
+func (h *NextHopProber) silent(o *hop, misses int) bool {
+	return o.misses >= misses && h.now-o.missedAt < refusalTicks
+}
+
+// Verdict judges a next hop for a VIP that this host holds, or stands by for.
+func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
+	switch o := h.hop(r.Hop); {
+	case o == nil:
+		return Heard
+	case h.silent(o, holderMisses), !holder && (h.silent(o, standbyMisses) || h.now < o.doubted):
+		return Silent
+	case h.refused[r] > h.now:
+		return Refused
+	}
+	return Heard
+}
+
+// InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Heard.
+func (h *NextHopProber) InDoubt(r Request) bool {
+	o := h.hop(r.Hop)
+	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.lines, func(l *line) bool { return l.strikes > 0 && h.usable(l) }))
+}
+
+// Undecided reports whether a next hop must answer this host's own address, and has neither done so nor long been Silent.
+func (h *NextHopProber) Undecided(addr netip.Addr) bool {
+	own := h.line(Request{Hop: addr})
+	return own != nil && own.expected && !own.answered && own.hop.misses < holderMisses
+}
