@@ -157,7 +157,7 @@ func TestHolderCountsOnlyPromisesOfItsLeadership(t *testing.T) {
 		"what was not asked yet":    {Kind: Ack, Term: term, Sent: b.now + 1, For: 1},
 		"a vote that is not on":     {Kind: Grant, Term: term, Sent: b.now, For: 1},
 		"term zero":                 {Kind: Ack, Sent: b.now, For: 1},
-		"a favour, which is no ack": {Kind: PreVoteGranted, Term: term, Sent: b.now, For: 1},
+		"a granted pre-vote, which is no ack": {Kind: PreVoteGranted, Term: term, Sent: b.now, For: 1},
 	} {
 		b.say("n2", 1, e)
 		if got := b.m.Status()[0].Until; got != until {

@@ -186,7 +186,7 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 			}
 		}
 	}
-	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the lease applier has looked", func() bool { return len(k.wake) == 0 })
 	if why := gaveUp.of(one); len(why) != 0 {
 		t.Errorf("gave up within its patience: %q", why)
 	}
@@ -200,7 +200,7 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 	}
 	// It is elected again, and still hangs: for longer now.
 	k.lease(one, 0)
-	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the lease applier has looked", func() bool { return len(k.wake) == 0 })
 	k.lease(two, time.Hour+6*time.Second) // its release would count as progress of the claim that hangs
 	beat(5000)
 	await.True(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangReason })
@@ -217,7 +217,7 @@ func TestALeaseWhoseFenceIsNotRenewedIsGivenUp(t *testing.T) {
 	beat := func(ms int64) {
 		hand.Store(int64(time.Hour) + ms*int64(time.Millisecond))
 		k.lease(one, hand.now()+100*time.Millisecond)
-		await.True(t, "the keeper has looked", func() bool { return k.idle() })
+		await.True(t, "the lease applier has looked", func() bool { return k.idle() })
 	}
 	beat(0)
 	beat(20)
@@ -258,7 +258,7 @@ func TestANewLeaseOutlivesTheReleaseOfTheLast(t *testing.T) {
 		k.lease(one, 0)
 		until := boottime.Now() + time.Minute
 		k.lease(one, until)
-		await.True(t, "the keeper has done", k.idle)
+		await.True(t, "the lease applier has done", k.idle)
 		await.True(t, "the address is in place", func() bool { return host.has(one) })
 		if opened, _ := host.opened(one); opened != until {
 			t.Fatalf("round %d: the fence is open until %v, the lease lasts until %v", i, opened, until)

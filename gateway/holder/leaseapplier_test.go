@@ -119,7 +119,7 @@ func TestGivenBackIsSilentAtOnce(t *testing.T) {
 		if held, err := f.Held(); err != nil || len(held) != 0 {
 			t.Fatalf("round %d: held %v, %v after it was given back", i, held, err)
 		}
-		await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+		await.True(t, "the lease applier has looked", func() bool { return len(k.wake) == 0 })
 		if w.reopened.Load() {
 			t.Fatalf("round %d: a renewal opened the fence again", i)
 		}
@@ -130,7 +130,7 @@ func TestALeaseThatIsOverIsNotHeld(t *testing.T) {
 	k, f, v, _ := keep(t)
 	k.lease(v, boottime.Now()-time.Millisecond)
 	k.lease(v, boottime.Now()-time.Millisecond)
-	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the lease applier has looked", func() bool { return len(k.wake) == 0 })
 	if held, err := f.Held(); err != nil || len(held) != 0 || has(t, v.Addr) {
 		t.Errorf("held %v, %v, address there: %v", held, err, has(t, v.Addr))
 	}
@@ -272,7 +272,7 @@ func TestALeaseAfterAGapClaimsAgain(t *testing.T) {
 	paused.Store(int64(25 * time.Second))
 	k.reclaimMissing(nil)
 	k.lease(v, k.now()+20*time.Second)
-	await.True(t, "the keeper has nothing more to do", settled)
+	await.True(t, "the lease applier has nothing more to do", settled)
 	if !has(t, v.Addr) || !has(t, v.Via) {
 		t.Error("the VIP is held without its addresses")
 	}

@@ -118,7 +118,7 @@ func TestATableReconcilerReportsChangesByOthers(t *testing.T) {
 	nft(t, "add table ip beside")
 	nft(t, "flush table", keptTable.String())
 	if what := await.From(t, told); what != "table ip sally_kept" {
-		t.Errorf("the keeper reports %q", what)
+		t.Errorf("the reconciler reports %q", what)
 	}
 	cancel()
 	if err := await.From(t, ended); err != nil {
