@@ -1,0 +1,97 @@
+package steer
+
+import (
+	"slices"
+
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+type receiveChains struct {
+	prerouting, atPort, input, stranger nf.Chain // for the outer packet
+	inner, poolProbe                    nf.Chain // for the inner packet
+}
+
+// receiveFromTunnel accepts tunnel packets only from nodes and VIPs, and inner packets only for known connections.
+func (b *builder) receiveFromTunnel() (c receiveChains) {
+	// A packet to this host's tunnel port that has a mark was already checked by a gateway on this host.
+	c.prerouting = nf.Chain{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
+		{Match: nf.Match{Mark: &b.none, Protocol: b.udp, DstPort: b.cfg.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
+	}}
+	c.atPort = nf.Chain{Name: "at-port", Rules: []nf.Rule{
+		{Match: nf.Match{SrcSet: peers}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
+	}}
+	if len(b.fromVIP) > 0 {
+		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.fromVIP})
+	}
+	// Before conntrack, a stranger's packet may still be a reply to a pod that was masqueraded to the tunnel's port.
+	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
+		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: remotes}, Action: nf.Goto{Chain: "stranger"}},
+	}}
+	c.stranger = nf.Chain{Name: "stranger", Rules: []nf.Rule{
+		{Match: nf.Match{NotMark: &b.none, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
+		{Match: nf.Match{InnerDstSet: receivers}, Count: UnknownGateway},
+		{Count: Stranger, Action: nf.Drop{}},
+	}}
+	// Replies have already passed, and a gateway's own connections carry a VIP's mark. Any other packet belongs to
+	// a connection that this node does not know. Conntrack would record it as begun by the partner, and the pod's
+	// packets as its replies, which are not steered.
+	c.inner = nf.Chain{Name: "from-tunnel", Rules: []nf.Rule{
+		// If a route's VIP is an address of this host, the tunnel leads back here. No gateway SNATs such a packet.
+		{Match: nf.Match{HostZone: true, OriginalSrcSet: senders}, Count: Unmatched, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
+		{Match: nf.Match{State: nf.Established, NotConnMark: &b.none}, Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches"},
+		{Match: nf.Match{ConnMark: &b.none, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
+		{Match: nf.Match{ConnMark: &b.none}, Count: Unmatched, Action: nf.Drop{}},
+		// The ct mark of a new connection in the host's zone is that of other software.
+		{Match: nf.Match{HostZone: true, Unconfirmed: true, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
+		{Match: nf.Match{HostZone: true, Unconfirmed: true}, Count: Unmatched, Action: nf.Drop{}},
+		// An invalid packet has no connection, and so no connection mark to match. An example is a pod's RST that
+		// was tunnelled here after this host took over the VIP.
+		{Match: nf.Match{State: nf.Invalid}, Count: Unmatched, Action: nf.Drop{}},
+	}}
+	c.poolProbe = nf.Chain{Name: PoolProbe, Rules: []nf.Rule{
+		{Match: nf.Match{SrcSet: remotes, NotSrcSet: peers}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
+		{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
+	}}
+	return c
+}
+
+type callbackChains struct {
+	markedIn, newCall, called, keepDestination nf.Chain // from the caller to the pod
+	anyReply, markedReply                      nf.Chain // from the pod to the caller
+}
+
+// receiveCallbacks pins a callback to the VIP that it came through, and sends the pod's replies back to that VIP.
+func (b *builder) receiveCallbacks() (c callbackChains) {
+	toCallee, fromCallee := b.marked.calleeRules(b.v6, "called", byItsVIP)
+	// A gateway on this host sets these marks, on packets that are tunnelled to it. Pods' packets have none.
+	c.markedIn = nf.Chain{Name: "marked-in", Rules: []nf.Rule{
+		{Match: nf.Match{NotIn: b.cfg.Device}, Action: nf.Return{}},
+		{Match: nf.Match{HostZone: true, State: nf.New}, Action: nf.Goto{Chain: "new-call"}},
+		{Action: nf.Goto{Chain: "called"}},
+	}}
+	c.newCall = nf.Chain{Name: "new-call", Rules: slices.Concat(
+		[]nf.Rule{{Match: nf.Match{DNATed: true}, Count: Unmatched, Action: nf.Drop{}, Why: "the replies would miss the tunnel"}},
+		toCallee,
+		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: Unmatched, Action: nf.Drop{}, Why: "no known pod"}},
+	)}
+	c.called = nf.Chain{Name: "called"}
+	if len(b.vips) > 0 {
+		pin := nf.GotoByMark{Mask: b.none.Mask, To: b.calledBy}
+		c.called.Rules = []nf.Rule{
+			{Match: nf.Match{State: nf.New}, Action: pin},
+			{Match: nf.Match{Protocol: b.udp}, Action: pin, Why: "a caller with a fixed port may have moved to this VIP"},
+		}
+	}
+	c.called.Rules = append(c.called.Rules, nf.Rule{Action: nf.SetMark(b.none), Why: "the fwmark has identified the VIP and is no longer needed"})
+	c.keepDestination = nf.Chain{Name: "keep-called", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
+		{Match: nf.Match{In: b.cfg.Device, NotMark: &b.none, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
+	}}
+	// Replies on other inbound connections are not steered.
+	c.anyReply = nf.Chain{Name: "any-reply", Rules: []nf.Rule{
+		{Match: nf.Match{NotIn: b.cfg.Device, NotConnMark: &b.none}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
+	}}
+	c.markedReply = nf.Chain{Name: "marked-reply", Rules: append([]nf.Rule{
+		{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "a port that this host publishes"},
+	}, fromCallee...)}
+	return c
+}

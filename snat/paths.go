@@ -1,0 +1,151 @@
+package snat
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// withVIPs returns the rules, or none if the gateway has no VIP of this address family.
+func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
+	if len(b.vips) == 0 {
+		return nil
+	}
+	return rules
+}
+
+// outerPacket sorts arriving packets before conntrack: tunnel packets, packets for a VIP, and decapsulated packets.
+func (b *builder) outerPacket() nf.Chain {
+	return nf.Chain{Name: "outer", Hook: nf.PreroutingRaw, Early: true, Rules: slices.Concat(
+		leaseRules(b.vips), b.names.outer,
+		b.withVIPs(
+			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
+			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
+		),
+		b.blocks.outer, b.back.down,
+		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.none}, Action: nf.Goto{Chain: intoZone}}},
+	)}
+}
+
+// checkSender accepts a tunnel packet for a VIP only from the node of its pod, and gives it the VIP's fwmark.
+func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
+	return nf.Chain{Name: outerOf + v.VIP.String(), Rules: []nf.Rule{
+		{Match: nf.Match{NotSrcSet: peers}, Count: RefusedPeer, Action: nf.Drop{}},
+		refuseOtherNodes,
+		{Action: nf.SetMark(b.mark(v.Mark)), Why: "record the VIP that the tunnel packet was sent to"},
+		{Action: nf.NoTrack{}},
+	}}
+}
+
+// innerPacket sorts marked packets after conntrack: those of pods go to admit, and replies are counted.
+func (b *builder) innerPacket() nf.Chain {
+	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
+		b.closed.restore,
+		[]nf.Rule{{Match: nf.Match{Mark: &b.none}, Action: nf.Return{}}},
+		b.back.down,
+		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.none.Mask, To: b.toAdmit}}),
+		[]nf.Rule{{Match: nf.Match{Mark: &b.down, Direction: nf.Reply, NotConnMark: &b.none}, Action: countRoute}},
+		b.blocks.unmatched, b.back.arrives, b.closed.inner,
+		[]nf.Rule{
+			{Match: nf.Match{Mark: &b.down}, Action: nf.SetMark(b.none)},
+			{Match: nf.Match{In: b.device}, Action: nf.SetMark(b.none)},
+		},
+	)}
+}
+
+// admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection.
+// pooled has the rules for the routes that have the VIP in a pool.
+func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
+	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
+	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
+		{Action: nf.SetMark(b.none), Why: "clear the fwmark, which survives decapsulation on the same host"},
+		{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
+		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
+		{Match: nf.Match{NotConnMark: &b.none, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
+		{Match: nf.Match{NotConnMark: &b.none}, Count: RefusedVIP, Action: nf.Drop{}},
+		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
+		{Action: nf.Classify{By: classifier}},
+	}, pooled, []nf.Rule{
+		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
+		{Match: nf.Match{NotConnMark: &b.none}, Count: RefusedVIP, Action: nf.Drop{}},
+		{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
+		{Count: RefusedDestination, Action: nf.Drop{}},
+	})}
+}
+
+// chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
+func (b *builder) chooseSource() nf.Chain {
+	unmarked := RefusedUnmarked
+	if b.cfg.Occupied {
+		unmarked = RefusedVIP
+	}
+	byConnMark := nf.GotoByConnMark{Mask: b.none.Mask, To: b.toSNAT}
+	return nf.Chain{Name: "source", Hook: nf.PostroutingNAT, Early: true, Rules: slices.Concat(
+		b.back.keep,
+		b.withVIPs(
+			nf.Rule{Match: nf.Match{Zone: b.cfg.Zone, NotOut: b.device}, Action: byConnMark},
+			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
+		),
+		[]nf.Rule{
+			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.none}, Count: unmarked, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
+			{Match: nf.Match{Zone: b.cfg.Zone, In: b.device, NotOut: b.device}, Count: RefusedUnmarked, Action: nf.Drop{}, Why: "fail closed: the host has overwritten the ct mark"},
+		},
+	)}
+}
+
+// replies puts the packets that partners send to a VIP into the gateway's zone, and lets them leave only through the tunnel.
+func (b *builder) replies() []nf.Chain {
+	return []nf.Chain{
+		{Name: "to-vip", Rules: slices.Concat(
+			[]nf.Rule{{Match: nf.Match{DstLocal: true, Ping: nf.Original}, Action: nf.Goto{Chain: "ping"}}},
+			b.back.hairpin,
+			[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "reply"}}},
+		)},
+		// A rule that sets the zone has a chain that never changes. Recent kernels empty all NFQUEUEs when such a rule is
+		// replaced, and with them the DNS responses that an agent on this host holds.
+		{Name: intoZone, Rules: []nf.Rule{{Action: nf.Zone{ID: b.cfg.Zone}}}},
+		{Name: "ping", Rules: []nf.Rule{
+			{Action: nf.NoTrack{}, Why: "untracked, or a firewall would see the reply as invalid"},
+		}},
+		{Name: "reply", Rules: []nf.Rule{
+			{Action: nf.Zone{ID: b.cfg.Zone}},
+			{Action: nf.SetMark(b.down), Why: "tentative: depends on the connection's ct mark"},
+		}},
+		{Name: "reply-out", Rules: []nf.Rule{
+			{Match: nf.Match{NotOut: b.device}, Count: Strayed, Action: nf.Drop{}},
+			{Match: nf.Match{Protocol: b.tcp}, Action: nf.ClampMSS{}},
+			{Action: nf.SetMark(b.none), Why: "clear the fwmark, which would cost a route lookup per packet"},
+		}},
+	}
+}
+
+// forward sends routed replies to their last check, and has the rules of callbacks and blocks for forwarded packets.
+func (b *builder) forward() nf.Chain {
+	return nf.Chain{Name: "forward", Hook: nf.ForwardMangle, Rules: slices.Concat(
+		[]nf.Rule{{Match: nf.Match{Mark: &b.down}, Action: nf.Goto{Chain: "reply-out"}}},
+		b.back.out, b.closed.forward,
+	)}
+}
+
+// input keeps packets for a VIP from the host's sockets, except tunnel packets, ICMP and those for the gateway's own ports.
+// It runs before the counters of sally_wall, which would take its drops for those of the host's firewall.
+func (b *builder) input(health []nf.Rule) nf.Chain {
+	return nf.Chain{Name: "input", Hook: nf.InputBefore, Early: true, Rules: slices.Concat(
+		leaseRules(b.vips), health, b.names.input,
+		b.withVIPs(
+			nf.Rule{Match: nf.Match{DstSet: ends, Protocol: b.udp, DstPort: b.port}, Count: Arrived, Action: nf.Return{}},
+			nf.Rule{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(b.v6)}, Action: nf.Return{}},
+			nf.Rule{Match: nf.Match{DstSet: vipSet}, Count: RefusedUnmatched, Action: nf.Drop{}},
+		),
+	)}
+}
+
+// output keeps the host's tunnel packets, and its answers to pings of a VIP, out of conntrack.
+func (b *builder) output(health, ownAddress []nf.Rule) nf.Chain {
+	return nf.Chain{Name: "outer-out", Hook: nf.OutputRaw, Rules: slices.Concat(
+		[]nf.Rule{{Match: nf.Match{Protocol: b.udp, DstPort: b.port, DstSet: peers}, Action: nf.NoTrack{}}},
+		b.withVIPs(nf.Rule{Match: nf.Match{SrcSet: vipSet, NotOut: "lo", Ping: nf.Reply}, Action: nf.NoTrack{}}),
+		b.names.out, health, ownAddress,
+	)}
+}
