@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
 
 // describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.
-func describeContainers(s *host.Status, plan cluster.Plan, device string) {
+func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
 		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, device)...)
 		s.Notes = append(s.Notes, absentSubnets(s.Pods)...)
@@ -49,7 +49,7 @@ func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Prob
 }
 
 // absentSubnets returns notes rather than problems, because Podman has a bridge only while a container uses it.
-func absentSubnets(pods []host.Pod) (notes []cluster.Problem) {
+func absentSubnets(pods []status.Pod) (notes []cluster.Problem) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil

@@ -6,13 +6,13 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Doctor implements host.Program. It also probes the path to each VIP.
+// Doctor implements server.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
-	out := host.CollectFacts(ctx, a.conflict, a.filter, a.Status)
+	out := check.CollectFacts(ctx, a.conflict, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths.all(ctx, a.paths.replies.Dump)
 	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.Intact)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)

@@ -5,21 +5,25 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/savedview"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/host/check"
+	"github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // part is all that one feature adds to an agent, apart from its steps in an apply. It is the agent's form of a gateway's
 // part.Part. Any field may be nil.
 type part struct {
-	Tasks []host.Task
+	Tasks []task.Task
 	// Problems are asked for each status.
-	Problems []host.ProblemSource
+	Problems []status.ProblemSource
 	// Describe adds to a status that lists the VIPs, the drop counters and the routes of the plan.
-	Describe func(s *host.Status, plan cluster.Plan)
+	Describe func(s *status.Status, plan cluster.Plan)
 }
 
-type sources = []host.ProblemSource
+type sources = []status.ProblemSource
 
 // listParts returns the one list of an agent's features. A status shows their problems in this order.
 func (a *Agent) listParts() []part {
@@ -27,37 +31,37 @@ func (a *Agent) listParts() []part {
 		a.viewPart(),
 		a.kernelPart(),
 		a.strangersPart(),
-		{Tasks: []host.Task{{Name: "path probe", Run: host.Infallible(a.paths.run)}}, Describe: a.paths.describe},
+		{Tasks: []task.Task{{Name: "path probe", Run: task.Infallible(a.paths.run)}}, Describe: a.paths.describe},
 		a.processPart(),
-		{Tasks: []host.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
+		{Tasks: []task.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
 		a.hostPart(),
 		a.gatePart(),
-		{Tasks: []host.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
-		{Describe: func(s *host.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
-		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
-		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
-		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.timeoutRefresher.Run)}}},
-		{Tasks: []host.Task{{Name: "young connections", Run: a.prompter.Run}}},
+		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
+		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
+		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
+		{Tasks: []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
+		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
+		{Tasks: []task.Task{{Name: "young connections", Run: a.prompter.Run}}},
 		a.reportsPart(),
 		a.hintsPart(),
 		{Describe: describeClusterIPs},
 		{Describe: a.retry.describe},
 		{Describe: a.fast.describe},
-		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
+		{Tasks: []task.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
 	}
 }
 
 func (a *Agent) viewPart() part {
-	p := part{Tasks: []host.Task{{Name: "view", Run: a.view.Run}, {Name: "senders", Run: host.Infallible(a.watchSenders)}}}
+	p := part{Tasks: []task.Task{{Name: "view", Run: a.view.Run}, {Name: "senders", Run: task.Infallible(a.watchSenders)}}}
 	if a.cfg.EventRecorder != nil {
-		p.Tasks = append(p.Tasks, host.Task{Name: "events", Run: host.Infallible(a.cfg.EventRecorder.Run)})
+		p.Tasks = append(p.Tasks, task.Task{Name: "events", Run: task.Infallible(a.cfg.EventRecorder.Run)})
 	}
 	return p
 }
 
 func (a *Agent) kernelPart() part {
 	return part{
-		Tasks: []host.Task{
+		Tasks: []task.Task{
 			{Name: "reconcile", Run: func(ctx context.Context) error {
 				return a.loop.RunOn(ctx, a.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes))
 			}},
@@ -73,28 +77,28 @@ func (a *Agent) kernelPart() part {
 			{Name: "firewall", Run: a.filter.Run},
 		},
 		Problems: sources{
-			func() []cluster.Problem { return host.Stuck(a.cfg.NodeName, a.Healthy()) },
+			func() []cluster.Problem { return apply.Stuck(a.cfg.NodeName, a.Healthy()) },
 			a.filter.Problems,
-			func() []cluster.Problem { return host.Undone(a.loop.Undone()) },
+			func() []cluster.Problem { return apply.Undone(a.loop.Undone()) },
 			a.tunnel.Check,
 			func() []cluster.Problem {
 				return routingProblems(a.tunnel, a.cfg.Tunnel.Device, a.wanted.Load(), a.loop.Err())
 			},
 			func() []cluster.Problem { return replyProblems(a.tunnel, a.cfg.NodeName, a.currentPlan()) },
 		},
-		Describe: func(s *host.Status, _ cluster.Plan) { s.Notes = append(s.Notes, a.filter.Notes()...) },
+		Describe: func(s *status.Status, _ cluster.Plan) { s.Notes = append(s.Notes, a.filter.Notes()...) },
 	}
 }
 
 func (a *Agent) processPart() part {
 	return part{
-		Tasks: []host.Task{{Name: "HTTP", Run: func(ctx context.Context) error {
-			return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log)
+		Tasks: []task.Task{{Name: "HTTP", Run: func(ctx context.Context) error {
+			return server.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log)
 		}}},
 		Problems: sources{
-			func() []cluster.Problem { return host.TokenProblems(a.cfg.TokenFile) },
+			func() []cluster.Problem { return server.TokenProblems(a.cfg.TokenFile) },
 			func() []cluster.Problem { return savedview.Problems(a.cfg.StateDir) },
-			func() []cluster.Problem { return host.Exposed(a.cfg.TokenFile) },
+			func() []cluster.Problem { return check.Exposed(a.cfg.TokenFile) },
 		},
 	}
 }
@@ -102,24 +106,24 @@ func (a *Agent) processPart() part {
 // hostPart watches what other software, and a dead gateway, do to this host.
 func (a *Agent) hostPart() part {
 	return part{
-		Tasks: []host.Task{
+		Tasks: []task.Task{
 			{Name: "clashes", Run: a.conflict.Run},
 			{Name: "reaper", Run: a.reaper.Run},
-			{Name: "former gateway", Run: host.Infallible(a.removeLeftovers)},
-			{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
+			{Name: "former gateway", Run: task.Infallible(a.removeLeftovers)},
+			{Name: "node address", Run: func(ctx context.Context) error { return check.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
 		Problems: sources{a.conflict.Problems},
-		Describe: func(s *host.Status, plan cluster.Plan) {
+		Describe: func(s *status.Status, plan cluster.Plan) {
 			a.conflict.Describe(s, plan)
-			s.Problems = append(s.Problems, host.Obstacles("agent", s.VIPs)...)
-			s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
+			s.Problems = append(s.Problems, check.Obstacles("agent", s.VIPs)...)
+			s.Problems = append(s.Problems, check.LeftBehind(a.host, a.floating())...)
 		},
 	}
 }
 
 func (a *Agent) gatePart() part {
 	return part{
-		Tasks: []host.Task{
+		Tasks: []task.Task{
 			{Name: "gate", Run: a.gate.Run},
 			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
 		},

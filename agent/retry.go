@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/bpf/sockops"
 	"github.com/sallyport/sallyport/datapath/steer"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Retry makes connections retransmit sooner what was lost while a VIP moved. It ends with the agent: connections opened
@@ -58,7 +58,7 @@ func (r *retrier) apply(plan cluster.Plan) {
 	r.note(r.program.Load().Apply(steer.NewRetries(plan)))
 }
 
-func (r *retrier) describe(s *host.Status, _ cluster.Plan) {
+func (r *retrier) describe(s *status.Status, _ cluster.Plan) {
 	flag := "--syn-retry"
 	if r.SYN == 0 {
 		flag = "--request-retry"
@@ -86,10 +86,10 @@ func (r *retrier) describe(s *host.Status, _ cluster.Plan) {
 		problem("this kernel does not let BPF programs raise a connection's retry count, so %d connections keep the default timeouts: upgrade to Linux 6.1 or later", counts.Refused)
 	}
 	if r.SYN > 0 {
-		s.SYNRetry = &host.Retry{AfterSeconds: r.SYN.Seconds(), Connections: counts.Sooner}
+		s.SYNRetry = &status.Retry{AfterSeconds: r.SYN.Seconds(), Connections: counts.Sooner}
 	}
 	if r.Request > 0 {
-		s.RequestRetry = &host.Retry{AfterSeconds: r.Request.Seconds(), Connections: counts.Asking}
+		s.RequestRetry = &status.Retry{AfterSeconds: r.Request.Seconds(), Connections: counts.Asking}
 	}
 }
 

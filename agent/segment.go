@@ -12,7 +12,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
@@ -66,19 +67,19 @@ func (e *segmentEnd) run(ctx context.Context, h *layer2.Host) error {
 		}
 		return nil
 	}
-	tasks := []host.Task{{Name: "segment", Run: e.loop.RunNow}, {Name: "join", Run: host.Infallible(func(ctx context.Context) {
+	tasks := []task.Task{{Name: "segment", Run: e.loop.RunNow}, {Name: "join", Run: task.Infallible(func(ctx context.Context) {
 		e.lookUp(ctx)
 		reconcile.Every(ctx, lookUpEvery, e.lookUp)
 	})}}
-	tasks = append(tasks, host.Task{Name: "segment watch", Run: func(ctx context.Context) error {
+	tasks = append(tasks, task.Task{Name: "segment watch", Run: func(ctx context.Context) error {
 		return e.segment.Watch(ctx, h, e.log, e.loop.Kick)
 	}})
 	if peers := e.cfg.Segment.Peers; peers != nil {
-		tasks = append(tasks, host.Task{Name: "peers", Run: func(ctx context.Context) error {
+		tasks = append(tasks, task.Task{Name: "peers", Run: func(ctx context.Context) error {
 			return peers.Run(ctx, func(found []netip.Addr) { e.setGateways(&e.found, found) })
 		}})
 	}
-	return host.RunTasks(ctx, tasks)
+	return task.RunTasks(ctx, tasks)
 }
 
 // lookUpEvery is how often the host names in --join are resolved.
@@ -126,7 +127,7 @@ func (e *segmentEnd) apply(context.Context) error {
 	return err
 }
 
-func (e *segmentEnd) describe(s *host.Status, _ cluster.Plan) {
+func (e *segmentEnd) describe(s *status.Status, _ cluster.Plan) {
 	if e.segment == nil {
 		return
 	}

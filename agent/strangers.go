@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -88,7 +88,7 @@ func (a *Agent) strangersPart() part {
 		return found
 	}
 	return part{
-		Tasks:    []host.Task{{Name: "unknown sources", Run: host.Infallible(func(ctx context.Context) { reconcile.Every(ctx, countStrangersEvery, count) })}},
+		Tasks:    []task.Task{{Name: "unknown sources", Run: task.Infallible(func(ctx context.Context) { reconcile.Every(ctx, countStrangersEvery, count) })}},
 		Problems: sources{problems},
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/hosttest"
 	"github.com/sallyport/sallyport/e2e/processor"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/view"
 )
 
 // large is a view of one node with 5,000 pods, each with one of 1,000 routes.
@@ -64,7 +64,7 @@ func BenchmarkView(b *testing.B) {
 		}
 	}()
 	delivered := make(chan struct{})
-	a.view = host.NewView(views, b.TempDir(), "agent", func() { delivered <- struct{}{} }, a.log)
+	a.view = view.NewView(views, b.TempDir(), "agent", func() { delivered <- struct{}{} }, a.log)
 	go a.view.Run(context.WithoutCancel(b.Context()))
 	snap := large()
 	apply := func() {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -124,7 +123,7 @@ func TestBlockPoolReachesAHostname(t *testing.T) {
 		await.True(t, "the pod resolves the hostname", func() bool { return w.resolver(pod, "udp").lossy().addresses(theHost) == partner.String() })
 		w.sees(pod, partner, own)
 		listed := w.status(lab.Gateway, 1).Pods
-		if p := listed[slices.IndexFunc(listed, func(p host.Pod) bool { return p.Name == pod })]; p.VIPs["payments"] != own {
+		if p := listed[slices.IndexFunc(listed, func(p status.Pod) bool { return p.Name == pod })]; p.VIPs["payments"] != own {
 			t.Errorf("the status has %+v, want %s", p, own)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // A port that another process has is named with the process, and when that ends all
@@ -67,7 +67,7 @@ func TestConflictsAtTheStartAreNamed(t *testing.T) {
 // names is satisfied once a program's problems have one that begins so.
 func (w *world) names(role lab.Role, begin string) func() error {
 	return func() error {
-		var s host.Status
+		var s status.Status
 		if s = w.status(role, 1); slices.ContainsFunc(s.Problems, func(p cluster.Problem) bool { return strings.HasPrefix(p.String(), begin) }) {
 			return nil
 		}

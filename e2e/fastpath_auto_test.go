@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // left waits until an agent says that something passes netfilter, and why, and that this is no problem.
@@ -41,7 +41,7 @@ func TestTheFastPathIsOnAndMakesWay(t *testing.T) {
 	w.passesBeside(1)
 	// The share includes the packets from before the fast path took the connection, so it grows with time.
 	w.await(func() error {
-		for _, f := range []host.FastPath{w.beside(2), w.besideAt(1)} {
+		for _, f := range []status.FastPath{w.beside(2), w.besideAt(1)} {
 			if f.Share < 0.8 || f.Share > 1 {
 				return fmt.Errorf("a share of %v went beside netfilter: %+v", f.Share, f)
 			}

@@ -16,7 +16,7 @@ import (
 	"github.com/cilium/ebpf"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 var fastPath = []string{"--fast-path"}
@@ -25,7 +25,7 @@ var fastPath = []string{"--fast-path"}
 const enough = 100
 
 // besideAt gives what a gateway says that went beside netfilter.
-func (w *world) besideAt(j int) host.FastPath {
+func (w *world) besideAt(j int) status.FastPath {
 	w.t.Helper()
 	s := w.status(lab.Gateway, j)
 	if s.FastPath == nil || !s.FastPath.On {
@@ -52,7 +52,7 @@ func (w *world) passesBeside(j int) {
 }
 
 // beside gives what an agent says that went beside netfilter.
-func (w *world) beside(j int) host.FastPath {
+func (w *world) beside(j int) status.FastPath {
 	w.t.Helper()
 	f := w.status(lab.Agent, j).FastPath
 	if f == nil || !f.On {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // TestManyNamesCostMicroseconds: with 500 names that begin as its own does, a selected pod's lookup of any other name
@@ -67,7 +67,7 @@ func labWithNames(t *testing.T, names int, other string) *world {
 	w.must(w.Annotate(selected(2), routes))
 	w.await(func() error {
 		s := w.status(lab.Agent, 2)
-		if i := slices.IndexFunc(s.Routes, func(r host.Route) bool { return r.Pods == 0 }); i >= 0 || len(s.Names) <= names {
+		if i := slices.IndexFunc(s.Routes, func(r status.Route) bool { return r.Pods == 0 }); i >= 0 || len(s.Names) <= names {
 			return fmt.Errorf("the agent has %d names and the routes %v", len(s.Names), s.Routes)
 		}
 		return nil

@@ -163,7 +163,7 @@ func keep(t *testing.T, shot []byte, name string) {
 // Whoever is not on the gateway's host gets the page with the token only, and types it in.
 func TestThePageTakesATokenFromElsewhere(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./host TestWhoSeesWhat")
+	repeats(t, "./host/server TestWhoSeesWhat")
 	const token = "correct-horse-battery-staple"
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/alerts"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
@@ -29,22 +29,22 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 		}
 	}
 	first := w.holder()
-	w.await(partners(first, host.PartnerOK, 0))
+	w.await(partners(first, status.PartnerOK, 0))
 	w.nft(lab.PartnerHost, "table inet refuse { chain in { type filter hook input priority -5; ip protocol tcp drop; meta nfproto ipv6 meta l4proto tcp reject with tcp reset; }; }")
 	for began := time.Now(); time.Since(began) < 25*time.Second; time.Sleep(time.Second) { // the rule's own patience
-		if err := partners(first, host.PartnerOK, 0)(); err != nil {
+		if err := partners(first, status.PartnerOK, 0)(); err != nil {
 			w.must(partners(first, "", 0)())
 		}
 	}
 	for _, j := range w.Options.GatewayNodes {
-		w.await(partners(j, host.PartnerFailing, len(families)))
+		w.await(partners(j, status.PartnerFailing, len(families)))
 	}
 	w.says(lab.Gateway, first, "EgressRoute payments", "no longer allows "+theVIP.String())
 
 	w.must(w.gateway(first).Stop())
 	successor := w.awaitHolder(others(w.Options.GatewayNodes, first)...)
 	for range 5 {
-		if r := w.status(lab.Gateway, successor).Routes[0]; r.Partner != host.PartnerFailing {
+		if r := w.status(lab.Gateway, successor).Routes[0]; r.Partner != status.PartnerFailing {
 			t.Fatalf("the new holder has %+v", r.RouteHealth)
 		}
 		time.Sleep(time.Second)
@@ -54,7 +54,7 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 		t.Errorf("the alerts are %v", fired)
 	}
 	w.nft(lab.PartnerHost, "delete table inet refuse")
-	w.await(partners(successor, host.PartnerOK, 0))
+	w.await(partners(successor, status.PartnerOK, 0))
 	w.await(func() error {
 		if c := w.status(lab.Gateway, successor).Routes[0].Connects; c.Answered == 0 || c.Tried == 0 {
 			return errors.New("no connection is counted")

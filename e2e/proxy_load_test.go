@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// server is a host outside that admits everybody, so that no gateway is between what is measured.
-var server = netip.MustParseAddr("192.0.2.77")
+// openHost is a host outside that admits everybody, so that no gateway is between what is measured.
+var openHost = netip.MustParseAddr("192.0.2.77")
 
 // crowd is a lab in which nothing runs but the server: it sends as many bytes as the first 8 of a
 // connection say, and then echoes.
@@ -34,13 +34,13 @@ func crowd(t testing.TB) *lab.Lab {
 			t.Fatal(err)
 		}
 	}
-	must(l.AddHost("server", server))
+	must(l.AddHost("server", openHost))
 	must(l.Manifests.WriteRoute("payments", "{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 192.0.2.77/32}]}"))
 	ns, err := l.Namespace("server")
 	must(err)
 	var listener net.Listener
 	must(ns.Do(func() (err error) {
-		listener, err = net.Listen("tcp", netip.AddrPortFrom(server, lab.TCPPort).String())
+		listener, err = net.Listen("tcp", netip.AddrPortFrom(openHost, lab.TCPPort).String())
 		return err
 	}))
 	t.Cleanup(func() { listener.Close() })
@@ -75,7 +75,7 @@ func opened(l *lab.Lab, proxy netip.AddrPort) (tunnelled, error) {
 	if err != nil {
 		return tunnelled{}, err
 	}
-	t, err := connect(conn, netip.AddrPortFrom(server, lab.TCPPort))
+	t, err := connect(conn, netip.AddrPortFrom(openHost, lab.TCPPort))
 	if err != nil {
 		conn.Close()
 	}

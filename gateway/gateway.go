@@ -31,9 +31,12 @@ import (
 	"github.com/sallyport/sallyport/gateway/replication"
 	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/gateway/statuspage"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/dnscache/store"
+	"github.com/sallyport/sallyport/host/server"
 	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/host/view"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -49,8 +52,8 @@ type Gateway struct {
 	// configured are the VIPs as the flags give them, without this host's anchors and uplinks.
 	configured []vip.VIP
 	log        *slog.Logger
-	metrics    *host.Metrics
-	applied    *host.Applied
+	metrics    *server.Metrics
+	applied    *apply.Applied
 	started    time.Time
 	priority   string
 	raised     bool
@@ -58,12 +61,12 @@ type Gateway struct {
 	notLocked  string // the reason
 	wasReady   atomic.Bool
 
-	view     *host.View
+	view     *view.View
 	pods     *podstore.Roster
 	loop     *reconcile.Loop
 	tunnel   *vxlan.Applier
-	filter   *host.Filter
-	conflict *host.Conflicts
+	filter   *apply.Filter
+	conflict *check.Conflicts
 
 	gossip   *gossip.Gossip
 	host     *layer2.Host
@@ -110,7 +113,7 @@ type Gateway struct {
 }
 
 // New builds a replica, locks the program in memory and raises the priority of the process. It starts nothing.
-func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) (*Gateway, error) {
+func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) (*Gateway, error) {
 	timing, ok := election.Profiles[cfg.Timing]
 	if !ok {
 		return nil, fmt.Errorf("--timing %s: choose auto, default, fast, cloud or wan", cfg.Timing)
@@ -118,11 +121,11 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if cfg.Replicas%2 == 0 {
 		log.Warn(evenReplicas(cfg.Replicas))
 	}
-	host.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
-	metrics := host.NewMetrics()
-	r := &Gateway{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
+	check.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
+	metrics := server.NewMetrics()
+	r := &Gateway{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: apply.NewApplied(metrics.Applied), started: time.Now()}
 	var err error
-	if r.filter, err = host.OpenFilter(snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
+	if r.filter, err = apply.OpenFilter(snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
 		return nil, err
 	}
 	if r.tunnel, err = vxlan.New(cfg.SNAT.Tunnel, log); err != nil {
@@ -150,14 +153,14 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 		return nil, err
 	}
 	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
-	a.kernel = &host.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.Downward(netip.Addr{}, nil)}
-	r.conflict = host.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
+	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.Downward(netip.Addr{}, nil)}
+	r.conflict = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
 	r.page = statuspage.New(r.pageView)
 	r.assess = reconcile.New("assess", log, r.assessAgain)
 	r.outageSearch = reconcile.New("outages", log, r.findOutages)
 	r.outageSearch.Resync = time.Second
-	r.view = host.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
+	r.view = view.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
 	r.view.AddOutside(cfg.Outside)
 	r.pods = podstore.New(cfg.NodeName)
 	r.view.Narrow(r.pods)

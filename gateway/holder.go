@@ -15,7 +15,6 @@ import (
 	"github.com/sallyport/sallyport/gateway/cloud/mover"
 	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/gateway/routed"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip"
@@ -83,27 +82,27 @@ func (r *Gateway) TookOver(addr netip.Addr) bool {
 func (r *Gateway) Filled(addr netip.Addr) { r.owner.Filled(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
-func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
 	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
-		return host.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
+		return status.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
 	}
 	return r.owner.HandOver(ctx, addr, to)
 }
 
 // RunAlone lets this gateway hold VIPs without a quorum.
-func (r *Gateway) RunAlone(confirmed bool) (host.Alone, error) { return r.owner.RunAlone(confirmed) }
+func (r *Gateway) RunAlone(confirmed bool) (status.Alone, error) { return r.owner.RunAlone(confirmed) }
 
 // Handlers returns the HTTP handlers that a gateway serves in addition to those of every program.
 func (r *Gateway) Handlers() map[string]http.Handler { return r.allowed.Handlers() }
 
-// Healthy implements host.Program.
+// Healthy implements server.Program.
 func (r *Gateway) Healthy() error {
 	return errors.Join(r.owner.Healthy(), r.loop.Stuck(), r.filter.Stuck())
 }
 
 // vips returns the state of each VIP. Status, trace and the Reporter all use it.
 func (r *Gateway) vips() []status.VIP {
-	s := host.Status{Dropped: map[string]netfilter.Counts{}}
+	s := status.Status{Dropped: map[string]netfilter.Counts{}}
 	r.owner.Describe(&s)
 	return s.VIPs
 }

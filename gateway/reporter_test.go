@@ -9,7 +9,6 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/gateway/replication"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/conditions"
 )
@@ -31,7 +30,7 @@ func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 func TestAFaultDropsTrafficOnlyOnTheHolder(t *testing.T) {
 	held := netip.MustParseAddr("192.0.2.10")
 	other := held.Next()
-	s := host.Status{
+	s := status.Status{
 		VIPs:     []status.VIP{{Addr: held, Held: true}, {Addr: other}},
 		Problems: []cluster.Problem{{Harm: cluster.Routing.Of(held)}, {Harm: cluster.Routing.Of(other)}, {Harm: cluster.Mover.Of(held)}, {Effect: cluster.Bypass}},
 		Notes:    []cluster.Problem{{Reason: cluster.Misconfigured}},

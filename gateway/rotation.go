@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/gateway/news"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // The steps of a key rotation reach the gateways at different times. A gateway therefore puts off a step that would cut
@@ -56,7 +56,7 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 }
 
 // describeRotation names the gateways whose key files differ from this one's. That is a problem if a step is put off.
-func (r *Gateway) describeRotation(s *host.Status, _ cluster.Plan) {
+func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 	state := r.keys.Load()
 	if state == nil {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 )
 
 // Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.
@@ -115,7 +115,7 @@ func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inheri
 	for _, n := range v.Nodes {
 		internal = append(internal, n.PodCIDRs...)
 	}
-	local, _ := host.LocalAddrs() // without them, more pods count
+	local, _ := check.LocalAddrs() // without them, more pods count
 	found := map[netip.Addr]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		from := e.Original.Src

@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/apply"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -133,14 +133,14 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 
 // Apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
 // returns an error only if packets can get past them.
-func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families host.Families) error {
+func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var failed error
 	if d.Catch != nil {
 		failed = d.Catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
 	blocks := d.cilium && (d.Catch == nil || failed != nil)
 	if !blocks {
-		families = host.Families{}
+		families = apply.Families{}
 	}
 	err := d.block(ctx, routes, families)
 	d.mu.Lock()
@@ -168,13 +168,13 @@ func (d *Plane) followsLinks() bool {
 	return d.blocks || cilium != d.cilium
 }
 
-func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families host.Families) error {
-	none := families == host.Families{}
+func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
+	none := families == apply.Families{}
 	if none && d.clear {
 		return nil
 	}
 	var errs []error
-	for v6, w := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
+	for v6, w := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		var sources, destinations []netip.Prefix
 		if w != nil {
 			sources, destinations = steer.Blocked(w.Table)

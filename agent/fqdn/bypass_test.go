@@ -10,8 +10,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/dnscache/store"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
@@ -29,7 +29,7 @@ func TestADNSBypassIsAProblemUntilAResponseIsSeen(t *testing.T) {
 	s := New(Config{Node: "n1", Unsteered: func() []cluster.Problem { return nil }, Store: store.Config{File: filepath.Join(t.TempDir(), "names"), Log: slog.New(slog.DiscardHandler)}})
 	s.bypass.sender = netip.MustParseAddr("10.244.1.10")
 	s.bypass.learn(cluster.Snapshot{}, []netip.Addr{s.bypass.sender})
-	var status host.Status
+	var status status.Status
 	if s.Describe(&status, cluster.Plan{}); len(status.Problems) != 1 || status.Problems[0].Effect != cluster.Bypass {
 		t.Errorf("the problems are %v", status.Problems)
 	}

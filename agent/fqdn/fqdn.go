@@ -19,11 +19,12 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/apply"
 	"github.com/sallyport/sallyport/host/dnscache"
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 	"github.com/sallyport/sallyport/host/dnscache/store"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -107,7 +108,7 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 
 // Prepare sets up the queue, before the rules that need it are applied. A failure is a problem of the status, and keeps
 // nothing else from being applied: the rules then drop the responses for the routes' names.
-func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families host.Families) {
+func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families apply.Families) {
 	hosts := len(plan.Hosts()) > 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +122,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ho
 		}
 	}
 	s.tableErr = nil
-	for v6, family := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
+	for v6, family := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		if hosts && family != nil {
 			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
 		} else if there, known := s.queued[v6]; there || !known {
@@ -215,7 +216,7 @@ func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
 
 // Describe adds the names and their problems to a status.
-func (s *Service) Describe(status *host.Status, plan cluster.Plan) {
+func (s *Service) Describe(status *status.Status, plan cluster.Plan) {
 	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.OfRoutes(netip.Addr{}), s.bypass.problems(s.cfg.Node, s.listener.Seen()))
 	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes))
 	status.Names = s.Entries()

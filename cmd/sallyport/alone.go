@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // vouch is what no protocol can check.
@@ -36,7 +36,7 @@ again, and when it restarts.
 			if len(args) > 0 && !o.inCluster(cmd.Flags()) {
 				return errors.New("a gateway can be named only in a cluster: run the command on that gateway's host, without the name")
 			}
-			var answer host.Alone
+			var answer status.Alone
 			survivor := func(gs survey.Gateways) (survey.Member, error) { return gs.Survivor(strings.Join(args, "")) }
 			if err := o.send(cmd, survivor, url.Values{"confirm": {strconv.FormatBool(confirm)}}, &answer); err != nil {
 				return err

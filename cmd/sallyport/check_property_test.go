@@ -47,7 +47,7 @@ func TestCheckAndTheDaemonsGiveTheSameVerdict(t *testing.T) {
 	}
 	accepted := 0
 	for _, dir := range dirs {
-		out, ok := check(dir)
+		out, ok := runCheck(dir)
 		problems := problemsOfDaemons(t, dir)
 		if ok != (len(problems) == 0) {
 			t.Errorf("%s: the daemons report %.2000s\nand check prints:\n%.2000s", filepath.Base(dir), fmt.Sprint(problems), out)

@@ -27,7 +27,7 @@ var expectation = regexp.MustCompile(`(?m)^# (note|problem|accepted): (.*)$`)
 func TestCheckFailsUnlessAFindingMayBeIntended(t *testing.T) {
 	for _, in := range slices.Concat(untidyManifests(t), generatedManifests(t)) {
 		t.Run(in.name, func(t *testing.T) {
-			out, ok := check(in.prepare(t))
+			out, ok := runCheck(in.prepare(t))
 			if want := !strings.Contains(in.expected, "# problem:"); ok != want {
 				t.Errorf("accepted: %t, want %t; check prints:\n%.2000s", ok, want, out)
 			}
@@ -49,7 +49,7 @@ func TestCheckPrintsTheCauseFirst(t *testing.T) {
 		"an invalid port": {"callbacks.yaml", "{name: https, protocol: TCP, port: 443,", "{name: https}, {name: web, port: 443,",
 			"Service shop/hooks: spec.ports[0].port", "has no TCP port of this name"},
 	} {
-		out, _ := check(checkInput{name: "z.yaml", text: strings.Replace(untidyText(t, c.file), c.old, c.now, 1)}.prepare(t))
+		out, _ := runCheck(checkInput{name: "z.yaml", text: strings.Replace(untidyText(t, c.file), c.old, c.now, 1)}.prepare(t))
 		if first, rest, _ := strings.Cut(out, "\n"); !strings.Contains(first, c.cause) || !strings.Contains(rest, c.consequence) {
 			t.Errorf("%s:\n%s", name, out)
 		}
@@ -69,7 +69,7 @@ func (in checkInput) prepare(t *testing.T) string {
 	return file
 }
 
-func check(path string) (printed string, ok bool) {
+func runCheck(path string) (printed string, ok bool) {
 	var out bytes.Buffer
 	cmd := rootCommand()
 	cmd.SetArgs([]string{"check", "--resolve=false", path})

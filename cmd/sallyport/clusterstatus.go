@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/summary"
 )
 
@@ -131,7 +131,7 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 	}
 	printTopPods(t, topPodsOf(o.Gateways))
 	printDropped(t, o.Dropped)
-	var answered []host.Status
+	var answered []status.Status
 	for _, m := range slices.Concat(o.Gateways, o.Agents) {
 		if m.Status != nil {
 			answered = append(answered, *m.Status)

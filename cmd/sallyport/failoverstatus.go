@@ -5,12 +5,11 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
 // printLastFailover prints the latest change of holder that the gateways among the programs have seen.
-func printLastFailover(w io.Writer, programs []host.Status, now time.Time) {
+func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 	// The holder's record is best: a gateway that was cut off learns of a failover late.
 	records := map[netip.Addr]status.VIP{}
 	var watching time.Duration

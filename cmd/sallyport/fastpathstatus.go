@@ -6,11 +6,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // printFastPath says whether the programs use the fast path, for how many of their packets, and what it excludes.
-func printFastPath(w io.Writer, programs []host.Status) {
+func printFastPath(w io.Writer, programs []status.Status) {
 	var shares []float64
 	excluded := map[string][]string{} // by reason
 	for _, s := range programs {

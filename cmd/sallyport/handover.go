@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func handoverCommand() *cobra.Command {
@@ -38,7 +38,7 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
 			if err != nil {
 				return fmt.Errorf("%s %q: give the address to hand over, such as 192.0.2.10", source, vip)
 			}
-			var done host.Handover
+			var done status.Handover
 			holder := func(gs survey.Gateways) (survey.Member, error) { return gs.Holder(addr) }
 			if err := o.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &done); err != nil {
 				return err

@@ -25,8 +25,8 @@ import (
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/gateway/audit"
 	"github.com/sallyport/sallyport/gateway/audit/journal"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/server"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/conditions"
 	"github.com/sallyport/sallyport/host/trace"
@@ -177,13 +177,13 @@ func TestThePageMakesNoMarkupOfText(t *testing.T) {
 	}
 }
 
-func statusOf(s string) host.Status {
+func statusOf(s string) status.Status {
 	age := 1.0
-	return host.Status{
-		Program: "gateway", Node: s, Version: s, Priority: s, NotLocked: s, ViewAgeSeconds: &age, Apply: host.Apply{Error: s},
+	return status.Status{
+		Program: "gateway", Node: s, Version: s, Priority: s, NotLocked: s, ViewAgeSeconds: &age, Apply: status.Apply{Error: s},
 		VIPs:     []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, Barred: s, Replication: &status.Replication{Standbys: []status.Standby{{Name: s}}}}},
-		Routes:   []host.Route{{Name: s, VIP: netip.MustParseAddr("192.0.2.10")}},
-		Pods:     []host.Pod{{Namespace: s, Name: s, Node: s, Routes: []string{s}}},
+		Routes:   []status.Route{{Name: s, VIP: netip.MustParseAddr("192.0.2.10")}},
+		Pods:     []status.Pod{{Namespace: s, Name: s, Node: s, Routes: []string{s}}},
 		Dropped:  map[string]netfilter.Counts{s: {}},
 		Problems: []cluster.Problem{{Object: cluster.Object{Name: s}, File: s, Field: s, Reason: cluster.Invalid, Message: s}},
 		Notes:    []cluster.Problem{{Object: cluster.Object{Name: s}, Field: s, Reason: cluster.OneFamily, Message: s}},
@@ -192,13 +192,13 @@ func statusOf(s string) host.Status {
 
 // program is one that only has a status.
 type program struct {
-	host.Program
-	status host.Status
+	server.Program
+	status status.Status
 }
 
-func (p program) Status(context.Context) host.Status { return p.status }
+func (p program) Status(context.Context) status.Status { return p.status }
 
-func scrape(t *testing.T, s host.Status) (text string) {
+func scrape(t *testing.T, s status.Status) (text string) {
 	t.Helper()
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -209,7 +209,7 @@ func scrape(t *testing.T, s host.Status) (text string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- host.Serve(ctx, addr, "", program{status: s}, host.NewMetrics(), slog.New(slog.DiscardHandler))
+		done <- server.Serve(ctx, addr, "", program{status: s}, server.NewMetrics(), slog.New(slog.DiscardHandler))
 	}()
 	defer func() { cancel(); await.From(t, done) }()
 	await.Until(t, func() error {

@@ -5,11 +5,11 @@ import (
 	"io"
 
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // printLease says which lease the default timing has chosen. It prints nothing for a fixed lease.
-func printLease(w io.Writer, gateway string, l host.Lease) {
+func printLease(w io.Writer, gateway string, l status.Lease) {
 	why, adapts := map[string]string{
 		election.LeaseQuiet:   "no gateway has paused",
 		election.LeasePauses:  fmt.Sprintf("a gateway or the network has paused for %.0f ms", l.PauseSeconds*1000),

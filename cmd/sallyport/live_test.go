@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestStatusWaitsForALiveView(t *testing.T) {
@@ -19,7 +19,7 @@ func TestStatusWaitsForALiveView(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/status" {
 			refused := cluster.Problem{Object: cluster.Object{Name: "API server"}, Reason: cluster.Unreadable, Message: "it refuses connections"}
-			json.NewEncoder(w).Encode(host.Status{Program: "gateway", Node: "gw1", Live: queries.Add(1) >= liveFrom, Problems: []cluster.Problem{refused}})
+			json.NewEncoder(w).Encode(status.Status{Program: "gateway", Node: "gw1", Live: queries.Add(1) >= liveFrom, Problems: []cluster.Problem{refused}})
 		}
 	}))
 	defer server.Close()

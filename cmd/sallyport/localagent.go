@@ -5,19 +5,19 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/summary"
 )
 
 // withAgent adds to a gateway's status what is wrong with the agent of its host, which listens at addr. Only that agent
 // sees the leaks and drops of the host's pods.
-func withAgent(ctx context.Context, s host.Status, addr string) host.Status {
+func withAgent(ctx context.Context, s status.Status, addr string) status.Status {
 	report := func(reason cluster.Reason, message string) {
 		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: "agent on " + s.Node}, Reason: reason, Message: message})
 	}
 	_, agent, err := fetchStatus(ctx, addr)
 	if err != nil {
-		if slices.ContainsFunc(s.Pods, func(p host.Pod) bool { return p.Node == s.Node }) {
+		if slices.ContainsFunc(s.Pods, func(p status.Pod) bool { return p.Node == s.Node }) {
 			report(cluster.NoAgent, "does not answer at "+addr+", although this host has selected pods: restart it, or pass --http if it listens elsewhere")
 		}
 		return s

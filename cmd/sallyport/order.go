@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
 )
 
 // order is a command that changes something on one gateway. A gateway accepts it only from its own host, so in a cluster
@@ -56,7 +56,7 @@ func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Me
 	if err != nil {
 		return fmt.Errorf("--http %s: %w", o.addr, err)
 	}
-	req.Header.Set(host.HandoverHeader, "1")
+	req.Header.Set(server.HandoverHeader, "1")
 	if !o.inCluster(cmd.Flags()) {
 		return exchange(o.addr, http.DefaultClient.Do, req, result)
 	}

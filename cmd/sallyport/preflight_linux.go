@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -44,16 +44,16 @@ func (p *preflightFlags) run(cmd *cobra.Command, httpAddrs []string) (doctor.Rep
 	if err := errors.Join(errLog, errTunnel, errVIPs); err != nil {
 		return doctor.Report{}, err
 	}
-	plan := host.Planned{Tunnel: tunnel, VIPs: vips}
+	plan := check.Planned{Tunnel: tunnel, VIPs: vips}
 	listens := func(network string, port uint16, flag string) {
-		plan.Ports = append(plan.Ports, host.Port{Network: network, Addr: fmt.Sprintf(":%d", port), Flag: flag})
+		plan.Ports = append(plan.Ports, check.Port{Network: network, Addr: fmt.Sprintf(":%d", port), Flag: flag})
 	}
 	listens("udp", tunnel.Port, "--tunnel-port")
 	for _, addr := range httpAddrs {
 		if strings.HasPrefix(addr, survey.SSH) {
 			return doctor.Report{}, fmt.Errorf("--http %s: --preflight checks only this host: run it on the other host", addr)
 		}
-		plan.Ports = append(plan.Ports, host.Port{Network: "tcp", Addr: addr, Flag: "--http"})
+		plan.Ports = append(plan.Ports, check.Port{Network: "tcp", Addr: addr, Flag: "--http"})
 	}
 	if slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed }) {
 		listens("udp", p.segment.port, "--segment-port")
@@ -65,5 +65,5 @@ func (p *preflightFlags) run(cmd *cobra.Command, httpAddrs []string) (doctor.Rep
 		listens("tcp", p.flowsPort, "--flows-port")
 		listens("tcp", p.node.namesPort, "--names-port")
 	}
-	return host.Preflight(cmd.Context(), plan, log)
+	return check.Preflight(cmd.Context(), plan, log)
 }

@@ -18,7 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/host"
+	hostserver "github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/server"
 )
@@ -61,11 +62,11 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	if err != nil {
 		return err
 	}
-	registry := host.NewRegistry(p.server)
+	registry := hostserver.NewRegistry(p.server)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
-		return host.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
+		return hostserver.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
 			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready), "GET /status": http.HandlerFunc(p.serveStatus),
 			"GET /metrics": promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}),
 		}, p.log)
@@ -101,7 +102,7 @@ func (p *resolvedProxy) serveStatus(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	node, _ := os.Hostname()
-	_ = json.NewEncoder(w).Encode(host.Status{Program: "proxy", Node: node, Version: version(), Live: p.view.Live(), Problems: p.server.Problems()})
+	_ = json.NewEncoder(w).Encode(status.Status{Program: "proxy", Node: node, Version: version(), Live: p.view.Live(), Problems: p.server.Problems()})
 }
 
 func healthEndpoint(check func() error) http.HandlerFunc {

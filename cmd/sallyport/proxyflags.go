@@ -18,9 +18,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/host/source/manifest"
+	"github.com/sallyport/sallyport/host/view"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/secrets"
 	"github.com/sallyport/sallyport/proxy/server"
@@ -61,7 +62,7 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 // resolvedProxy is a proxy whose flags are valid, ready to run.
 type resolvedProxy struct {
 	server    *server.Server
-	view      *host.View
+	view      *view.View
 	allowed   func() (*proxy.Allowed, error)
 	http      string
 	listeners map[string]*proxy.Target // by listen address; nil: each client names its target
@@ -99,7 +100,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 		return nil, fmt.Errorf("--state-dir: %w", err)
 	}
 	now := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
-	now.view = host.NewView(source, p.stateDir, "proxy", now.changed, log)
+	now.view = view.NewView(source, p.stateDir, "proxy", now.changed, log)
 	cfg.Allowed = now.get
 	now.server = server.New(cfg)
 	return &resolvedProxy{server: now.server, view: now.view, allowed: now.get, http: p.http, listeners: listeners, log: log}, nil
@@ -119,7 +120,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 		}
 		cfg.Admits = users.Verify
 		files, _ := filepath.Glob(filepath.Join(p.users, "*"))
-		host.WarnExposed(log, files...)
+		check.WarnExposed(log, files...)
 	case !p.anyone && len(p.forwards) == 0:
 		errs = append(errs, errors.New("--users is missing: give the directory with the users' passwords, or --anyone to require no password"))
 	}
@@ -129,7 +130,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 			return errors.Join(append(errs, fmt.Errorf("--certificate: %w", err))...)
 		}
 		cfg.TLS = certificate.TLS()
-		host.WarnExposed(log, filepath.Join(p.certificate, "tls.key"))
+		check.WarnExposed(log, filepath.Join(p.certificate, "tls.key"))
 	}
 	return errors.Join(errs...)
 }
@@ -163,7 +164,7 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 }
 
 // cluster returns the source that the route is read from.
-func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (host.Source, error) {
+func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.Source, error) {
 	path, folder := strings.CutPrefix(p.source, "dir:")
 	switch {
 	case folder && path != "":

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/view"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/server"
 )
@@ -19,7 +19,7 @@ type proxyView struct {
 	route, namespace string
 	internal         []netip.Prefix
 	pod              []netip.Addr // the addresses of this proxy's pod
-	view             *host.View
+	view             *view.View
 	server           *server.Server
 	log              *slog.Logger
 

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/summary"
 )
@@ -101,8 +100,8 @@ func awaitReady(ctx context.Context, addr string, timeout time.Duration, live bo
 	}
 }
 
-func fetchStatus(ctx context.Context, addr string) ([]byte, host.Status, error) {
-	var s host.Status
+func fetchStatus(ctx context.Context, addr string) ([]byte, status.Status, error) {
+	var s status.Status
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	body, err := survey.Ask(ctx, addr, "/status")
@@ -115,7 +114,7 @@ func fetchStatus(ctx context.Context, addr string) ([]byte, host.Status, error) 
 	return body, s, nil
 }
 
-func printStatus(w io.Writer, s host.Status, now time.Time) error {
+func printStatus(w io.Writer, s status.Status, now time.Time) error {
 	say(w, "%s on %s, version %s", s.Program, s.Node, s.Version)
 	if s.Netfilter != "" {
 		say(w, ", netfilter %s", s.Netfilter)
@@ -145,7 +144,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	return top.printAbove(w, func(t io.Writer) { printTables(t, s, now) })
 }
 
-func printTables(t io.Writer, s host.Status, now time.Time) {
+func printTables(t io.Writer, s status.Status, now time.Time) {
 	if s.Program == "gateway" {
 		fmt.Fprintln(t, "\nVIP\tHOLDER\tSINCE\tTERM\tVOTERS\tLEASE\tROUTES")
 		var notes footnotes
@@ -165,8 +164,8 @@ func printTables(t io.Writer, s host.Status, now time.Time) {
 		printCloud(t, s.VIPs)
 	}
 	fmt.Fprintln(t)
-	printLastFailover(t, []host.Status{s}, now)
-	printFastPath(t, []host.Status{s})
+	printLastFailover(t, []status.Status{s}, now)
+	printFastPath(t, []status.Status{s})
 	printHeader(t, "ROUTE\tVIP\tPODS\tPACKETS\tBYTES\tPARTNER", len(s.Routes))
 	for _, r := range s.Routes {
 		if s.Program == "agent" { // only gateways count a route's traffic
@@ -192,7 +191,7 @@ func printHeader(t io.Writer, columns string, rows int) {
 	}
 }
 
-func printPods(t io.Writer, pods []host.Pod) {
+func printPods(t io.Writer, pods []status.Pod) {
 	printHeader(t, "POD\tADDRESS\tNODE\tROUTES", len(pods))
 	for _, p := range pods {
 		say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Address(), p.Node, p.RouteList())

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -18,16 +17,16 @@ func TestStatusOfTheFirstSeconds(t *testing.T) {
 	age := 90.0
 	for _, c := range []struct {
 		name      string
-		status    host.Status
+		status    status.Status
 		want, not string
 	}{
-		{"no view", host.Status{}, "has been loaded from --source yet, and none was saved", "using the saved cluster state"},
-		{"saved view", host.Status{ViewAgeSeconds: &age}, "using the saved cluster state, 1m30s old", "No cluster state"},
-		{"first view", host.Status{Live: true}, "still being applied", "is unavailable"},
-		{"all well", host.Status{Live: true, Apply: host.Apply{Done: true}}, "No problems", "cluster state"},
-		{"alone", host.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1"}, Barred: "eth0 is down"}}},
+		{"no view", status.Status{}, "has been loaded from --source yet, and none was saved", "using the saved cluster state"},
+		{"saved view", status.Status{ViewAgeSeconds: &age}, "using the saved cluster state, 1m30s old", "No cluster state"},
+		{"first view", status.Status{Live: true}, "still being applied", "is unavailable"},
+		{"all well", status.Status{Live: true, Apply: status.Apply{Done: true}}, "No problems", "cluster state"},
+		{"alone", status.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1"}, Barred: "eth0 is down"}}},
 			"eth0 is down; no quorum: 2 of the 3 gateways must reach each other", "is unavailable"},
-		{"electing", host.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1", "n2"}}}}, "nobody", "must reach"},
+		{"electing", status.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1", "n2"}}}}, "nobody", "must reach"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
@@ -42,9 +41,9 @@ func TestStatusOfTheFirstSeconds(t *testing.T) {
 }
 
 // wellGateway holds the VIP, and all is well with it.
-func wellGateway() host.Status {
-	return host.Status{
-		Program: "gateway", Name: "gw-0", Node: "n1", Live: true, Apply: host.Apply{Done: true},
+func wellGateway() status.Status {
+	return status.Status{
+		Program: "gateway", Name: "gw-0", Node: "n1", Live: true, Apply: status.Apply{Done: true},
 		VIPs: []status.VIP{{
 			Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replicas: 2, Voters: []string{"gw-0", "gw-1"},
 			Replication: &status.Replication{Standbys: []status.Standby{{Name: "gw-1", InStep: true}}},
@@ -61,29 +60,29 @@ const (
 func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		spoil func(s *host.Status)
+		spoil func(s *status.Status)
 		want  string
 	}{
-		{"all well", func(*host.Status) {}, wellAlone + "Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST\n"},
-		{"a refused table", func(s *host.Status) { s.Apply = host.Apply{Error: "table: not supported"} },
+		{"all well", func(*status.Status) {}, wellAlone + "Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST\n"},
+		{"a refused table", func(s *status.Status) { s.Apply = status.Apply{Error: "table: not supported"} },
 			"1 problem:\n  [applied] gateway: the rules could not be applied: table: not supported: fix the cause"},
-		{"the first view", func(s *host.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},
-		{"no view", func(s *host.Status) { s.Live = false }, "gateway: has no cluster state yet"},
-		{"a stale view", func(s *host.Status) { age := 90.0; s.Live, s.ViewAgeSeconds = false, &age }, "gateway: uses its saved cluster state"},
-		{"no holder", func(s *host.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Barred = false, "", "eth0 is down" },
+		{"the first view", func(s *status.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},
+		{"no view", func(s *status.Status) { s.Live = false }, "gateway: has no cluster state yet"},
+		{"a stale view", func(s *status.Status) { age := 90.0; s.Live, s.ViewAgeSeconds = false, &age }, "gateway: uses its saved cluster state"},
+		{"no holder", func(s *status.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Barred = false, "", "eth0 is down" },
 			"VIP 192.0.2.10: no gateway that answers holds it: n1: eth0 is down"},
-		{"no quorum", func(s *host.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Voters = false, "", nil }, "VIP 192.0.2.10: has no holder and no quorum: at most 0 of 2"},
-		{"a gateway that is away", func(s *host.Status) { s.VIPs[0].Replicas = 3 }, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
-		{"the same on a standby", func(s *host.Status) {
+		{"no quorum", func(s *status.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Voters = false, "", nil }, "VIP 192.0.2.10: has no holder and no quorum: at most 0 of 2"},
+		{"a gateway that is away", func(s *status.Status) { s.VIPs[0].Replicas = 3 }, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
+		{"the same on a standby", func(s *status.Status) {
 			s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Replicas, s.VIPs[0].Replication = false, "gw-1", 3, nil
 		}, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
-		{"a partner that does not answer", func(s *host.Status) {
+		{"a partner that does not answer", func(s *status.Status) {
 			s.Notes = []cluster.Problem{{Reason: cluster.OneFamily}, {Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Effect: cluster.Drop, Message: "nothing comes back"}}
 		}, "No problems here, but some traffic gets no reply:\nnote: [Unanswered] EgressRoute payments: nothing comes back"},
-		{"a setting that lets pods bypass the VIP", func(s *host.Status) {
+		{"a setting that lets pods bypass the VIP", func(s *status.Status) {
 			s.Notes = []cluster.Problem{{Object: cluster.KindInterface.Named("eth0"), Reason: cluster.Misconfigured, Effect: cluster.Bypass}}
 		}, "some pods may use the node's IP:\nnote: [Misconfigured] interface eth0"},
-		{"no standby", func(s *host.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},
+		{"no standby", func(s *status.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := wellGateway()
@@ -125,7 +124,7 @@ func TestNothingWrongInAClusterStandsBesideNoProblems(t *testing.T) {
 			gateway := wellGateway()
 			o := survey.Overview{
 				Gateways: []survey.Member{{Program: "gateway", Pod: "gw-0", Node: "n1", Ready: true, Status: &gateway}},
-				Agents:   []survey.Member{{Program: "agent", Pod: "agent-0", Node: "n1", Ready: true, Status: &host.Status{Program: "agent", Node: "n1", Live: true}}},
+				Agents:   []survey.Member{{Program: "agent", Pod: "agent-0", Node: "n1", Ready: true, Status: &status.Status{Program: "agent", Node: "n1", Live: true}}},
 				Routes:   []survey.Route{{Name: "payments", Accepted: "True", Ready: "True"}},
 			}
 			c.spoil(&o)
@@ -145,7 +144,7 @@ func TestStatusShowsTheFastPathAndTheLastFailover(t *testing.T) {
 	quiet, holder, late := wellGateway(), wellGateway(), wellGateway()
 	quiet.Started = now.Add(-time.Hour)
 	holder.VIPs[0].Failover = &status.Failover{At: now.Add(-time.Minute), From: "gw-1", To: "gw-0", Reason: "no heartbeat for a lease", Seconds: 0.104}
-	holder.FastPath = &host.FastPath{On: true, Share: 0.97, Aside: []host.Aside{{Where: "route audited", Why: "it is audited"}}}
+	holder.FastPath = &status.FastPath{On: true, Share: 0.97, Aside: []status.Aside{{Where: "route audited", Why: "it is audited"}}}
 	late.VIPs[0].Held = false
 	late.VIPs[0].Failover = &status.Failover{At: now, From: "gw-1", To: "gw-0", Seconds: 60}
 	const failover = "\nLast failover: VIP 192.0.2.10 from gw-1 to gw-0, 1m0s ago, in 104 ms (no heartbeat for a lease)\n"

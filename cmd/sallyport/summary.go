@@ -14,7 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/summary"
 	"github.com/sallyport/sallyport/internal/escape"
 )
@@ -146,7 +146,7 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 		wrong = append(wrong, summary.Problems(problems[:1])...)
 		problems = problems[1:]
 	}
-	var answered []host.Status
+	var answered []status.Status
 	for _, m := range slices.Concat(o.Gateways, o.Agents) {
 		if m.Problem != "" {
 			subject := fmt.Sprintf("%s %s/%s on %s", m.Program, m.Namespace, m.Pod, cmp.Or(m.Node, "no node"))
@@ -157,7 +157,7 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 		}
 		if m.Status != nil {
 			s := *m.Status
-			s.Live, s.Apply = true, host.Apply{Done: true} // m.Problem has reported these already
+			s.Live, s.Apply = true, status.Apply{Done: true} // m.Problem has reported these already
 			answered = append(answered, s)
 		}
 	}

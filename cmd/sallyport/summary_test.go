@@ -16,13 +16,12 @@ import (
 	"github.com/sallyport/sallyport/e2e/chromium"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/statuspage"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status"
 )
 
 // troubledGateway has 1,000 routes with one problem each, and six more problems with other causes.
-func troubledGateway(vips int) host.Status {
+func troubledGateway(vips int) status.Status {
 	s := wellGateway()
 	s.VIPs = nil
 	vip := netip.MustParseAddr("192.0.2.10")
@@ -33,7 +32,7 @@ func troubledGateway(vips int) host.Status {
 	for i := range 1000 {
 		name := fmt.Sprint("tenant-", i)
 		vip = vip.Next()
-		s.Routes = append(s.Routes, host.Route{Name: name, VIP: vip})
+		s.Routes = append(s.Routes, status.Route{Name: name, VIP: vip})
 		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.KindRoute.Named(name), Reason: cluster.UnknownVIP, Message: "no gateway holds " + vip.String()})
 	}
 	for _, route := range "abcdef" {

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
 )
 
 // withToken gives a command that queries agents and gateways the flag for their token.
@@ -13,7 +13,7 @@ func withToken(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *file != "" {
-			token, err := host.ReadToken(*file)
+			token, err := server.ReadToken(*file)
 			if err != nil {
 				return err
 			}

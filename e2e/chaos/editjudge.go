@@ -13,7 +13,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // wantedVIP returns the VIP of a line's new connections, or the zero Addr if they have the node's IP.
@@ -142,7 +142,7 @@ func (r *editsRun) compareWithNewSite(ctx context.Context) error {
 func (r *editsRun) statuses(ctx context.Context) (map[string]bool, error) {
 	facts := map[string]bool{}
 	for _, p := range r.world.running() {
-		var s host.Status
+		var s status.Status
 		_, body, err := r.world.Get(ctx, p.Role, p.Node, "/status")
 		if err := errors.Join(err, json.Unmarshal(body, &s)); err != nil {
 			return nil, err

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // The second oracle: status, doctor and trace tell the truth.
@@ -72,7 +72,7 @@ func (w *world) running() (programs []*lab.Program) {
 // problems returns the problems in the status of all running programs.
 func (w *world) problems(ctx context.Context) (problems []string, _ error) {
 	for _, p := range w.running() {
-		var status host.Status
+		var status status.Status
 		_, body, err := w.Get(ctx, p.Role, p.Node, "/status")
 		if err == nil {
 			err = json.Unmarshal(body, &status)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -199,7 +198,7 @@ func (w *world) holder(ctx context.Context, vip netip.Addr) (int, status.VIP, er
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, body, err := w.Get(ctx, lab.Gateway, j, "/status")
 		cancel()
-		var s host.Status
+		var s status.Status
 		if err != nil || json.Unmarshal(body, &s) != nil {
 			continue
 		}

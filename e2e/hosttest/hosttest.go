@@ -1,4 +1,4 @@
-// Package hosttest has what benchmarks of the programs on a host share.
+// Package hosttest has helpers for the tests and benchmarks of the code that runs on a host.
 package hosttest
 
 import (

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // faster has established connections of selected pods go beside netfilter.
@@ -34,7 +34,7 @@ func (w *world) beside(a app, down ...int) {
 // rises awaits that more packets go beside netfilter in a program's care, both ways.
 func (w *world) rises(role lab.Role, j int) {
 	w.t.Helper()
-	var before *host.FastPath
+	var before *status.FastPath
 	w.await(func() error {
 		s, err := w.status(role, j)
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // step is a part of the scenario, which ends with the first that fails: the report is to show
@@ -74,10 +74,10 @@ func (w *world) reported(holder int) {
 }
 
 // status is what the program on node j says of itself.
-func (w *world) status(role lab.Role, j int) (host.Status, error) {
+func (w *world) status(role lab.Role, j int) (status.Status, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, 10*time.Second)
 	defer cancel()
-	var s host.Status
+	var s status.Status
 	code, body, err := w.Lab.Get(ctx, role, j, "/status")
 	if err != nil {
 		return s, err

@@ -6,21 +6,21 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/view"
 )
 
 // hostView runs a host's view of the API server, with its saved copy in the folder.
 // What was applied is every view that it asked to be.
-func hostView(t *testing.T, dir string) (v *host.View, applied func() []cluster.Snapshot, stop func()) {
+func hostView(t *testing.T, dir string) (v *view.View, applied func() []cluster.Snapshot, stop func()) {
 	t.Helper()
 	log, _ := newLog(t)
 	client, err := kube.Connect(server.Kubeconfig, "sallyport-test", log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := &view{}
-	v = host.NewView(kube.NewSource(client, ""), dir, "gateway", func() {
+	all := &watchedView{}
+	v = view.NewView(kube.NewSource(client, ""), dir, "gateway", func() {
 		s, _ := v.Snapshot()
 		all.deliver(s)
 	}, log)

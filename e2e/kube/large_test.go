@@ -20,12 +20,12 @@ func TestAnAgentWatchesFewNodesUnlessTheyAreTooFew(t *testing.T) {
 	}
 	api.patch(t, "nodes", "", "n1", `{"metadata": {"labels": {"role": "egress"}}}`)
 	account := as(t, agentAccount)
-	agent := func(node, selector, internal string) *view {
+	agent := func(node, selector, internal string) *watchedView {
 		return watch(t, account, node, func(s *kube.Source) {
 			must(t, s.WatchFewNodes(selector, []netip.Prefix{netip.MustParsePrefix(internal)}))
 		})
 	}
-	expect := func(v *view, nth int, want, problem string) {
+	expect := func(v *watchedView, nth int, want, problem string) {
 		t.Helper()
 		await.True(t, "a view", func() bool { return v.delivered() > nth })
 		if got := v.since(nth)[0]; nodes(got) != want || !contains(fmt.Sprint(got.Problems), problem) {

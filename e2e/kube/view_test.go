@@ -42,8 +42,8 @@ func newLog(t testing.TB) (*slog.Logger, *journal) {
 	return slog.New(slog.NewTextHandler(j, nil)), j
 }
 
-// view is what a source delivered.
-type view struct {
+// watchedView is what a source delivered.
+type watchedView struct {
 	*kube.Source
 	log *journal
 
@@ -54,14 +54,14 @@ type view struct {
 }
 
 // watch runs a source until the test ends.
-func watch(t testing.TB, kubeconfig, node string, prepare ...func(*kube.Source)) *view {
+func watch(t testing.TB, kubeconfig, node string, prepare ...func(*kube.Source)) *watchedView {
 	t.Helper()
 	log, text := newLog(t)
 	client, err := kube.Connect(kubeconfig, "sallyport-test", log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &view{Source: kube.NewSource(client, node), log: text, ended: make(chan error, 1)}
+	v := &watchedView{Source: kube.NewSource(client, node), log: text, ended: make(chan error, 1)}
 	for _, do := range prepare {
 		do(v.Source)
 	}
@@ -77,22 +77,22 @@ func watch(t testing.TB, kubeconfig, node string, prepare ...func(*kube.Source))
 	return v
 }
 
-func (v *view) deliver(s cluster.Snapshot) {
+func (v *watchedView) deliver(s cluster.Snapshot) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.all = append(v.all, s)
 }
 
 // since are the views delivered after the first n.
-func (v *view) since(n int) []cluster.Snapshot {
+func (v *watchedView) since(n int) []cluster.Snapshot {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.Clone(v.all[n:])
 }
 
-func (v *view) delivered() int { return len(v.since(0)) }
+func (v *watchedView) delivered() int { return len(v.since(0)) }
 
-func (v *view) last() cluster.Snapshot {
+func (v *watchedView) last() cluster.Snapshot {
 	all := v.since(0)
 	if len(all) == 0 {
 		return cluster.Snapshot{}
@@ -101,7 +101,7 @@ func (v *view) last() cluster.Snapshot {
 }
 
 // problem finds what the source says of an object.
-func (v *view) problem(object string) (string, bool) {
+func (v *watchedView) problem(object string) (string, bool) {
 	for _, p := range append(v.Problems(), v.last().Problems...) {
 		if p.Object.String() == object {
 			return p.Message, true

@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/allowlist"
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/e2e/released"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/trace"
 )
 
@@ -22,8 +22,8 @@ import (
 // the commands of that name only: upgrades are tested with them.
 func TestReleasedJSONHasItsFields(t *testing.T) {
 	released.Keeps(t, "json", slices.Concat(
-		released.Fields("GET /status", reflect.TypeFor[host.Status]()),
-		released.Fields("POST /handover", reflect.TypeFor[host.Handover]()),
+		released.Fields("GET /status", reflect.TypeFor[status.Status]()),
+		released.Fields("POST /handover", reflect.TypeFor[status.Handover]()),
 		released.Fields("GET /allowlist?format=json", reflect.TypeFor[allowlist.List]()),
 		released.Fields("kubectl sallyport status -o json", reflect.TypeFor[survey.Overview]()),
 		released.Fields("sallyport trace -o json", reflect.TypeFor[trace.Report]()),

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // healthy waits until all traffic flows, and status and doctor have nothing to report. It then checks the sources.
@@ -81,7 +81,7 @@ func (w *world) holder(among ...int) (holder int) {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
 		for _, holder = range among {
-			var s host.Status
+			var s status.Status
 			_, body, err := w.Lab.Get(ctx, lab.Gateway, holder, "/status")
 			if err == nil && json.Unmarshal(body, &s) == nil && len(s.VIPs) > 0 && s.VIPs[0].Held {
 				return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/allowlist"
 	"github.com/sallyport/sallyport/cluster/allowlist/endpoint"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
@@ -55,8 +56,8 @@ func (l *List) Part() part.Part {
 	if l.listen == "" {
 		return part.Part{}
 	}
-	return part.Part{Tasks: []host.Task{{Name: "allowlist", Priority: priority.Urgent, Run: func(ctx context.Context) error {
-		return host.ServeOnly(ctx, "--allowlist-listen", l.listen, l.Handlers(), l.env.Log)
+	return part.Part{Tasks: []task.Task{{Name: "allowlist", Priority: priority.Urgent, Run: func(ctx context.Context) error {
+		return server.ServeOnly(ctx, "--allowlist-listen", l.listen, l.Handlers(), l.env.Log)
 	}}}}
 }
 

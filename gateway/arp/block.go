@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip/announce"
@@ -15,7 +15,7 @@ func (a *Announcer) addBlocks() {
 	for _, v := range a.env.VIPs {
 		if v.Block.IsValid() {
 			a.blocks[v.Addr] = a.announcer.AddBlock(v)
-			a.listeners = append(a.listeners, host.Task{Name: "block", Priority: priority.Ordinary, Run: a.blocks[v.Addr].Run})
+			a.listeners = append(a.listeners, task.Task{Name: "block", Priority: priority.Ordinary, Run: a.blocks[v.Addr].Run})
 		}
 	}
 }

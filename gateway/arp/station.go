@@ -7,7 +7,8 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/gateway/holder"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip"
@@ -21,7 +22,7 @@ type Station struct {
 	announcer *announce.Announcer
 	conflicts *conflicts
 	claimed   chan vip.VIP // wait for their probes
-	listeners []host.Task  // for conflicts, one for each VIP
+	listeners []task.Task  // for conflicts, one for each VIP
 }
 
 // NewStation returns a Station. The relay takes over an address's packets just before the address is removed.
@@ -40,7 +41,7 @@ func NewStation(env holder.Env, r announce.Relay) *Station {
 			default:
 			}
 		})
-		s.listeners = append(s.listeners, host.Task{Name: "conflicts", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) {
+		s.listeners = append(s.listeners, task.Task{Name: "conflicts", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) {
 			s.conflicts.listen(ctx, func() vip.VIP { return env.Current(v) }, moved)
 		})})
 	}
@@ -50,9 +51,9 @@ func NewStation(env holder.Env, r announce.Relay) *Station {
 // Run follows the interfaces' MACs and other hosts' claims until the context ends.
 func (s *Station) Run(ctx context.Context) error {
 	defer s.announcer.Close()
-	return host.RunTasks(ctx, append(s.listeners,
-		host.Task{Name: "announcements", Priority: priority.Urgent, Run: s.announcer.Follow},
-		host.Task{Name: "probes", Priority: priority.Urgent, Run: host.Infallible(s.probeClaimed)},
+	return task.RunTasks(ctx, append(s.listeners,
+		task.Task{Name: "announcements", Priority: priority.Urgent, Run: s.announcer.Follow},
+		task.Task{Name: "probes", Priority: priority.Urgent, Run: task.Infallible(s.probeClaimed)},
 	))
 }
 
@@ -93,7 +94,7 @@ func (s *Station) Release(v vip.VIP) error {
 }
 
 // Describe implements holder.Announcer.
-func (s *Station) Describe(status *host.Status) {
+func (s *Station) Describe(status *status.Status) {
 	conflicts := s.conflicts.problems()
 	for _, v := range s.env.VIPs {
 		out := status.VIP(v.Addr)

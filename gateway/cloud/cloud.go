@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport/sallyport/gateway/cloud/mover"
 	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/gateway/routed"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
@@ -77,10 +78,10 @@ func (a *Announcer) Run(ctx context.Context) error {
 	if len(a.movers) == 0 {
 		return nil
 	}
-	return host.RunTasks(ctx, []host.Task{
+	return task.RunTasks(ctx, []task.Task{
 		{Name: "movers", Priority: priority.Urgent, Run: a.movers.Run},
 		{Name: "delivery", Priority: priority.Ordinary, Run: a.loop.Run},
-		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
+		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
 	})
 }
 
@@ -173,7 +174,7 @@ func (a *Announcer) Drain(ctx context.Context) {
 }
 
 // Describe implements holder.Announcer.
-func (a *Announcer) Describe(s *host.Status) { a.movers.Describe(s.VIPs) }
+func (a *Announcer) Describe(s *status.Status) { a.movers.Describe(s.VIPs) }
 
 // Problems returns the problems of the movers.
 func (a *Announcer) Problems() []cluster.Problem { return a.movers.Problems() }

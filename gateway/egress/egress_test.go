@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
@@ -42,7 +42,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		c.stray.Route = "payments"
 		routes := New(part.Env{}, "", nil)
 		routes.families[false] = family{strays: []sourceroute.Stray{c.stray}}
-		var s host.Status
+		var s status.Status
 		routes.Part().Describe(&s, cluster.Plan{})
 		s.Collect(routes.Part().Watched)
 		if len(s.Problems) != c.problems || len(s.Notes) != c.notes || (cluster.FaultsOf(s.Problems, vip) != 0) != c.impairs {

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // RunAlone lets this gateway hold VIPs until a quorum is back. Unless the operator has confirmed, it only checks.
-func (o *Owner) RunAlone(confirmed bool) (host.Alone, error) {
-	answer := host.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
+func (o *Owner) RunAlone(confirmed bool) (status.Alone, error) {
+	answer := status.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
 	machine := o.electionLoop.machine
 	err := errors.New("it is stopping")
 	o.electionLoop.ask(func(now time.Duration) election.Ready {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -33,7 +33,7 @@ type Announcer interface {
 	// Drain returns when the network no longer needs this host for VIPs that it has handed over.
 	Drain(ctx context.Context)
 	// Describe adds to a status that already lists the VIPs.
-	Describe(s *host.Status)
+	Describe(s *status.Status)
 }
 
 // ErrWithheld is the result of a Claim that has left the VIP off this host on purpose. It is no failure: the lease goes on.
@@ -45,7 +45,7 @@ type Election interface {
 	Changed() <-chan struct{}
 	// HeldSince reports whether this gateway has a valid lease on the address's VIP, and since when it holds it.
 	HeldSince(addr netip.Addr) (since time.Duration, held bool)
-	HandOver(ctx context.Context, vip netip.Addr, to string) (host.Handover, error)
+	HandOver(ctx context.Context, vip netip.Addr, to string) (status.Handover, error)
 	// OtherGateways returns all addresses of the other gateways' nodes.
 	OtherGateways() []netip.Addr
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -69,7 +69,7 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 // Nothing changes until the successor has all connections but the latest. Then the address is removed and packets wait at
 // the relay; the successor gets the remaining connections; the fence closes; the successor is elected, announces itself, and
 // receives the waiting packets.
-func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
 	return o.grant(ctx, addr, wish{to: to})
 }
 
@@ -81,9 +81,9 @@ type wish struct {
 }
 
 // grant checks a wish, and hands the VIP over.
-func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done host.Handover, err error) {
-	done = host.Handover{VIP: addr, From: o.cfg.Name}
-	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
+func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done status.Handover, err error) {
+	done = status.Handover{VIP: addr, From: o.cfg.Name}
+	fail := func(err error) (status.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
 	v, known := o.electionLoop.vips[addr.String()]
 	if !known {
 		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(o.cfg.VIPs)))
@@ -114,9 +114,9 @@ func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done host.H
 }
 
 // handOver carries out a handover that handovers.begin has admitted.
-func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (host.Handover, error) {
+func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (status.Handover, error) {
 	addr := v.Addr
-	done := host.Handover{VIP: addr, From: o.cfg.Name}
+	done := status.Handover{VIP: addr, From: o.cfg.Name}
 	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
 	defer cancel()
 	if relayed, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {

@@ -14,8 +14,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/portowner"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
@@ -55,7 +57,7 @@ type Config struct {
 	Gossip     *gossip.Gossip // the Owner runs it
 	GossipPort uint16
 	Mirror     Mirror
-	Metrics    *host.Metrics
+	Metrics    *server.Metrics
 	// View returns the current plan and the view that it was made of.
 	View func() (cluster.Plan, cluster.Snapshot)
 	// Changed is called when the holder or the term of a VIP has changed.
@@ -190,7 +192,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 	defer endElection()
 	kept, endLeaseApplier := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLeaseApplier()
-	tasks := []host.Task{
+	tasks := []task.Task{
 		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer leave()
 			stop, end := either(stop, ctx)
@@ -205,7 +207,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			return nil
 		}},
 		{Name: "gossip", Priority: priority.Urgent, Run: func(context.Context) error {
-			return host.PortTaken(host.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
+			return portowner.PortTaken(portowner.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
 		}},
 		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
 			defer endLeaseApplier()
@@ -231,7 +233,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			defer end()
 			return o.watch.run(ctx, o.updateOccupied)
 		}},
-		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) {
+		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) {
 			o.electionLoop.follow(ctx, func() {
 				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
 				o.reselect(nil)
@@ -240,9 +242,9 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		})},
 	}
 	for _, a := range o.announcers.all {
-		tasks = append(tasks, host.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
+		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
 	}
-	err := host.RunTasks(ctx, tasks)
+	err := task.RunTasks(ctx, tasks)
 	o.electionLoop.mu.Lock()
 	exitAt := o.electionLoop.machine.ExitAt()
 	o.electionLoop.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/vip"
@@ -98,11 +98,11 @@ func (o *Owner) Healthy() error {
 }
 
 // Describe adds the state of each VIP to a status, and what the announcers have to say.
-func (o *Owner) Describe(s *host.Status) {
+func (o *Owner) Describe(s *status.Status) {
 	o.electionLoop.mu.Lock()
 	lease := o.electionLoop.machine.Lease()
 	o.electionLoop.mu.Unlock()
-	s.Lease = host.Lease{Seconds: lease.Length.Seconds(), Reason: lease.Reason, PauseSeconds: lease.Pause.Seconds()}
+	s.Lease = status.Lease{Seconds: lease.Length.Seconds(), Reason: lease.Reason, PauseSeconds: lease.Pause.Seconds()}
 	unclaimed := o.leaseApplier.failures()
 	now, boot := time.Now(), boottime.Now()
 	states, transitions, _ := o.electionLoop.status()
@@ -129,7 +129,7 @@ func (o *Owner) Describe(s *host.Status) {
 // Problems returns what keeps this gateway from holding VIPs or from voting.
 func (o *Owner) Problems() []cluster.Problem {
 	occupied, others := o.occupiedProblems()
-	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, host.LeftBehind(o.cfg.Host, others))
+	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	for _, p := range o.cfg.Gossip.Problems() {
 		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
 	}

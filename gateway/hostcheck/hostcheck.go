@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/trace"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -23,13 +24,13 @@ func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
 		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
 	}
 	table := &fullTable{drops: conntrack.Drops}
-	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
+	obstacles := func() []cluster.Problem { return table.judge(check.Obstacles("gateway", nil)) }
 	mute := func() []cluster.Problem { return muteProblems(env) }
 	forwarding := func() []cluster.Problem {
 		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Owner.Interfaces())
 	}
 	return part.Part{
-		Watched: []host.ProblemSource{rpFilter, obstacles, mute, forwarding},
+		Watched: []status.ProblemSource{rpFilter, obstacles, mute, forwarding},
 		Outages: func(watched []cluster.Problem) []cluster.Outage {
 			return rpFilterOutages(env, env.Owner.Holdable(), env.Plan(), watched)
 		},

@@ -8,8 +8,9 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -64,5 +65,5 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 		}}
 	}
 	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
-	return part.Part{Tasks: []host.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: host.Infallible(watch)}}, Watched: []host.ProblemSource{problems}}
+	return part.Part{Tasks: []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}}, Watched: []status.ProblemSource{problems}}
 }

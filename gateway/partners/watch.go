@@ -17,7 +17,8 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/gateway/news"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/snat"
@@ -45,7 +46,7 @@ type Watch struct {
 	answers, replicated tally // since the last period
 	failures            []failure
 	answered            map[uint16]bool
-	totals              map[uint16]host.Connects
+	totals              map[uint16]status.Connects
 }
 
 // Answered takes a connection that a partner has just accepted from this holder.
@@ -70,11 +71,11 @@ func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
 func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
 	j := &judge{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
 	return part.Part{
-		Tasks: []host.Task{{Name: "partners", Priority: priority.Ordinary, Run: host.Infallible(func(ctx context.Context) {
+		Tasks: []task.Task{{Name: "partners", Priority: priority.Ordinary, Run: task.Infallible(func(ctx context.Context) {
 			defer j.attempts.Close()
 			reconcile.Every(ctx, judgeEvery, func(context.Context) { j.period(time.Now()) })
 		})}},
-		Problems: []host.ProblemSource{w.problems},
+		Problems: []status.ProblemSource{w.problems},
 		Describe: w.describe,
 	}
 }
@@ -88,12 +89,12 @@ func (w *Watch) problems() (problems []cluster.Problem) {
 	return problems
 }
 
-func (w *Watch) describe(s *host.Status, plan cluster.Plan) {
+func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	failing := map[uint16][]host.FailingPartner{}
+	failing := map[uint16][]status.FailingPartner{}
 	for _, f := range w.failures {
-		if p := (host.FailingPartner{Destination: f.destination, Source: f.Source}); !slices.Contains(failing[f.Route], p) {
+		if p := (status.FailingPartner{Destination: f.destination, Source: f.Source}); !slices.Contains(failing[f.Route], p) {
 			failing[f.Route] = append(failing[f.Route], p)
 		}
 	}
@@ -101,9 +102,9 @@ func (w *Watch) describe(s *host.Status, plan cluster.Plan) {
 		r := &s.Routes[i]
 		r.Connects, r.Failing = w.totals[planned.ID], failing[planned.ID]
 		if len(r.Failing) > 0 {
-			r.Partner = host.PartnerFailing
+			r.Partner = status.PartnerFailing
 		} else if w.answered[planned.ID] {
-			r.Partner = host.PartnerOK
+			r.Partner = status.PartnerOK
 		}
 	}
 }
@@ -150,7 +151,7 @@ func (j *judge) period(now time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.failures, j.answered = failures, answered
-	totals := make(map[uint16]host.Connects, len(j.totals))
+	totals := make(map[uint16]status.Connects, len(j.totals))
 	for id, total := range j.totals {
 		if l.routes[id] != nil {
 			totals[id] = total

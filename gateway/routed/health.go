@@ -6,8 +6,10 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/freebind"
+	"github.com/sallyport/sallyport/internal/portowner"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
@@ -28,22 +30,22 @@ func (a *Announcer) newHealthLoop(v vip.VIP) *reconcile.Loop {
 		}
 		listener, err := freebind.Listen(ctx, netip.AddrPortFrom(v.Source(), a.cfg.HealthPort))
 		if err != nil {
-			return host.PortTaken(err, "tcp", a.cfg.HealthPort)
+			return portowner.PortTaken(err, "tcp", a.cfg.HealthPort)
 		}
 		loop.Recovered()
 		a.Wake()
-		return host.ServeOn(ctx, listener, "--health-port", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), a.env.Log)
+		return server.ServeOn(ctx, listener, "--health-port", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), a.env.Log)
 	}
 	return loop
 }
 
 // serveHealth serves the health ports until the context ends.
 func (a *Announcer) serveHealth(ctx context.Context) error {
-	var tasks []host.Task
+	var tasks []task.Task
 	for _, loop := range a.health {
-		tasks = append(tasks, host.Task{Name: "health port", Priority: priority.Urgent, Run: loop.RunNow})
+		tasks = append(tasks, task.Task{Name: "health port", Priority: priority.Urgent, Run: loop.RunNow})
 	}
-	return host.RunTasks(ctx, tasks)
+	return task.RunTasks(ctx, tasks)
 }
 
 // healthFault returns why the VIP's health port is closed, or "". A load balancer would send nothing to such a holder.

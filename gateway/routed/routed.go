@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/gateway/arp"
 	"github.com/sallyport/sallyport/gateway/holder"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -121,13 +121,13 @@ func (a *Announcer) Run(ctx context.Context) error {
 	}
 	defer a.segment.Close()
 	defer a.hello.Close()
-	return host.RunTasks(ctx, []host.Task{
+	return task.RunTasks(ctx, []task.Task{
 		{Name: "station", Priority: priority.Urgent, Run: a.Station.Run},
 		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
 		{Name: "segment watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) }},
 		{Name: "relay watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) }},
 		{Name: "segment", Priority: priority.Ordinary, Run: a.loop.Run},
-		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
+		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -46,7 +46,7 @@ func TestADetourIsNoProblemIfNothingMovesTheRoute(t *testing.T) {
 		"mover":         {cfg: Config{Copies: true}, cloud: true},
 		"static route":  {cloud: true, notes: 1},
 	} {
-		var s host.Status
+		var s status.Status
 		c.cfg.describeDetour(&s, vip.VIP{Routed: true, Cloud: c.cloud})
 		if len(s.Problems) != c.problems || len(s.Notes) != c.notes {
 			t.Errorf("%s: problems %v, notes %v", name, s.Problems, s.Notes)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip"
@@ -58,7 +58,7 @@ func (a *Announcer) countDetours(now time.Time) error {
 }
 
 // Describe implements holder.Announcer.
-func (a *Announcer) Describe(s *host.Status) {
+func (a *Announcer) Describe(s *status.Status) {
 	if a.segment == nil {
 		return
 	}
@@ -97,7 +97,7 @@ func (a *Announcer) Describe(s *host.Status) {
 }
 
 // describeDetour reports a VIP that has been relayed for long. That is a problem only if something should have moved its route.
-func (cfg Config) describeDetour(s *host.Status, v vip.VIP) {
+func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
 	switch {
 	case v.Cloud && cfg.Copies: // a mover has its own problems
@@ -119,7 +119,7 @@ func (a *Announcer) GROProblems() (problems []cluster.Problem) {
 	if len(underlays) == 0 {
 		return nil
 	}
-	features := host.MergesUDP()
+	features := check.MergesUDP()
 	for _, name := range underlays {
 		if on := features[name]; len(on) > 0 {
 			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -29,7 +28,7 @@ type Route struct {
 const noHolder = "NoHolder"
 
 // routes returns the routes by name. If there are too many, it leaves out those without a fault first.
-func routes(s host.Status) List[Route] {
+func routes(s status.Status) List[Route] {
 	byName := map[string]*Route{}
 	route := func(name string) *Route {
 		if byName[name] == nil {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -48,9 +47,9 @@ func TestTheDocumentAsksNobodyElse(t *testing.T) {
 }
 
 func TestAViewNamesNoPodsAndIsSmall(t *testing.T) {
-	s := host.Status{Name: "gw-0"}
+	s := status.Status{Name: "gw-0"}
 	for i := range 20_000 {
-		s.Pods = append(s.Pods, host.Pod{Namespace: "shop", Name: "secret-name", Node: []string{"n1", "n2"}[i%3/2]})
+		s.Pods = append(s.Pods, status.Pod{Namespace: "shop", Name: "secret-name", Node: []string{"n1", "n2"}[i%3/2]})
 		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.ObjectOf("Pod shop/x"), Reason: cluster.UnknownRoute, Message: "there is none"})
 	}
 	s.VIPs = []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replication: &status.Replication{
@@ -244,12 +243,12 @@ func TestASlowReaderIsLetGoAndHoldsUpNobody(t *testing.T) {
 }
 
 func TestARouteWithAFaultIsAlwaysListed(t *testing.T) {
-	s := host.Status{
+	s := status.Status{
 		VIPs:     []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Routes: []string{"y"}}},
 		Problems: []cluster.Problem{{Object: cluster.KindRoute.Named("z"), Reason: cluster.UnknownVIP}},
 	}
 	for i := range 2 * mostRoutes {
-		s.Routes = append(s.Routes, host.Route{Name: fmt.Sprint("route-", i)})
+		s.Routes = append(s.Routes, status.Route{Name: fmt.Sprint("route-", i)})
 	}
 	last := routes(s).First[mostRoutes-2:]
 	if got := fmt.Sprint(last[0].Name, last[0].Faults, last[1].Name, last[1].Faults); got != "y[NoHolder]z[UnknownVIP]" {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/summary"
 )
@@ -131,7 +130,7 @@ type Site struct {
 }
 
 // See builds the view.
-func See(s host.Status, site Site) View {
+func See(s status.Status, site Site) View {
 	faults := summary.Faults(s)
 	v := View{
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
@@ -160,7 +159,7 @@ func See(s host.Status, site Site) View {
 		v.VIPs = append(v.VIPs, out)
 	}
 	v.Free = summary.Ranges(free)
-	v.Routes, v.Nodes = routes(s), first(steered(host.Distinct(s.Pods), site.Nodes), mostNodes)
+	v.Routes, v.Nodes = routes(s), first(steered(status.Distinct(s.Pods), site.Nodes), mostNodes)
 	v.Outage, v.Gateways = outage(s.VIPs, site.Gateways), []Gateway{}
 	for _, g := range site.Gateways {
 		out := Gateway{Gateway: g}
@@ -183,7 +182,7 @@ func See(s host.Status, site Site) View {
 }
 
 // steered counts the pods of each node, and sorts the nodes with the most pods first.
-func steered(pods []host.Pod, names []string) []Node {
+func steered(pods []status.Pod, names []string) []Node {
 	counts := make(map[string]int, len(names))
 	for _, name := range names {
 		counts[name] = 0

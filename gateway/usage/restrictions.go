@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/conditions"
 	"github.com/sallyport/sallyport/host/trace"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
@@ -79,7 +79,7 @@ func (c *Census) restrictionProblems() (problems []cluster.Problem) {
 }
 
 // describeUsage adds to a status who uses the VIPs.
-func (c *Census) describeUsage(s *host.Status, plan cluster.Plan) {
+func (c *Census) describeUsage(s *status.Status, plan cluster.Plan) {
 	c.describe(s.VIPs, s.Routes, plan.Routes)
 	s.Notes = append(s.Notes, c.notes(plan.Routes)...)
 	last := c.tenants.verdict()

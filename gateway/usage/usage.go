@@ -15,9 +15,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
@@ -101,9 +101,9 @@ func New(env part.Env, cfg Config) *Census {
 // Part returns what the census adds to the gateway.
 func (c *Census) Part() part.Part {
 	return part.Part{
-		Tasks:    []host.Task{{Name: "census", Priority: priority.Ordinary, Run: host.Infallible(c.run)}},
-		Problems: []host.ProblemSource{c.restrictionProblems},
-		Watched:  []host.ProblemSource{c.excessProblems},
+		Tasks:    []task.Task{{Name: "census", Priority: priority.Ordinary, Run: task.Infallible(c.run)}},
+		Problems: []status.ProblemSource{c.restrictionProblems},
+		Watched:  []status.ProblemSource{c.excessProblems},
 		Describe: c.describeUsage,
 		Trace:    c.traceLimits,
 	}
@@ -310,7 +310,7 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 }
 
 // describe adds the last count to the VIPs and routes of a status. Routes must be in the same order as planned.
-func (c *Census) describe(vips []status.VIP, routes []host.Route, planned []cluster.PlannedRoute) {
+func (c *Census) describe(vips []status.VIP, routes []status.Route, planned []cluster.PlannedRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, r := range planned {

@@ -15,7 +15,6 @@ import (
 	"github.com/sallyport/sallyport/e2e/netns"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/snat"
@@ -84,9 +83,9 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 		used int
 	}
 	// expect compares the routes, and of each VIP the number of connections and the fullest.
-	expect := func(when string, inFirst, inSecond int, ofFirst, ofSecond []use, want []host.Route) {
+	expect := func(when string, inFirst, inSecond int, ofFirst, ofSecond []use, want []status.Route) {
 		t.Helper()
-		vips, routes := []status.VIP{{Addr: second}, {Addr: first}}, make([]host.Route, len(planned))
+		vips, routes := []status.VIP{{Addr: second}, {Addr: first}}, make([]status.Route, len(planned))
 		c.describe(vips, routes, planned)
 		if !reflect.DeepEqual(routes, want) {
 			t.Errorf("%s the routes have %+v, want %+v", when, routes, want)
@@ -106,9 +105,9 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 			t.Errorf("%s %s has %d destinations, want the %d fullest", when, second, len(vips[0].Ports), worstDestinations)
 		}
 	}
-	expect("before it counted", 0, 0, nil, nil, make([]host.Route, 3))
+	expect("before it counted", 0, 0, nil, nil, make([]status.Route, 3))
 
-	all := []host.Route{{Connections: 14, Fullest: ports(bank, 3)}, {}, {Connections: 4, Fullest: ports(bank, 3)}}
+	all := []status.Route{{Connections: 14, Fullest: ports(bank, 3)}, {}, {Connections: 4, Fullest: ports(bank, 3)}}
 	for minute := range 3 {
 		count(time.Duration(minute))
 		expect("at first", 5, 14, []use{{bank, 3}, {shop, 1}}, []use{{other, 2}}, all)
@@ -121,7 +120,7 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 	expect("until the next count", 5, 14, []use{{bank, 3}, {shop, 1}}, []use{{other, 2}}, all)
 	count(3)
 	expect("after the bank's have ended", 3, 14, []use{{bank, 1}, {shop, 1}}, []use{{other, 2}},
-		[]host.Route{{Connections: 14, Fullest: ports(other, 2)}, {}, {Connections: 2, Fullest: ports(shop, 1)}})
+		[]status.Route{{Connections: 14, Fullest: ports(other, 2)}, {}, {Connections: 2, Fullest: ports(shop, 1)}})
 	vips := []status.VIP{{Addr: first}}
 	c.describe(vips, nil, nil)
 	if growth := vips[0].Ports[0].GrowthPerSecond; growth >= 0 { // from 3 to 1 within three minutes

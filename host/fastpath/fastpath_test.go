@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/fastpath/tcx"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // counting are programs by whose first counter so many packets went; each error is what became of one connection.
@@ -52,18 +52,18 @@ func TestCountsOutliveThePrograms(t *testing.T) {
 			}
 		}
 	}
-	var s host.Status
+	var s status.Status
 	counts := l.Describe(&s)
 	if counts[0].Out.Packets != 5 || counts[1].Out.Packets != 30 || counts[9].Out.Packets != 0 {
 		t.Errorf("by route: %v", counts)
 	}
-	others := []host.Aside{{Where: "eth0", Why: "of others"}}
-	if p := *s.FastPath; !reflect.DeepEqual(p, host.FastPath{On: true, Flows: 7, PacketsOut: 35, PacketsIn: 2, Share: 37. / 72, Aside: others}) || len(s.Problems) > 0 {
+	others := []status.Aside{{Where: "eth0", Why: "of others"}}
+	if p := *s.FastPath; !reflect.DeepEqual(p, status.FastPath{On: true, Flows: 7, PacketsOut: 35, PacketsIn: 2, Share: 37. / 72, Aside: others}) || len(s.Problems) > 0 {
 		t.Errorf("%+v, %v", p, s.Problems)
 	}
 	l.Detach()
 	l.Describe(&s)
-	if p := *s.FastPath; !reflect.DeepEqual(p, host.FastPath{PacketsOut: 35, PacketsIn: 2, Share: 37. / 72}) {
+	if p := *s.FastPath; !reflect.DeepEqual(p, status.FastPath{PacketsOut: 35, PacketsIn: 2, Share: 37. / 72}) {
 		t.Errorf("closed: %+v", p)
 	}
 }
@@ -76,7 +76,7 @@ func TestWhatKeepsConnectionsOnTheSlowPathIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := func() string {
-		var s host.Status
+		var s status.Status
 		l.Describe(&s)
 		text := ""
 		for _, p := range s.Problems {
@@ -102,9 +102,9 @@ func TestWhatKeepsConnectionsOnTheSlowPathIsNamed(t *testing.T) {
 func TestAutoHasNoProblems(t *testing.T) {
 	l := New("n1", Auto, slog.New(slog.DiscardHandler))
 	l.Note(errors.New("no rights"))
-	var s host.Status
+	var s status.Status
 	l.Describe(&s)
-	if want := []host.Aside{{Where: "all connections", Why: "no rights"}}; len(s.Problems) > 0 || !reflect.DeepEqual(s.FastPath.Aside, want) {
+	if want := []status.Aside{{Where: "all connections", Why: "no rights"}}; len(s.Problems) > 0 || !reflect.DeepEqual(s.FastPath.Aside, want) {
 		t.Errorf("%+v, %v, want %v", s.FastPath, s.Problems, want)
 	}
 }
@@ -137,7 +137,7 @@ func TestClosedProgramsAreNotAskedForCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Detach()
-	if counts := l.Describe(&host.Status{}); len(counts) > 0 {
+	if counts := l.Describe(&status.Status{}); len(counts) > 0 {
 		t.Errorf("counts of no programs: %v", counts)
 	}
 }

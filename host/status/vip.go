@@ -1,5 +1,3 @@
-// Package status defines the record of what a gateway knows about a VIP. Status, page, metrics, doctor, trace and the
-// status in the API are all derived from this one record.
 package status
 
 import (

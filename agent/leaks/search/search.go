@@ -19,7 +19,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf/cilium"
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/tunnel"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -44,7 +45,7 @@ type Config struct {
 	UnsettledFile string
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader
-	Hidden        func() bool // see host.Conflicts.HidesLeaks
+	Hidden        func() bool // see check.Conflicts.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catch // may be nil
@@ -123,7 +124,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	}
 	var local map[netip.Addr]bool
 	if len(suspects) > 0 {
-		if local, err = host.LocalAddrs(); err != nil {
+		if local, err = check.LocalAddrs(); err != nil {
 			return err
 		}
 	}
@@ -190,12 +191,12 @@ func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 }
 
 // Describe adds the leaks to a status.
-func (l *Searcher) Describe(s *host.Status, _ cluster.Plan) {
+func (l *Searcher) Describe(s *status.Status, _ cluster.Plan) {
 	reports, total := l.Reports()
 	s.WrongSourceConnections = total
 	for _, r := range reports {
 		s.Problems = append(s.Problems, r.Problem())
-		s.WrongSources = append(s.WrongSources, host.WrongSource{Namespace: r.Namespace, Name: r.Name, Route: r.Route, Destination: r.Destination, Source: r.Source})
+		s.WrongSources = append(s.WrongSources, status.WrongSource{Namespace: r.Namespace, Name: r.Name, Route: r.Route, Destination: r.Destination, Source: r.Source})
 	}
 }
 

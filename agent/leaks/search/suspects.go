@@ -27,7 +27,7 @@ const (
 // suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
 type suspects struct {
 	markOf    ctmark.Reader
-	hidden    func() bool // see host.Conflicts.HidesLeaks
+	hidden    func() bool // see check.Conflicts.HidesLeaks
 	observers []func(*conntrack.Entry)
 
 	mu       sync.Mutex // guards openings

@@ -13,8 +13,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // A clock is off by what it cannot have been between question and answer; and who gives no
@@ -57,10 +57,10 @@ func (a answers) Get(_ context.Context, _, _ string, _ int, path string) ([]byte
 
 // The gateway does not know it where the node's firewall swallows its question.
 func TestDoctorNamesANodeWithoutAnAgent(t *testing.T) {
-	pod := host.Pod{Namespace: "shop", Name: "web", Node: "n2", Addr: netip.MustParseAddr("10.244.2.1"), Routes: []string{"payments"}}
+	pod := status.Pod{Namespace: "shop", Name: "web", Node: "n2", Addr: netip.MustParseAddr("10.244.2.1"), Routes: []string{"payments"}}
 	r, err := Doctor(t.Context(), Config{Timeout: time.Hour}, &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "True")}}, answers{
 		"/doctor": doctor.Host{Program: "gateway", Node: "n1", Live: true, Now: time.Now()},
-		"/status": host.Status{Program: "gateway", Node: "n1", Live: true, Pods: []host.Pod{pod}},
+		"/status": status.Status{Program: "gateway", Node: "n1", Live: true, Pods: []status.Pod{pod}},
 	})
 	named := func(f doctor.Finding) bool {
 		return f.Severity == doctor.Error && strings.Contains(f.Found, "1 on Node n2")

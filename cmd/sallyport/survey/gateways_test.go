@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -15,7 +14,7 @@ func TestTheGatewayThatACommandGoesTo(t *testing.T) {
 	group := func(replicas int, holder string, pods ...string) (gs Gateways) {
 		for _, pod := range pods {
 			vips := []status.VIP{{Addr: vip, Replicas: replicas, Holder: holder, Held: pod == holder}}
-			gs = append(gs, Member{Pod: pod, Node: "node-" + pod, Status: &host.Status{VIPs: vips}})
+			gs = append(gs, Member{Pod: pod, Node: "node-" + pod, Status: &status.Status{VIPs: vips}})
 		}
 		return gs
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // NamesAt returns the partners' names that the programs at the addresses of --http know.
@@ -18,7 +18,7 @@ func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, e := range endpoints(addrs) {
-		var s host.Status
+		var s status.Status
 		if body, err := e.get(ctx, "/status"); err == nil && json.Unmarshal(body, &s) == nil {
 			all = append(all, s.Names...)
 		}

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
 )
 
 // An outside gateway has no pod. A survey finds its name in the agents' pods, and asks it through those agents.
@@ -72,7 +72,7 @@ func (m Member) getThroughAgents(ctx context.Context, forwarder Forwarder, path 
 			agent := m.via[asked]
 			asked++
 			go func() {
-				body, err := agent.get(ctx, forwarder, host.OutsidePath(m.Node, path))
+				body, err := agent.get(ctx, forwarder, server.OutsidePath(m.Node, path))
 				if err != nil {
 					err = fmt.Errorf("through the agent on %s: %w", agent.Node, err)
 				}

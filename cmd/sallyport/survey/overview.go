@@ -12,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/dnscache"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status"
@@ -22,7 +21,7 @@ import (
 type Overview struct {
 	VIPs     []VIP             `json:"vips"`
 	Routes   []Route           `json:"routes"`
-	Pods     []host.Pod        `json:"pods"`    // as the agents steer them
+	Pods     []status.Pod      `json:"pods"`    // as the agents steer them
 	Dropped  map[string]uint64 `json:"dropped"` // packets by reason, of all hosts
 	Gateways []Member          `json:"gateways"`
 	Agents   []Member          `json:"agents"`
@@ -63,12 +62,12 @@ type Route struct {
 	Accepted string `json:"accepted"`
 	Ready    string `json:"ready"`
 	Message  string `json:"message,omitempty"` // why it is not ready
-	Partner  string `json:"partner,omitempty"` // see host.RouteHealth
+	Partner  string `json:"partner,omitempty"` // see status.RouteHealth
 }
 
 func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
 	o := Overview{
-		Routes: []Route{}, Pods: []host.Pod{}, Dropped: map[string]uint64{},
+		Routes: []Route{}, Pods: []status.Pod{}, Dropped: map[string]uint64{},
 		Gateways: []Member{}, Agents: []Member{}, Problems: []cluster.Problem{},
 	}
 	anyReady := slices.ContainsFunc(members, func(m Member) bool { return m.Program == "gateway" && m.Ready })
@@ -96,7 +95,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	}
 	o.Problems = append(o.Problems, ofCluster...)
 	o.Problems, o.Notes = cluster.SortProblems(o.Problems), cluster.SortProblems(o.Notes)
-	slices.SortFunc(o.Pods, func(a, b host.Pod) int {
+	slices.SortFunc(o.Pods, func(a, b status.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
 	})
 	o.VIPs, o.Names = vips(o.Gateways), entries(o.Gateways)
@@ -122,7 +121,7 @@ func partnersOf(gateways []Member) map[string]string {
 			continue
 		}
 		for _, r := range m.Status.Routes {
-			if r.Partner != "" && worst[r.Name] != host.PartnerFailing {
+			if r.Partner != "" && worst[r.Name] != status.PartnerFailing {
 				worst[r.Name] = r.Partner
 			}
 		}

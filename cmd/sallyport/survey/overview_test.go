@@ -8,7 +8,6 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -16,7 +15,7 @@ var vip = netip.MustParseAddr("192.0.2.10")
 
 // gatewaySays is a gateway with one VIP as it sees it.
 func gatewaySays(pod, holder string, held bool, voters ...string) Member {
-	return Member{Program: "gateway", Pod: pod, Node: "node of " + pod, Status: &host.Status{
+	return Member{Program: "gateway", Pod: pod, Node: "node of " + pod, Status: &status.Status{
 		VIPs: []status.VIP{{Addr: vip, Holder: holder, Held: held, Term: 7, Voters: voters, Replicas: 3}},
 	}}
 }
@@ -71,12 +70,12 @@ func TestAProblemThatManyHaveIsToldOnce(t *testing.T) {
 
 // A gateway asks the nodes whether an agent is there, and firewalls may swallow the question.
 func TestSelectedPodsOnNodesWithoutAnAgentAreNamed(t *testing.T) {
-	pod := func(name, node, address string) host.Pod {
-		return host.Pod{Namespace: "shop", Name: name, Node: node, Addr: netip.MustParseAddr(address), Routes: []string{"payments"}}
+	pod := func(name, node, address string) status.Pod {
+		return status.Pod{Namespace: "shop", Name: name, Node: node, Addr: netip.MustParseAddr(address), Routes: []string{"payments"}}
 	}
 	gateway := gatewaySays("gw-0", "gw-0", true)
-	gateway.Status.Routes = []host.Route{{Name: "kyc"}, {Name: "payments"}}
-	gateway.Status.Pods = []host.Pod{pod("a", "n1", "10.244.1.1"), pod("b", "n2", "10.244.2.1"), pod("c", "n3", "10.244.3.1"), pod("b", "n2", "2001:db8:244::1"), pod("d", "n2", "2001:db8:244::2")}
+	gateway.Status.Routes = []status.Route{{Name: "kyc"}, {Name: "payments"}}
+	gateway.Status.Pods = []status.Pod{pod("a", "n1", "10.244.1.1"), pod("b", "n2", "10.244.2.1"), pod("c", "n3", "10.244.3.1"), pod("b", "n2", "2001:db8:244::1"), pod("d", "n2", "2001:db8:244::2")}
 	agents := []Member{{Program: "agent", Node: "n1"}, {Program: "agent", Node: "n3", Problem: "does not answer"}}
 	r := release{members: append(agents, gateway, gateway)}
 	o := overview(r.members, nil, r.unsteered()...)
@@ -103,9 +102,9 @@ func TestARouteShowsBothVIPs(t *testing.T) {
 }
 
 func TestTheGatewayThatStopsARolloutDoesNotSpeakForTheOthersVIPs(t *testing.T) {
-	wrong := Member{Program: "gateway", Status: &host.Status{Problems: []cluster.Problem{{Reason: cluster.UnknownVIP}}}}
+	wrong := Member{Program: "gateway", Status: &status.Status{Problems: []cluster.Problem{{Reason: cluster.UnknownVIP}}}}
 	for ready, want := range map[bool]int{true: 0, false: 1} {
-		if o := overview([]Member{wrong, {Program: "gateway", Ready: ready, Status: &host.Status{}}}, nil); len(o.Problems) != want {
+		if o := overview([]Member{wrong, {Program: "gateway", Ready: ready, Status: &status.Status{}}}, nil); len(o.Problems) != want {
 			t.Errorf("beside a gateway that is ready (%t): %v", ready, o.Problems)
 		}
 	}

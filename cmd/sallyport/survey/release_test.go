@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/host/status"
@@ -91,7 +90,7 @@ func TestFindingsOfARelease(t *testing.T) {
 			reject(r, "other", 3, "violates PodSecurity")
 		}, "error  Sallyport no pod exists for 2 of 3 agents, because a ResourceQuota rejects them (exceeded quota: team)"},
 	} {
-		r := release{namespace: "ns", members: []Member{{Program: "gateway", Status: &host.Status{VIPs: []status.VIP{{Replicas: 1}}}}, {Program: "agent"}}}
+		r := release{namespace: "ns", members: []Member{{Program: "gateway", Status: &status.Status{VIPs: []status.VIP{{Replicas: 1}}}}, {Program: "agent"}}}
 		r.DaemonSets = []appsv1.DaemonSet{daemonSet("agent", 1)}
 		record(&r, "egress", "10", "deployed")
 		c.change(&r)
@@ -114,10 +113,10 @@ func TestDoctorBeginsWithTheGatewaysThatDoNotAnswer(t *testing.T) {
 func TestARouteThatNobodyUpdatesIsUnknown(t *testing.T) {
 	var route v1alpha1.EgressRoute
 	route.Status.Conditions = []metav1.Condition{{Type: v1alpha1.Programmed, Status: "True"}, {Type: v1alpha1.Ready, Status: "True"}}
-	for status, want := range map[*host.Status]string{nil: "Unknown", {Live: false}: "Unknown", {Live: true}: "True"} {
-		members := []Member{{Program: "gateway", Status: status}, {Program: "agent", Status: &host.Status{Live: true}}}
+	for st, want := range map[*status.Status]string{nil: "Unknown", {Live: false}: "Unknown", {Live: true}: "True"} {
+		members := []Member{{Program: "gateway", Status: st}, {Program: "agent", Status: &status.Status{Live: true}}}
 		if got := overview(members, []v1alpha1.EgressRoute{route}).Routes[0].Ready; got != want {
-			t.Errorf("with the gateway %+v: %s, want %s", status, got, want)
+			t.Errorf("with the gateway %+v: %s, want %s", st, got, want)
 		}
 	}
 }

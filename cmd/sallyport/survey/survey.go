@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Cluster is what a survey needs from the API server.
@@ -44,13 +44,13 @@ type Config struct {
 
 // Member is one gateway or agent.
 type Member struct {
-	Program   string       `json:"program"`
-	Namespace string       `json:"namespace"`
-	Pod       string       `json:"pod"`
-	Node      string       `json:"node"`
-	Ready     bool         `json:"ready"`
-	Problem   string       `json:"problem,omitempty"` // why it is not ready, or did not answer
-	Status    *host.Status `json:"status,omitempty"`  // its answer
+	Program   string         `json:"program"`
+	Namespace string         `json:"namespace"`
+	Pod       string         `json:"pod"`
+	Node      string         `json:"node"`
+	Ready     bool           `json:"ready"`
+	Problem   string         `json:"problem,omitempty"` // why it is not ready, or did not answer
+	Status    *status.Status `json:"status,omitempty"`  // its answer
 	// Outside marks a gateway outside the cluster. Pod and Node then both have its name.
 	Outside bool `json:"outside,omitempty"`
 
@@ -175,7 +175,7 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 	defer cancel()
 	body, err := m.get(ctx, forwarder, "/status")
 	if err == nil {
-		var s host.Status
+		var s status.Status
 		if err = json.Unmarshal(body, &s); err == nil {
 			m.Status = &s
 		}

@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
 	"github.com/sallyport/sallyport/host/trace"
 )
 
@@ -54,7 +54,7 @@ type target struct {
 	program, where string
 	get            func(ctx context.Context, path string) ([]byte, error)
 
-	answer host.TraceAnswer
+	answer server.TraceAnswer
 	err    error
 }
 
@@ -180,12 +180,12 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	if q.From.IsValid() {
 		vip = q.Packet.Dst
 	}
-	ask(ctx, timeout, host.TracePath(q, vip), targets)
+	ask(ctx, timeout, server.TracePath(q, vip), targets)
 	for _, t := range targets {
 		if a := t.answer.Agent; a != nil && a.View.Node == a.Node && a.Endpoint.IsValid() {
 			facts.Dialled, q.Packet.Dst, q.Packet.Port = q.Packet, a.Endpoint.Addr(), a.Endpoint.Port()
 			facts.Question = q
-			ask(ctx, timeout, host.TracePath(q, netip.Addr{}), targets)
+			ask(ctx, timeout, server.TracePath(q, netip.Addr{}), targets)
 			break
 		}
 	}
@@ -197,14 +197,14 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	}
 	if facts.Agent != nil && len(facts.Agent.Callers) > 0 { // only gateways know all Services
 		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool { return t.answer.Gateway == nil })
-		ask(ctx, timeout, host.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
+		ask(ctx, timeout, server.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
 	}
 	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
 		vip := facts.Agent.View.VIP
 		other := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {
 			return t.answer.Gateway == nil || t.answer.Gateway.View.VIP == vip
 		})
-		ask(ctx, timeout, host.TracePath(q, vip), other)
+		ask(ctx, timeout, server.TracePath(q, vip), other)
 	}
 	for _, t := range targets {
 		switch {
@@ -227,7 +227,7 @@ func ask(ctx context.Context, timeout time.Duration, path string, targets []*tar
 			if body, t.err = t.get(ctx, path); t.err != nil {
 				return
 			}
-			t.answer = host.TraceAnswer{}
+			t.answer = server.TraceAnswer{}
 			if t.err = json.Unmarshal(body, &t.answer); t.err == nil && t.answer.Agent == nil && t.answer.Gateway == nil {
 				t.err = errors.New("it did not return a Sallyport response")
 			}

@@ -2,7 +2,7 @@ package survey
 
 import (
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // unsteered returns the problems of routes that have pods on nodes without an agent. The gateways probe such nodes too,
@@ -18,7 +18,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 		}
 		var plan cluster.Plan
 		routes, without := map[string]int{}, map[string]bool{}
-		for _, p := range host.Distinct(g.Status.Pods) {
+		for _, p := range status.Distinct(g.Status.Pods) {
 			if steered[p.Node] {
 				continue
 			}

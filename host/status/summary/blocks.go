@@ -3,7 +3,7 @@ package summary
 import (
 	"net/netip"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Block says where a block of egress IPs is, and how many of its addresses routes name.
@@ -24,7 +24,7 @@ func AppendBlock(all []Block, cidr netip.Prefix, vip netip.Addr, holder string, 
 }
 
 // Blocks returns the blocks of a gateway's VIPs.
-func Blocks(s host.Status) (all []Block) {
+func Blocks(s status.Status) (all []Block) {
 	for _, v := range s.VIPs {
 		all = AppendBlock(all, v.Block, v.Addr, v.Holder, v.BlockUsed)
 	}

@@ -8,8 +8,9 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Fault is a problem or a finding, ready for display.
@@ -32,7 +33,7 @@ func Tag(reason string) string {
 }
 
 // Faults returns everything that is wrong according to one program's status.
-func Faults(s host.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }
+func Faults(s status.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }
 
 // Problems converts problems.
 func Problems(problems []cluster.Problem) (faults []Fault) {
@@ -44,10 +45,10 @@ func Problems(problems []cluster.Problem) (faults []Fault) {
 
 // Findings runs the doctor's checks on the programs' statuses, and returns the errors and warnings. It leaves out the
 // programs' own Problems, and the checks that need to examine a host.
-func Findings(programs ...host.Status) (faults []Fault) {
+func Findings(programs ...status.Status) (faults []Fault) {
 	var hosts []doctor.Host
 	for _, s := range programs {
-		hosts = append(hosts, host.FactsOfStatus(s))
+		hosts = append(hosts, check.FactsOfStatus(s))
 	}
 	for _, f := range doctor.Examine(hosts, nil).Findings {
 		if f.Severity == doctor.Info {

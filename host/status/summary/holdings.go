@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Holding is what one gateway holds.
@@ -16,7 +16,7 @@ type Holding struct {
 }
 
 // Holders returns the holder of each VIP. An agent knows none.
-func Holders(s host.Status) map[netip.Addr]string {
+func Holders(s status.Status) map[netip.Addr]string {
 	if s.Program == "agent" {
 		return nil
 	}

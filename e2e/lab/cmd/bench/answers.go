@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // livenessTimeout is that of the chart's liveness probe.
@@ -41,7 +41,7 @@ func (w *world) watchAnswers() (stop func() (answerWaits, error)) {
 	)
 	asking.Go(func() {
 		for more := true; more; more = misjudged == nil && wait(ctx, time.Second) == nil {
-			statuses := make([]host.Status, len(w.Options.GatewayNodes))
+			statuses := make([]status.Status, len(w.Options.GatewayNodes))
 			waits.status = max(waits.status, askAll(w.Options.GatewayNodes, func(i, j int) (err error) {
 				statuses[i], err = w.status(lab.Gateway, j)
 				return err
@@ -85,7 +85,7 @@ func (w *world) live(j int) error {
 
 // misjudgesOverload returns an error if all gateways have barred themselves, or if one takes another for a foreign
 // program. The status of a gateway that has not answered is empty.
-func misjudgesOverload(statuses []host.Status) error {
+func misjudgesOverload(statuses []status.Status) error {
 	var barred []string
 	for i, status := range statuses {
 		if slices.ContainsFunc(slices.Concat(status.Problems, status.Notes), func(p cluster.Problem) bool { return string(p.Reason) == string(gossip.OtherProtocol) }) {

@@ -5,13 +5,12 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAGatewayThatDoesNotAnswerIsAResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		statuses := make([]host.Status, 3)
+		statuses := make([]status.Status, 3)
 		took := askAll([]int{1, 2, 3}, func(i, node int) error {
 			if node == 2 {
 				return errors.New("no answer")

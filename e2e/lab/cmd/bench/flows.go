@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 const (
@@ -228,7 +228,7 @@ func (c *crowd) usage() (u usage, err error) {
 }
 
 // refusedBy counts what kernels did not take: a full table spoils the figures.
-func refusedBy(s host.Status) (n uint64) {
+func refusedBy(s status.Status) (n uint64) {
 	for _, v := range s.VIPs {
 		if v.Replication != nil {
 			n += v.Replication.Refused

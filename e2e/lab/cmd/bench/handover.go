@@ -11,7 +11,8 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
-	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/server"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // handed is what moving a VIP did to the traffic of a pod of every node.
@@ -210,13 +211,13 @@ func (w *world) tidy(ctx context.Context) error {
 }
 
 // handOver asks as the command does, without a program that starts on the clients' processors.
-func (w *world) handOver(ctx context.Context, holder int) (done host.Handover, err error) {
+func (w *world) handOver(ctx context.Context, holder int) (done status.Handover, err error) {
 	to := url.URL{Scheme: "http", Host: lab.GatewayHTTP, Path: "/handover", RawQuery: url.Values{"vip": {w.Options.VIPs[0].String()}}.Encode()}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), nil)
 	if err != nil {
 		return done, err
 	}
-	req.Header.Set(host.HandoverHeader, "1")
+	req.Header.Set(server.HandoverHeader, "1")
 	code, body, err := w.Ask(lab.NodeName(holder), req)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("%d %s", code, body)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -136,7 +135,7 @@ func (w *world) ready(role lab.Role, j int) func() error {
 	}
 }
 
-func (w *world) status(role lab.Role, j int) (s host.Status, err error) {
+func (w *world) status(role lab.Role, j int) (s status.Status, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	_, body, err := w.Get(ctx, role, j, "/status")

@@ -1,0 +1,89 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// Applied records the results of applying the view to the kernel.
+type Applied struct {
+	observe func(took time.Duration, err error)
+	first   chan struct{}
+
+	mu   sync.Mutex
+	last status.Apply
+	// harm has the last run's error for each family that it concerns. finished is true if that run did all of its steps.
+	harm     FamilyErrors
+	finished bool
+}
+
+// NewApplied returns an empty record. It passes the duration and the result of each apply to observe.
+func NewApplied(observe func(took time.Duration, err error)) *Applied {
+	never := errors.New("no rules have been applied yet: no cluster state has been loaded from --source")
+	return &Applied{observe: observe, first: make(chan struct{}), harm: FamilyErrors{Four: never, Six: never}}
+}
+
+// First returns a channel that is closed when the first run has done all of its steps.
+func (a *Applied) First() <-chan struct{} { return a.first }
+
+// Run calls apply once and records the result. An apply has done all of its steps if it returns nil, or FamilyErrors that
+// are not wrapped. first reports whether this is the first run that did.
+func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (first bool, err error) {
+	begin := time.Now()
+	err = apply(ctx)
+	took := time.Since(begin)
+	a.observe(took, err)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.last.At, a.last.Seconds, a.last.Error = begin, took.Seconds(), ""
+	if err != nil {
+		a.last.Errors++
+		a.last.Error = err.Error()
+	}
+	a.harm, a.finished = err.(FamilyErrors) //nolint:errorlint // an error that wraps them has stopped the apply
+	if a.finished = a.finished || err == nil; !a.finished {
+		a.harm = FamilyErrors{Four: err, Six: err}
+		return false, err
+	}
+	if first = !a.last.Done; first {
+		close(a.first)
+	}
+	a.last.Done = true
+	return first, err
+}
+
+// Last returns the result of the last run.
+func (a *Applied) Last() status.Apply {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.last
+}
+
+// Ready returns an error before the first run, and whenever the last run had any error.
+func (a *Applied) Ready() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.finished {
+		return a.harm.Err()
+	}
+	return a.harm.Four
+}
+
+// Finished reports whether the last run has done all of its steps, perhaps with an error of one family.
+func (a *Applied) Finished() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.finished
+}
+
+// Harm is Ready for the traffic of one address family.
+func (a *Applied) Harm(v6 bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.harm.Of(v6)
+}

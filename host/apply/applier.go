@@ -1,0 +1,136 @@
+//go:build linux
+
+package apply
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/portowner"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// Wanted is what a program wants in the kernel for one address family.
+type Wanted struct {
+	Tunnel tunnel.Plan
+	Table  netfilter.Table
+	// NoTunnel means that the table only drops packets. The host then needs no tunnel end of this family.
+	NoTunnel bool
+}
+
+// Families is the wanted state for IPv4 and for IPv6. A nil field means that nothing of that family is wanted.
+type Families struct{ Four, Six *Wanted }
+
+// Of returns the wanted state for the address's family, or the zero value if there is none.
+func (f Families) Of(a netip.Addr) (w Wanted) {
+	switch {
+	case a.Is6() && f.Six != nil:
+		return *f.Six
+	case !a.Is6() && f.Four != nil:
+		return *f.Four
+	}
+	return w
+}
+
+// Applier applies the wanted state to the kernel. A failure in one address family does not affect the other.
+type Applier struct {
+	Tunnel *vxlan.Applier
+	Filter *Filter
+	Port   uint16      // of the tunnel
+	Tables tunnel.Plan // gives the range of routing tables that the program owns
+
+	removed map[bool]bool // by family (true: IPv6), whether all our state has been removed
+}
+
+// ApplyResult is the result of Applier.Apply.
+type ApplyResult struct {
+	Errors FamilyErrors
+	// Written and Rejected say, by family (true: IPv6), whether the kernel has taken the wanted rules. Written rules drop
+	// what cannot enter the tunnel, whatever else has failed.
+	Written, Rejected map[bool]bool
+	// Open is true if a family has neither its rules nor a substitute, so that selected pods may use the node's IP.
+	Open bool
+}
+
+// Stops reports whether the steps that rely on the rules must wait: they would serve no family, or let packets leak.
+func (c ApplyResult) Stops() bool { return c.Open || (len(c.Rejected) > 0 && len(c.Written) == 0) }
+
+// Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
+// including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place.
+func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) ApplyResult {
+	if c.removed == nil {
+		c.removed = map[bool]bool{}
+		c.guardNewDevice(ctx, f)
+	}
+	result := ApplyResult{Written: map[bool]bool{}, Rejected: map[bool]bool{}}
+	for _, v6 := range []bool{false, true} {
+		w := f.Four
+		if v6 {
+			w = f.Six
+		}
+		switch {
+		case w != nil:
+			c.removed[v6] = false
+			result.Errors.Add(v6, c.apply(ctx, *w, &result, applied))
+		case !c.removed[v6]:
+			err := c.remove(ctx, v6)
+			c.removed[v6] = err == nil
+			result.Errors.Add(v6, err)
+		}
+		result.Errors.Add(v6, c.Tunnel.Repair(ctx, v6))
+	}
+	return result
+}
+
+// guardNewDevice writes the rules early if the tunnel device does not exist yet, as after a boot. Without rules, the host
+// would forward whatever other nodes tunnel to it, with its own IP as the source.
+func (c *Applier) guardNewDevice(ctx context.Context, f Families) {
+	if c.Tunnel.HasDevice() {
+		return
+	}
+	for _, w := range []*Wanted{f.Four, f.Six} {
+		if w != nil {
+			_ = c.Filter.applier.Apply(ctx, w.Table) // applyRules tries again, and handles a rejection
+			reconcile.Progress(ctx)
+		}
+	}
+}
+
+// apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel
+// failed, because they also keep packets from leaving any other way.
+func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, applied func(v6 bool)) error {
+	if w.NoTunnel {
+		return errors.Join(c.applyRules(ctx, w.Table, result), c.removeTunnel(ctx, w.Table.IPv6))
+	}
+	way := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
+	reconcile.Progress(ctx)
+	rules := c.applyRules(ctx, w.Table, result)
+	reconcile.Progress(ctx)
+	if rules == nil && applied != nil && !errors.Is(way, vxlan.ErrNoIPv6) {
+		applied(w.Table.IPv6)
+	}
+	return errors.Join(way, rules)
+}
+
+func (c *Applier) applyRules(ctx context.Context, table netfilter.Table, result *ApplyResult) error {
+	err := c.Filter.Apply(ctx, c.Tunnel, table)
+	if rejected := (rejection{}); errors.As(err, &rejected) {
+		result.Rejected[table.IPv6] = true
+		result.Open = result.Open || rejected.open
+	} else {
+		result.Written[table.IPv6] = true
+	}
+	return err
+}
+
+func (c *Applier) remove(ctx context.Context, v6 bool) error {
+	return errors.Join(c.Filter.Remove(ctx, c.Tunnel, v6), c.removeTunnel(ctx, v6))
+}
+
+func (c *Applier) removeTunnel(ctx context.Context, v6 bool) error {
+	return c.Tunnel.Remove(ctx, tunnel.Plan{IPv6: v6, FirstTable: c.Tables.FirstTable, LastTable: c.Tables.LastTable})
+}

@@ -1,0 +1,203 @@
+//go:build linux
+
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// NFTables is the name of the packet filter in the status and the metrics.
+const NFTables = "nftables"
+
+// Filter is the host's packet filter, for one table of ours.
+type Filter struct {
+	table      string
+	applier    *nft.Applier
+	guard      *nft.Applier // keeps steer.Guard; nil if the table needs none
+	log        *slog.Logger
+	noFallback map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
+	wall       *firewall
+}
+
+// OpenFilter opens the packet filter. names is the VIPs' port for the list of names.
+func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
+	applier, err := nft.New(log)
+	if err != nil {
+		return nil, err
+	}
+	applier.Own()
+	var guard *nft.Applier
+	if table == steer.TableName {
+		guard = applier.Transient()
+	}
+	return &Filter{
+		table: table, applier: applier, guard: guard, log: log, noFallback: map[bool]bool{},
+		wall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, Names: names}, applier, log),
+	}, nil
+}
+
+// Apply makes the kernel equal to the table. If the kernel refuses all tables, routes applies the block.
+func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
+	if err := f.applier.Apply(ctx, table); err != nil {
+		return f.failClosed(ctx, routes, table, err)
+	}
+	f.wall.want(table)
+	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
+}
+
+// applyGuard makes the guard follow the table. The node steers without a guard too, but an outdated one drops too much.
+func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
+	if f.guard == nil {
+		return nil
+	}
+	if err := f.guard.Apply(ctx, steer.Guard(table, f.wall.accepts.Tunnel)); err != nil {
+		f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
+		return f.removeGuard(ctx, table.IPv6)
+	}
+	return nil
+}
+
+func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
+	if f.guard == nil {
+		return nil
+	}
+	return f.guard.Remove(ctx, steer.GuardName, v6)
+}
+
+// rejection is the error of a table that the kernel has not taken.
+type rejection struct {
+	error
+	open bool // the table is the agent's, and nothing replaces it
+}
+
+func (r rejection) Unwrap() error { return r.error }
+
+// failClosed keeps selected pods from using the node's IP while the kernel refuses the agent's table. It returns the
+// refusal, with its consequence for the pods.
+func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, refusal error) error {
+	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
+		return rejection{refusal, f.table == steer.TableName}
+	}
+	f.noFallback[table.IPv6] = false
+	consequence, closed := f.block(ctx, routes, table) // first, because the probes of Explain take time
+	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
+}
+
+// block installs the best substitute for the agent's table that the kernel takes, and says what that means for pods.
+func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
+	cfg := f.wall.accepts.Tunnel
+	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
+		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil)) // if the routes stay, they only block more
+		return "selected pods' connections that are not steered yet are rejected", true
+	}
+	sources, destinations := steer.Blocked(table)
+	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, sources, destinations)); err != nil {
+		return "selected pods may use the node's IP as their source: " + err.Error(), false
+	}
+	return "the routes' destinations are blocked by prohibit routes", true
+}
+
+// Explain adds to an error of nftables the kernel options that are missing, if that may be its cause.
+func (f *Filter) Explain(ctx context.Context, err error) error {
+	if !wire.Unsupported(err) || errors.Is(err, wire.ErrNoNFTables) {
+		return err
+	}
+	if missing := f.Missing(ctx); len(missing) > 0 {
+		return fmt.Errorf("%w: the kernel lacks %s", err, strings.Join(missing, ", "))
+	}
+	return err
+}
+
+// removeFallback removes what failClosed installed, also in an earlier process.
+func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
+	if f.table != steer.TableName || f.noFallback[v6] {
+		return nil
+	}
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.wall.accepts.Tunnel, v6, nil, nil)))
+	f.noFallback[v6] = err == nil
+	return err
+}
+
+// Remove takes one address family's table out of the kernel.
+func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
+	f.wall.want(netfilter.Table{IPv6: v6})
+	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
+}
+
+// Run keeps the host's own firewall from dropping what the table lets through, until the
+// context ends. The rules stay, as the table does.
+func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx) }
+
+// AcceptPort has Run also keep the accept rules for a port. Call it before Run.
+func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
+
+// SpareCounters says whether the host has no traffic whose drops could be counted. The counters' table, which every packet
+// of the host passes, is then not created.
+func (f *Filter) SpareCounters(spare bool) {
+	if f.wall.spared.Swap(spare) && !spare {
+		f.wall.loop.Kick()
+	}
+}
+
+// Stuck returns an error while Run is stuck.
+func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
+
+// Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If whole is true,
+// it returns only the cases in which no packet gets through.
+func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
+	return f.wall.dropped(ctx, whole)
+}
+
+// Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
+func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
+
+// Count reads the counters around the host's firewall, sooner than Run would.
+func (f *Filter) Count(ctx context.Context) { f.wall.count(ctx) }
+
+// Outages returns the outages that the host's firewall causes, also those of single routes among the given ones.
+func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
+	return f.wall.outages(routes)
+}
+
+// Notes returns the drops of the node's own pods' packets, which may be intended.
+func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
+
+// Pending returns the differences between the kernel and the table, with its accept rules.
+func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
+	found, err := f.applier.Pending(ctx, table, about)
+	return append(found, f.wall.pending(ctx, table.IPv6)...), err
+}
+
+// Missing returns the features that the rules need and the kernel lacks. It ignores a failure to probe, because Apply
+// then fails too.
+func (f *Filter) Missing(ctx context.Context) []string {
+	missing, _ := f.applier.Missing(ctx)
+	return missing
+}
+
+// Absent reports whether the kernel is known to lack the table.
+func (f *Filter) Absent(ctx context.Context) bool {
+	counters, err := f.Counters(ctx)
+	return err == nil && len(counters) == 0
+}
+
+// Counters returns the table's counters by name.
+func (f *Filter) Counters(ctx context.Context) (map[string]netfilter.Counts, error) {
+	return f.applier.Counters(ctx, f.table)
+}

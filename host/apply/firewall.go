@@ -1,0 +1,349 @@
+//go:build linux
+
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
+const firewallEvery = 5 * time.Second
+
+// firewall keeps our accept rules in the host's own firewall, and counts what that firewall drops, for one table of
+// ours.
+type firewall struct {
+	accepts hostfirewall.Accepts
+	port    hostfirewall.Port // the segment's, if any
+	applier *nft.Applier
+	log     *slog.Logger
+	loop    *reconcile.Loop
+	spared  atomic.Bool // see Filter.SpareCounters
+	// hasCounted has the families in which the loop has needed the shared table. The loop then keeps that table for good:
+	// the host's other program may need it, and only its owner can change its form.
+	hasCounted map[bool]bool
+
+	mu     sync.Mutex
+	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
+	vips   map[bool][]netip.Addr // by family
+	inlets map[bool][]string     // by family
+	losses map[bool]*losses      // by family
+}
+
+// losses are those of one address family.
+type losses struct {
+	of [len(lossHooks)]loss
+	// The counters of the program's table: now, and when a packet of a gateway's zone last passed.
+	counts, whenPassed map[string]netfilter.Counts
+	// arrived is snat.Arrived when a tunnel packet last passed.
+	arrived netfilter.Counts
+}
+
+// The kinds of packet whose losses are counted.
+const (
+	forwarded = iota
+	inZone    // those of forwarded that a gateway carries for a VIP
+	fromPods  // those of inZone that come out of the tunnel
+	received  // this and sent are the tunnel's outer packets
+	sent
+)
+
+// lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
+var lossHooks = [...]netfilter.Hook{
+	forwarded: netfilter.ForwardFilter, inZone: netfilter.ForwardFilter, fromPods: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter,
+}
+
+func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
+	w := &firewall{
+		accepts: accepts, applier: applier, log: log, hasCounted: map[bool]bool{},
+		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
+	}
+	w.loop = reconcile.New("firewall", log, w.keep)
+	w.loop.Resync = firewallEvery
+	w.loop.Retry = firewallEvery
+	w.loop.Failure = "cannot add accept rules: the host's firewall may drop the traffic of selected pods"
+	w.loop.FailureLevel = slog.LevelWarn
+	return w
+}
+
+// want notes whether the table can let any connection through, and asks for a run if that or the VIPs changed.
+func (w *firewall) want(table netfilter.Table) {
+	some := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
+		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) }) // a partner may call any pod
+	w.mu.Lock()
+	before, known := w.needed[table.IPv6]
+	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
+	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = some, table.VIPs, table.Inlets
+	w.mu.Unlock()
+	if !same {
+		w.loop.Kick()
+	}
+}
+
+func setsConnMark(r netfilter.Rule) bool {
+	_, is := r.Action.(netfilter.SetConnMark)
+	return is
+}
+
+func (w *firewall) keep(ctx context.Context) error {
+	w.mu.Lock()
+	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
+	w.mu.Unlock()
+	var failure error
+	if w.port.Number != 0 {
+		failure = w.port.Keep(ctx)
+	}
+	for ipv6, some := range needed {
+		accepts := w.accepts
+		accepts.Inlets = inlets[ipv6]
+		err := accepts.Keep(ctx, ipv6, some, vips[ipv6]...)
+		w.hasCounted[ipv6] = w.hasCounted[ipv6] || (some && !w.spared.Load())
+		if w.hasCounted[ipv6] {
+			err = errors.Join(err, w.keepCounting(ctx, ipv6))
+		}
+		switch {
+		case err != nil:
+			failure = err
+		case ipv6 && !some && !w.hasCounted[ipv6]: // most hosts never have any of it
+			w.forget(ipv6)
+		}
+	}
+	w.count(ctx)
+	return failure
+}
+
+func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
+	err := w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6))
+	if errors.Is(err, nft.ErrNotPermitted) { // the host's other program owns the table, and keeps it
+		return nil
+	}
+	return err
+}
+
+// pending returns what the kernel lacks of a family's accept rules and their counters. While they cannot be added, only
+// problems reports them: the host's own rules may well accept the traffic.
+func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pending) {
+	if w.loop.Err() != nil {
+		return nil
+	}
+	if w.port.Number != 0 {
+		found = w.port.Pending(ctx)
+	}
+	w.mu.Lock()
+	needed := w.needed[ipv6]
+	vips := w.vips[ipv6]
+	accepts := w.accepts
+	accepts.Inlets = w.inlets[ipv6]
+	w.mu.Unlock()
+	if !needed {
+		return found
+	}
+	found = append(found, accepts.Pending(ctx, ipv6, vips...)...)
+	if w.spared.Load() {
+		return found
+	}
+	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	return append(found, counters...)
+}
+
+// forget stops checking a family that needs no accept rules.
+func (w *firewall) forget(ipv6 bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.needed[ipv6] {
+		delete(w.needed, ipv6)
+	}
+}
+
+func (w *firewall) problems() []cluster.Problem {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var problems []cluster.Problem
+	if err := w.loop.Err(); err != nil {
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: err.Error() + ": will retry"})
+	}
+	if w.needed[true] {
+		problems = append(problems, w.reversePathProblems()...)
+	}
+	for _, d := range w.blame(func(l *losses, of int) bool {
+		return of != forwarded && l.of[of].whole() && (of != fromPods || !l.of[inZone].whole()) && (of != received || w.fromNodes(l))
+	}) {
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.harm()})
+	}
+	return problems
+}
+
+// fromNodes reports whether the dropped tunnel packets include those of nodes. An agent drops a stranger's packets itself.
+func (w *firewall) fromNodes(l *losses) bool {
+	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
+}
+
+// harm returns the harm of a firewall that lets nothing through. It spares an address family whose packets still pass.
+func (w *firewall) harm() cluster.Harm {
+	for ipv6, l := range w.losses {
+		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
+		if passes && !l.of[inZone].blocked() && !l.of[fromPods].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
+			return cluster.Firewall.OfFamily(!ipv6)
+		}
+	}
+	return cluster.Firewall.OfAll()
+}
+
+// outages returns the address families whose tunnel packets are all dropped, and those of the routes whose forwarded
+// packets are. A firewall may deny one route's destinations while the other routes are idle.
+func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Outage) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for ipv6, l := range w.losses {
+		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
+		switch {
+		case (l.of[received].stopped() && w.fromNodes(l)) || l.of[sent].stopped():
+			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageLasts
+			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
+			outages = append(outages, o)
+		case l.of[inZone].steady(time.Now()):
+			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
+			for _, r := range routes {
+				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.whenPassed[counter] {
+					o.Route = r.Name
+					outages = append(outages, o)
+				}
+			}
+		}
+	}
+	return outages
+}
+
+// notes reports that no packet of the node's own pods is forwarded. A firewall looks like that, but so does a
+// NetworkPolicy while only denied pods send.
+func (w *firewall) notes() (notes []cluster.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range w.blame(func(l *losses, of int) bool { return of == forwarded && l.of[of].whole() }) {
+		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
+	}
+	return notes
+}
+
+// reversePathProblems reports firewalld's default filter for IPv6. It drops at prerouting, where nothing is counted.
+func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
+	chains, err := nft.StrictReversePath()
+	if err != nil {
+		w.log.Warn("the host's firewall cannot be read", "error", err)
+	}
+	for _, chain := range chains {
+		problems = append(problems, cluster.Problem{
+			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true).Totally(),
+			Message: "a strict reverse-path filter drops the packets of IPv6 VIPs, in " + chain +
+				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, if firewalld does not know loose) and restart firewalld",
+		})
+	}
+	return problems
+}
+
+// count reads the counters and updates the losses.
+func (w *firewall) count(ctx context.Context) {
+	w.mu.Lock() // also for the readings, because an older one must not follow a newer one
+	defer w.mu.Unlock()
+	for ipv6, l := range w.losses {
+		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, ipv6)
+		if err == nil && len(counts) > 0 {
+			l.counts, err = w.applier.CountersOf(ctx, w.accepts.Table, ipv6)
+		}
+		if err != nil {
+			continue // the status reports it
+		}
+		now := time.Now()
+		for of, hook := range lossHooks {
+			lost, passed := hostfirewall.Lost(counts, hook)
+			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
+				lost, passed = hostfirewall.Lost(l.counts, hook)
+			}
+			if of == fromPods {
+				lost, passed = hostfirewall.LostFromPods(l.counts)
+			}
+			one := &l.of[of]
+			one.record(lost, passed, now)
+			// A NetworkPolicy can drop forwarded packets for ever, which must not cost a listing of all rules each time.
+			if of != forwarded && one.needsReview(now) {
+				if rules, err := nft.Digest(hook, ipv6); err == nil {
+					one.review(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
+				}
+			}
+		}
+		if !l.of[received].blocked() {
+			l.arrived = l.counts[snat.Arrived]
+		}
+		if !l.of[inZone].blocked() {
+			l.whenPassed = l.counts
+		}
+	}
+}
+
+// forwardKind returns the kind of forwarded packets that describes their drops best.
+func (l *losses) forwardKind() int {
+	for _, of := range []int{inZone, fromPods} {
+		if l.of[of].whole() {
+			return of
+		}
+	}
+	return forwarded
+}
+
+// dropped returns the recent losses, with the chains that may have caused them.
+func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Dropped) {
+	w.count(ctx)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.blame(func(all *losses, of int) bool {
+		l := &all.of[of]
+		if of <= fromPods && of != all.forwardKind() {
+			return false // all three count the same drops
+		}
+		return l.total != l.baseline && (!whole || l.whole())
+	})
+}
+
+// blame returns the losses that meant selects, with the chains that may have caused them. The caller holds w.mu.
+func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
+	for of, hook := range lossHooks {
+		var packets uint64
+		for _, l := range w.losses {
+			if meant(l, of) {
+				packets += l.of[of].total - l.of[of].baseline
+			}
+		}
+		if packets == 0 {
+			continue
+		}
+		chains, err := nft.Droppers(hook)
+		if err != nil {
+			w.log.Warn("the host's firewall cannot be read", "error", err)
+		}
+		if chains = append(chains, hostfirewall.Legacy(hook)...); len(chains) == 0 && err == nil {
+			continue // the rules that dropped them are gone
+		}
+		d := doctor.Dropped{
+			Packets: packets, Tunnelled: of == received || of == sent, MayBePolicy: of == forwarded,
+			Device: w.accepts.Tunnel.Device, Port: w.accepts.Tunnel.Port, Chains: chains,
+		}
+		found = append(found, d)
+	}
+	return found
+}

@@ -1,0 +1,99 @@
+//go:build linux
+
+package apply
+
+import "time"
+
+// loss tracks how many packets of one kind other programs' rules drop, and since when.
+type loss struct {
+	total, baseline uint64    // drops up to baseline are no longer reported
+	first, last     time.Time // times of the first and last reported drop
+	known           bool
+	passed          uint64 // packets that were not dropped
+	lastPassed      time.Time
+	blockedSince    time.Time // the first drop at or after lastPassed
+	steadySince     time.Time // the first drop after a pause of steadyPause
+	// Digests of the host's rules: at the last review, and those that dropped the packets. 0 means unknown.
+	rules, guilty uint64
+}
+
+// lossGrace is how long a firewall must drop everything before the status reports it. A firewall that drops only some
+// packets may be enforcing a NetworkPolicy.
+const lossGrace = 10 * time.Second
+
+// lasts reports whether the drops go on for longer than a new pod waits for its own rules.
+func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
+
+// whole reports whether the drops last and no packet gets through.
+func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
+
+// lossReportedFor is how long drops are reported after the last one.
+const lossReportedFor = 5 * time.Minute
+
+// record takes a new reading of the counters. They restart from zero when the table is recreated.
+func (l *loss) record(total, passed uint64, now time.Time) {
+	if !l.known || passed != l.passed {
+		l.passed, l.lastPassed = passed, now
+	}
+	switch {
+	case !l.known || total < l.total:
+		l.baseline, l.known = total, true
+	case total > l.total:
+		if l.total == l.baseline || l.last.Before(l.lastPassed) {
+			l.blockedSince = now
+		}
+		if now.Sub(l.last) > steadyPause {
+			l.steadySince = now
+		}
+		if l.last = now; l.total == l.baseline {
+			l.first = now
+		}
+	case now.Sub(l.last) > lossReportedFor:
+		l.baseline = total
+	}
+	l.total = total
+	if total == l.baseline {
+		l.guilty = 0
+	}
+}
+
+// outageGrace is how long a firewall must drop everything before the routes' conditions say so.
+const outageGrace = 3 * time.Second
+
+// stopped reports whether packets were dropped for outageGrace, and none has passed since.
+func (l *loss) stopped() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
+
+// The SYNs of one denied connection come without a longer pause for 7 s (net.ipv4.tcp_syn_linear_timeouts).
+const (
+	steadyPause = 2500 * time.Millisecond
+	steadyFor   = 8500 * time.Millisecond
+)
+
+// steady reports whether packets keep being dropped, and none passes. A firewall may deny some connections on purpose.
+func (l *loss) steady(now time.Time) bool {
+	return l.blocked() && now.Sub(l.last) <= steadyPause && min(l.last.Sub(l.steadySince), l.last.Sub(l.blockedSince)) >= steadyFor
+}
+
+// outageLasts is how long an outage outlasts its last drop. The digest of the rules misses a repair in a set.
+const outageLasts = 30 * time.Second
+
+// blocked reports whether packets were dropped after the last one passed.
+func (l *loss) blocked() bool { return l.total != l.baseline && l.last.After(l.lastPassed) }
+
+// needsReview is false without drops, and while a firewall keeps dropping only some packets.
+func (l *loss) needsReview(now time.Time) bool {
+	return l.total != l.baseline && (l.guilty == 0 || l.blocked() || !l.last.Equal(now))
+}
+
+// review forgets the drops once they have ended and the rules have changed. A former holder gets no packets that would
+// show the repair. rules is the digest of the host's rules after the reading at now.
+func (l *loss) review(rules uint64, now time.Time) {
+	switch dropped := l.last.Equal(now); {
+	case l.guilty == 0, dropped && rules == l.rules: // otherwise, the drops may precede the change
+		l.guilty = rules
+	case !dropped && rules != l.guilty:
+		l.baseline = l.total
+		l.guilty = 0
+	}
+	l.rules = rules
+}

@@ -1,0 +1,48 @@
+//go:build linux
+
+package apply
+
+import (
+	"context"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// Watch calls changed with the name of what was changed whenever another program changes our table. It also has Run
+// restore the accept rules and their counters. It returns when ctx is done.
+func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
+	return f.applier.Watch(ctx, func(t wire.Table) {
+		if t.Name == f.table {
+			changed("table " + t.String())
+		} else {
+			f.wall.loop.Kick()
+		}
+	}, f.table, hostfirewall.CountingName, nft.IPTablesFilter)
+}
+
+// Undone returns the problem that another program keeps changing the object that what names, or nil if what is "".
+func Undone(what string) []cluster.Problem {
+	if what == "" {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.ObjectOf(what), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Rules.OfAll(),
+		Message: "belongs to Sallyport, but other software keeps removing or changing it, so it is restored only every few seconds: stop that software, " +
+			"or configure it to ignore foreign entries (systemd-networkd: ManageForeignRoutingPolicyRules=no and ManageForeignRoutes=no)",
+	}}
+}
+
+// Stuck returns the problem of a program whose Healthy has returned err, or nothing for nil.
+func Stuck(node string, err error) []cluster.Problem {
+	if err == nil {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured,
+		Message: strings.ReplaceAll(err.Error(), "\n", "; ") + ": check this host's kernel log, and restart the process",
+	}}
+}

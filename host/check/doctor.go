@@ -1,0 +1,74 @@
+//go:build linux
+
+package check
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// CollectFacts collects the facts about this host for the doctor. It scans for conflicts again, and probes the kernel again
+// for the features that the rules need.
+func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter, status func(context.Context) status.Status) doctor.Host {
+	conflict.scanAtDefaultPriority(ctx)
+	s := status(ctx)
+	out := FactsOfStatus(s)
+	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
+	for _, n := range s.Notes {
+		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // an agent's have checks of their own
+			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
+			out.Problems = append(out.Problems, n)
+		}
+	}
+	out.Kernel.Missing = filter.Missing(ctx)
+	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 { // the check of the firewall reports these drops
+		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall && p.Field == "" })
+	}
+	return out
+}
+
+const conntrackSysctl = "net/netfilter/nf_conntrack_"
+
+// readKernel reads the kernel's settings that need no privilege. It leaves out what it cannot read.
+func readKernel() doctor.Kernel {
+	k := doctor.Kernel{ARPIgnore: map[string]int{}, Processors: cpuLimit("/proc", "/sys/fs/cgroup")}
+	var name unix.Utsname
+	if unix.Uname(&name) == nil {
+		k.Release = unix.ByteSliceToString(name.Release[:])
+	}
+	readObstacles(&k)
+	counted, err := sysctl.Int(conntrackSysctl + "acct")
+	k.Uncounted = err == nil && counted == 0
+	told, err := sysctl.Int(conntrackSysctl + "events")
+	k.Unheard = err == nil && told == 0
+	links, _ := net.Interfaces()
+	for _, l := range links {
+		if ignore, err := sysctl.Effective(l.Name, "arp_ignore"); err == nil {
+			k.ARPIgnore[l.Name] = ignore
+		}
+		if l.Name != "kube-ipvs0" {
+			continue
+		}
+		addrs, _ := l.Addrs()
+		for _, a := range addrs {
+			if p, err := netip.ParsePrefix(a.String()); err == nil {
+				k.Bound = append(k.Bound, p.Addr())
+			}
+		}
+	}
+	slices.SortFunc(k.Bound, netip.Addr.Compare)
+	k.Earlier, _ = nft.Earlier()
+	return k
+}

@@ -1,0 +1,18 @@
+package check
+
+import (
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
+func FactsOfStatus(s status.Status) doctor.Host {
+	h := doctor.Host{
+		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
+		Live: s.Live, Viewless: !s.Live && s.ViewAgeSeconds == nil, Apply: s.Apply.Error, Unapplied: !s.Apply.Done,
+	}
+	for _, v := range s.VIPs {
+		h.VIPs = append(h.VIPs, doctor.See(v))
+	}
+	return h
+}

@@ -1,0 +1,35 @@
+//go:build linux
+
+package check
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// LeftBehind returns a problem for each VIP that is on this host although Sallyport did not put it there, such as one
+// left by keepalived or netplan. What this host's pods send by such a VIP never reaches the holder.
+func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) {
+	own, err := h.Own(vips)
+	if err == nil {
+		var left []layer2.Left
+		left, err = h.LeftBehind(vips)
+		for _, l := range left {
+			message := fmt.Sprintf("has the VIP %s, which Sallyport did not add, so the steered traffic of this host's pods ends here: "+
+				"remove it (ip addr del %s/%d dev %s), also from its source, such as keepalived, netplan or a Service's externalIPs; "+
+				"if no route uses the VIP, remove it from the list of VIPs instead", l.Addr, l.Addr, l.Bits, l.Interface)
+			if slices.Contains(own, l.Addr) {
+				message = fmt.Sprintf("has %s as this host's own address, so it cannot be a VIP: choose an unused address on the gateways' layer 2 network", l.Addr)
+			}
+			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(l.Interface), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: message})
+		}
+	}
+	if err != nil {
+		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: "interfaces"}, Reason: cluster.Unreadable, Message: err.Error()})
+	}
+	return problems
+}

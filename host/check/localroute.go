@@ -1,0 +1,41 @@
+//go:build linux
+
+package check
+
+import (
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// LocalRoutes returns a problem for each cloud VIP that other software has made local by a route, as Google's guest
+// agent does on every backend of a load balancer. The host then neither relays the VIP's packets nor reaches its holder.
+func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
+	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Cloud }) {
+		return nil
+	}
+	routes, err := uplink.Routes(unix.RT_TABLE_LOCAL, unix.RTN_LOCAL)
+	if err != nil {
+		return []cluster.Problem{{Object: cluster.Object{Name: "routing table local"}, Reason: cluster.Unreadable, Message: err.Error()}}
+	}
+	for _, v := range vips {
+		for _, r := range routes {
+			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol // a slow claim leaves its early route
+			if !v.Cloud || ofClaim || !r.Dst.Contains(v.Addr) {
+				continue
+			}
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
+				Message: fmt.Sprintf("other software has added the route local %s, so this node cannot reach the holder or relay to it: "+
+					"on Google Cloud, set ip_forwarding = false in /etc/default/instance_configs.cfg and restart the guest agent; then run ip route del table local local %[1]s", r.Dst),
+			})
+		}
+	}
+	return problems
+}

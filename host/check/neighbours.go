@@ -1,0 +1,58 @@
+//go:build linux
+
+package check
+
+import (
+	"encoding/binary"
+	"net"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/cidrs"
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// Neighbours returns the limits of the neighbour tables, and how many of the nodes' addresses are in this host's subnets.
+// It leaves out what it cannot read. It uses netlink, because only the first network namespace has the sysctls.
+func Neighbours(nodes []netip.Addr) (tables []doctor.Neighbours) {
+	const headerSize, thresh3 = 4, 4 // struct ndtmsg and NDTA_THRESH3 (include/uapi/linux/neighbour.h)
+	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE})
+	if err != nil {
+		return nil
+	}
+	defer sock.Close()
+	near := onLink(nodes)
+	var request netlink.Request
+	request.Begin(unix.RTM_GETNEIGHTBL, unix.NLM_F_DUMP, 0)
+	request.Append(make([]byte, headerSize)...)
+	request.End()
+	_ = sock.Ask(&request, func(table []byte) error {
+		return netlink.Attributes(table[headerSize:], func(kind uint16, value []byte) error {
+			if v6 := table[0] == unix.AF_INET6; kind == thresh3 {
+				tables = append(tables, doctor.Neighbours{IPv6: v6, Limit: int(binary.NativeEndian.Uint32(value)), Nodes: near[v6]})
+			}
+			return nil
+		})
+	})
+	return tables
+}
+
+// onLink counts the addresses in this host's subnets, by family (true: IPv6).
+func onLink(addrs []netip.Addr) map[bool]int {
+	var subnets []netip.Prefix
+	own, _ := net.InterfaceAddrs()
+	for _, a := range own {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.IsSingleIP() {
+			subnets = append(subnets, p)
+		}
+	}
+	count := map[bool]int{}
+	for _, a := range addrs {
+		if cidrs.Contain(subnets, a) {
+			count[a.Is6()]++
+		}
+	}
+	return count
+}

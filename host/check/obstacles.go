@@ -1,0 +1,37 @@
+//go:build linux
+
+package check
+
+import (
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads
+// only four short files, so status and trace call it every time.
+func Obstacles(program string, vips []status.VIP) []cluster.Problem {
+	h := doctor.Host{Program: program}
+	for _, v := range vips {
+		h.VIPs = append(h.VIPs, doctor.See(v))
+	}
+	readObstacles(&h.Kernel)
+	return doctor.Obstacles(h)
+}
+
+func readObstacles(k *doctor.Kernel) {
+	k.Connections, _ = sysctl.Int(conntrackSysctl + "count")
+	k.Room, _ = sysctl.Int(conntrackSysctl + "max")
+	four, _ := sysctl.Int("net/ipv4/fwmark_reflect")
+	six, _ := sysctl.Int("net/ipv6/fwmark_reflect")
+	k.Reflected, k.Reflected6 = four == 1, six == 1
+}
+
+// EventProblems reports that conntrack sends no events, which replication needs.
+func EventProblems() []cluster.Problem {
+	if on, err := sysctl.Int(conntrackSysctl + "events"); err != nil || on != 0 {
+		return nil
+	}
+	return []cluster.Problem{doctor.EventsOff()}
+}

@@ -1,0 +1,250 @@
+//go:build linux
+
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/portowner"
+	"github.com/sallyport/sallyport/internal/sysctl"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+	"github.com/sallyport/sallyport/vip/relay"
+)
+
+// PreflightCheck is the name of the doctor's checks that only Preflight runs.
+const PreflightCheck = "preflight"
+
+// arpTimeout is how long Preflight waits for another host to answer for a VIP.
+const arpTimeout = time.Second
+
+// Port is a port that an agent or a gateway will listen on.
+type Port struct {
+	Network string // "tcp" or "udp"
+	Addr    string // as for net.Listen
+	Flag    string // that chooses it
+}
+
+// Planned is the configuration that this host is to get.
+type Planned struct {
+	Tunnel tunnel.Config
+	VIPs   []vip.VIP // none if the host is to run only an agent
+	Zone   uint16    // the gateway's conntrack zone, or 0
+	Ports  []Port
+}
+
+// Preflight checks whether Sallyport would work on this host, before it is installed. It changes no setting, and sends
+// only ARP or NDP probes for the VIPs. An error means that the host could not be examined.
+func Preflight(ctx context.Context, plan Planned, log *slog.Logger) (doctor.Report, error) {
+	filter, err := nft.New(log)
+	if err != nil {
+		return doctor.Report{}, err
+	}
+	tunnels, err := vxlan.New(plan.Tunnel, log)
+	if err != nil {
+		return doctor.Report{}, err
+	}
+	defer tunnels.Close()
+	hasVXLAN, err := tunnels.Supported(ctx)
+	if err != nil {
+		return doctor.Report{}, fmt.Errorf("%w: run --preflight as root, or with the capabilities NET_ADMIN and NET_RAW", err)
+	}
+	p := preflight{agent: doctor.Host{Program: "agent", Live: true}}
+	p.agent.Node, _ = os.Hostname()
+	missing, err := filter.Missing(ctx) // before readKernel, because it loads the modules that have the sysctls
+	if err != nil {
+		return doctor.Report{}, err
+	}
+	conflicts := NewConflicts(plan.Tunnel.Marks, plan.Zone, tunnels, log)
+	conflicts.scan(ctx)
+	p.agent.Problems, p.agent.Kernel = conflicts.Problems(), readKernel()
+	p.agent.Kernel.Missing = missing
+	if !hasVXLAN {
+		p.fail(cluster.Object{Name: "Linux " + p.agent.Kernel.Release}, "has no VXLAN driver", "install the module vxlan, or build the kernel with CONFIG_VXLAN")
+	}
+	p.checkPorts(plan.Ports)
+	p.checkForwarding(plan.VIPs)
+	if err := p.checkVIPs(ctx, plan.VIPs); err != nil {
+		return doctor.Report{}, err
+	}
+	return p.report(plan.VIPs), ctx.Err()
+}
+
+// preflight collects the facts that the doctor's usual checks judge, and the findings of its own checks.
+type preflight struct {
+	agent    doctor.Host
+	findings []doctor.Finding
+}
+
+func (p *preflight) fail(object cluster.Object, found, cure string) {
+	p.findings = append(p.findings, doctor.Finding{Check: PreflightCheck, Severity: doctor.Error, Where: p.agent.Node, Object: object, Found: found, Cure: cure})
+}
+
+func (p *preflight) report(vips []vip.VIP) doctor.Report {
+	hosts := []doctor.Host{p.agent}
+	// The agent's checks need the address families. The gateway gets no VIPs, because it would be blamed for not holding them.
+	hosts[0].VIPs = []doctor.VIP{{Addr: netip.IPv4Unspecified()}}
+	if len(vips) > 0 {
+		gateway := p.agent
+		gateway.Program, gateway.Kernel.Processors = "gateway", 0 // the CPU limit is this command's, not the gateway's
+		hosts, hosts[0].VIPs = append(hosts, gateway), nil
+		for _, v := range vips {
+			hosts[0].VIPs = append(hosts[0].VIPs, doctor.VIP{Addr: v.Addr})
+		}
+	}
+	r := doctor.Examine(hosts, nil)
+	r.Findings, r.Hosts = append(p.findings, r.Findings...), 1
+	if r.Findings == nil {
+		r.Findings = []doctor.Finding{}
+	}
+	return r
+}
+
+func (p *preflight) checkPorts(ports []Port) {
+	flags := map[string]string{} // by network and port number
+	for _, port := range ports {
+		if _, number, err := net.SplitHostPort(port.Addr); err == nil && number != "0" {
+			name := strings.ToUpper(port.Network) + " port " + number
+			if other, used := flags[name]; used && other != port.Flag {
+				p.fail(cluster.Object{Name: port.Flag}, name+" is also that of "+other, "choose different ports")
+			}
+			flags[name] = port.Flag
+		}
+		var socket io.Closer
+		var err error
+		if port.Network == "udp" {
+			socket, err = net.ListenPacket(port.Network, port.Addr)
+		} else {
+			socket, err = net.Listen(port.Network, port.Addr)
+		}
+		if err == nil {
+			socket.Close()
+			continue
+		}
+		if _, number, split := net.SplitHostPort(port.Addr); split == nil {
+			n, _ := net.LookupPort(port.Network, number)
+			err = portowner.PortTaken(err, port.Network, uint16(n))
+		}
+		p.fail(cluster.Object{Name: port.Flag}, err.Error(), "free the port, or choose another; if Sallyport already runs here, use doctor without --preflight")
+	}
+}
+
+func (p *preflight) checkForwarding(vips []vip.VIP) {
+	has := func(v6 bool) bool {
+		return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr.Is6() == v6 })
+	}
+	for _, s := range []struct {
+		sysctl string
+		needed bool
+	}{{"net.ipv4.ip_forward", has(false) || len(vips) == 0}, {"net.ipv6.conf.all.forwarding", has(true)}} {
+		if on, err := sysctl.Int(strings.ReplaceAll(s.sysctl, ".", "/")); s.needed && err == nil && on == 0 {
+			p.fail(cluster.KindSysctl.Named(s.sysctl), "is 0, so this host forwards nothing for its pods", "set it to 1, in /etc/sysctl.d")
+		}
+	}
+}
+
+func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
+	if len(vips) == 0 {
+		return nil
+	}
+	h, err := layer2.Open()
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	interfaces, errInterfaces := h.Interfaces()
+	routers, errRouters := h.Routers()
+	if err := errors.Join(errInterfaces, errRouters); err != nil {
+		return err
+	}
+	p.agent.Problems = append(p.agent.Problems, LeftBehind(h, vip.Addrs(vips))...)
+	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {
+		object := cluster.KindVIP.Named(given.Addr.String())
+		v, err := vip.Resolve(given, interfaces)
+		if err = errors.Join(err, h.Speaks(given), given.CheckBlock(interfaces, routers)); err != nil {
+			p.fail(object, err.Error(), "")
+			continue
+		}
+		if i := slices.IndexFunc(v.Addrs(), func(a netip.Addr) bool { return slices.Contains(routers, a) }); i >= 0 {
+			p.fail(object, v.Addrs()[i].String()+" is this host's router", chooseAnother)
+			continue
+		}
+		if v.Routed {
+			p.checkRouted(v)
+		} else if err := p.checkSegment(ctx, h, v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+const chooseAnother = "choose an unused address on the gateways' layer 2 network, outside the DHCP range"
+
+// checkRouted checks that the host can relay a routed VIP. No probe can tell whether such an address is free.
+func (p *preflight) checkRouted(v vip.VIP) {
+	object := cluster.KindVIP.Named(v.Addr.String())
+	if _, _, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink); !found {
+		p.fail(object, "this host has no uplink for it", "give the host a default route, or name the uplink as in "+v.Addr.String()+"@eth0,routed")
+	}
+	if err := relay.Probe(v); err != nil {
+		p.fail(object, err.Error(), "use a kernel that has these options")
+	}
+}
+
+// checkSegment checks the interfaces of a resolved VIP, and that no other host answers for it.
+func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP) error {
+	interfaceAddrs, err := h.InterfaceAddrs(v)
+	if err != nil {
+		return err
+	}
+	for i, interfaceAddr := range interfaceAddrs {
+		link, err := net.InterfaceByIndex(interfaceAddr.Index)
+		if err != nil {
+			return fmt.Errorf("read interface %s: %w", interfaceAddr.Interface, err)
+		}
+		object := cluster.KindInterface.Named(interfaceAddr.Interface)
+		if link.Flags&net.FlagRunning == 0 {
+			p.fail(object, "is down, or has no carrier", "bring it up")
+			return nil
+		}
+		// The tunnel ends at the first end, and must leave IPv6 packets in it their minimum MTU.
+		needed := 1280
+		if interfaceAddr.Addr.Is6() {
+			needed += tunnel.OverheadIPv6
+		}
+		if i == 0 && link.MTU < needed {
+			p.fail(object, fmt.Sprintf("has an MTU of %d, too small for the tunnel", link.MTU), fmt.Sprintf("raise it to %d or more", needed))
+		}
+	}
+	setting, err := h.Mute(v)
+	if err != nil {
+		return err
+	}
+	if name, value, muted := strings.Cut(setting, " "); muted {
+		p.agent.Problems = append(p.agent.Problems, cluster.Problem{Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.Mute(value, v.Addr)})
+	}
+	other, taken, err := h.Probe(ctx, v, arpTimeout)
+	if taken {
+		p.fail(cluster.KindVIP.Named(v.Addr.String()), fmt.Sprintf("is in use: %s answers for %s on %s", other.MAC, other.Addr, other.Interface),
+			chooseAnother+"; if you are adding a gateway, this may be the VIP's holder")
+	}
+	return err
+}

@@ -1,0 +1,156 @@
+//go:build linux
+
+package check
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/trace"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// Kernel is what a trace reads of this host.
+type Kernel struct {
+	Filter *apply.Filter
+	Tunnel *vxlan.Applier
+	Zone   uint16 // of connection tracking
+
+	Want apply.Wanted // what the kernel should have
+}
+
+// Endpoint returns the address to which a Service translates this host's connections to the packet's destination. It
+// returns the zero AddrPort if conntrack has no such translated connection.
+func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
+	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		o, r := e.Original, e.Reply
+		if e.Zone == 0 && o.Dst == packet.Dst && o.DstPort == packet.Port && o.Protocol == uint8(packet.Protocol) && (r.Src != o.Dst || r.SrcPort != o.DstPort) {
+			to = netip.AddrPortFrom(r.Src, r.SrcPort)
+		}
+		return false
+	})
+	return to
+}
+
+// sampleSize is enough connections to see how a pod's connections fare.
+const sampleSize = 5
+
+// Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about,
+// and looks up the route to the address way for a packet with the mark.
+func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, way netip.Addr, mark uint32) {
+	note := func(err error) {
+		if err != nil {
+			c.Errors = append(c.Errors, err.Error())
+		}
+	}
+	var err error
+	c.Filter, err = k.Filter.Pending(ctx, k.Want.Table, about)
+	note(err)
+	c.Tunnel, err = k.Tunnel.Pending(k.Want.Tunnel, c.View.Addr)
+	note(err)
+	for _, p := range k.Tunnel.Check() {
+		c.Settings = append(c.Settings, p.Object.String()+" "+p.Message)
+	}
+	if c.Way, err = k.Tunnel.Lookup(way, mark); err != nil {
+		c.NoWay = err.Error()
+	}
+	answered := map[netip.Addr]bool{}
+	concerns := func(e *conntrack.Entry) bool {
+		o, r := e.Original, e.Reply // the reply tuple has the endpoint if the pod dialled a Service
+		if e.Zone != k.Zone || o.Protocol != uint8(packet.Protocol) || r.SrcPort != packet.Port || !slices.Contains(c.View.Addrs, o.Src) {
+			return false
+		}
+		answered[r.Src] = answered[r.Src] || answerArrived(*e)
+		return o.Src == c.View.Addr && r.Src == packet.Dst
+	}
+	entries, err := settled(ctx, func() ([]conntrack.Entry, error) { return conntrack.Filter{Zone: k.Zone}.Dump(concerns) })
+	note(err)
+	c.Contacted = unansweredFirst(answered)
+	slices.SortFunc(entries, newestFirst)
+	all := make([]trace.Connection, 0, len(entries))
+	for _, e := range entries {
+		all = append(all, trace.Connection{
+			From: netip.AddrPortFrom(e.Original.Src, e.Original.SrcPort), As: netip.AddrPortFrom(e.Reply.Dst, e.Reply.DstPort),
+			Answered: e.Status&conntrack.SeenReply != 0, Mark: e.Mark,
+		})
+	}
+	c.Connections = sampleConnections(all)
+	// If the pod reaches the partner, the dropped packets may be other pods'. Then report only a firewall that drops
+	// everything.
+	for _, d := range k.Filter.Dropped(ctx, slices.ContainsFunc(entries, answerArrived)) {
+		c.Settings = append(c.Settings, doctor.HostFirewall.String()+" "+d.String())
+	}
+}
+
+// answerWithin is how long a connection may wait for its first reply before it counts as unanswered.
+const answerWithin = time.Second
+
+// settled returns the entries of dump, without those that are too young to have an answer. An entry does not have its
+// age, so that takes a second dump.
+func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
+	entries, err := dump()
+	waiting := map[conntrack.Tuple]bool{}
+	for _, e := range entries {
+		if e.Status&conntrack.SeenReply == 0 {
+			waiting[e.Original] = true
+		}
+	}
+	if err != nil || len(waiting) == 0 {
+		return entries, err
+	}
+	reconcile.Pause(ctx, answerWithin)
+	entries, err = dump()
+	return slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return e.Status&conntrack.SeenReply == 0 && !waiting[e.Original] }), err
+}
+
+// mostContacted bounds the answer for a pod that crawls the internet.
+const mostContacted = 1000
+
+func unansweredFirst(answered map[netip.Addr]bool) []netip.Addr {
+	var silent, others []netip.Addr
+	for _, addr := range slices.SortedFunc(maps.Keys(answered), netip.Addr.Compare) {
+		if answered[addr] {
+			others = append(others, addr)
+		} else {
+			silent = append(silent, addr)
+		}
+	}
+	return append(silent, others...)[:min(len(answered), mostContacted)]
+}
+
+// newestFirst orders conntrack entries so that the hosts at both ends of the tunnel sample the same connections of a
+// pod that has many.
+func newestFirst(a, b conntrack.Entry) int {
+	return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(b.Original.SrcPort, a.Original.SrcPort))
+}
+
+// answerArrived reports whether a reply reached the connection's initiator. A reply that this host has seen may still
+// be dropped later, so a TCP connection must also be assured.
+func answerArrived(e conntrack.Entry) bool {
+	return e.Status&conntrack.SeenReply != 0 && (e.Original.Protocol != unix.IPPROTO_TCP || e.Status&conntrack.Assured != 0)
+}
+
+// sampleConnections returns up to sampleSize connections. It takes one of each kind in turn, so that no kind hides
+// another among a busy pod's thousands.
+func sampleConnections(all []trace.Connection) []trace.Connection {
+	count := map[trace.Connection]int{}
+	turn := map[trace.Connection]int{}
+	for _, c := range all {
+		kind := trace.Connection{As: netip.AddrPortFrom(c.As.Addr(), 0), Answered: c.Answered, Mark: c.Mark}
+		turn[c] = count[kind]
+		count[kind]++
+	}
+	slices.SortStableFunc(all, func(a, b trace.Connection) int { return turn[a] - turn[b] })
+	return all[:min(len(all), sampleSize)]
+}

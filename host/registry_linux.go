@@ -1,5 +1,0 @@
-package host
-
-import "github.com/sallyport/sallyport/internal/priority"
-
-func notRealTime(do func()) { priority.NotRealTime(do) }

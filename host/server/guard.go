@@ -1,0 +1,205 @@
+package server
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/credential"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// guard protects the endpoints that name pods, nodes and problems. It admits clients on this host, and remote clients
+// that present the token. Its value is the path of the token file, or "" if there is none.
+type guard string
+
+// minTokenLength keeps a token from being guessed.
+const minTokenLength = 16
+
+// mostToken is the size limit of the token file, in bytes.
+const mostToken = 64 << 10
+
+// token reads the token. It is called for every remote request, so that a new token takes effect immediately.
+func (g guard) token() (string, error) {
+	text, err := safefile.Read(string(g), mostToken)
+	if err != nil {
+		return "", fmt.Errorf("--http-token-file: %w", err)
+	}
+	token := credential.Token(string(text))
+	if len(token) < minTokenLength || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", fmt.Errorf("--http-token-file %s: give one line of at least %d characters without spaces: head -c 24 /dev/urandom | base64", g, minTokenLength)
+	}
+	return token, nil
+}
+
+// ReadToken returns the token in a file of --http-token-file.
+func ReadToken(file string) (string, error) { return guard(file).token() }
+
+// check returns an error if a token file is configured but has no valid token.
+func (g guard) check() error {
+	if g == "" {
+		return nil
+	}
+	_, err := g.token()
+	return err
+}
+
+// TokenProblems returns a problem if the file no longer has a valid token. An empty file name is no problem.
+func TokenProblems(file string) []cluster.Problem {
+	err := guard(file).check()
+	if err == nil {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.Object{Name: "HTTP endpoint"}, Reason: cluster.Unreadable,
+		Message: err.Error() + ": restore the file; until then, other hosts cannot read the paths that show pod names",
+	}}
+}
+
+// Reasons for refusing a request.
+var (
+	errNoToken = errors.New("this path shows pods and partners, so only its own host may read it: use kubectl sallyport or --http ssh://HOST, or give both sides --http-token-file")
+	errUnread  = errors.New("the gateway cannot read --http-token-file, so it rejects requests from other hosts: run sallyport status on its host for the cause")
+	errToken   = errors.New("give the token of --http-token-file: Authorization: Bearer TOKEN")
+	errName    = errors.New("use an IP address or localhost in the URL, or give the token of --http-token-file: other hostnames are rejected to prevent DNS rebinding")
+	errSite    = errors.New("cross-site requests are not allowed")
+)
+
+// admit returns an error if the request must be refused.
+func (g guard) admit(r *http.Request) error {
+	if fromThisHost(r) {
+		switch {
+		// A browser on this host also runs other sites' scripts. They must not read this endpoint through a name of
+		// theirs that resolves to loopback (DNS rebinding).
+		case !byAddress(r.Host) && g.checkToken(r) != nil:
+			return errName
+		case r.Header.Get("Sec-Fetch-Site") == "cross-site":
+			return errSite
+		}
+		return nil
+	}
+	if g == "" {
+		return errNoToken
+	}
+	return g.checkToken(r)
+}
+
+// checkToken returns an error unless the request carries the token.
+func (g guard) checkToken(r *http.Request) error {
+	if g == "" {
+		return errToken
+	}
+	want, err := g.token()
+	if err != nil {
+		return errUnread // err would reveal the file's path
+	}
+	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want)) // equal lengths hide the token's length
+	if !ok || subtle.ConstantTimeCompare(a[:], b[:]) != 1 {
+		return errToken
+	}
+	return nil
+}
+
+// errPage refuses a request that a web page may have made a browser send.
+var errPage = errors.New("a change must be requested from the gateway's own host, by IP address, and not from a browser: run sallyport handover or sallyport alone there")
+
+// localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request
+// must come from a program on this host, not from a web page. Browsers send the page's origin with every POST, and
+// another site's page may rebind its own name to this host.
+func localProgramOnly(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !fromThisHost(r) || !byAddress(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
+			http.Error(w, errPage.Error(), http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}
+}
+
+// refuseRebinding refuses a client on this host that uses a foreign host name. It admits remote clients, because the
+// endpoints behind it name no pod.
+func refuseRebinding(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if fromThisHost(r) && !byAddress(r.Host) {
+			http.Error(w, errName.Error(), http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}
+}
+
+// fromThisHost reports whether a request originates on this host. A request that a local proxy forwards counts as
+// remote.
+func fromThisHost(r *http.Request) bool {
+	return local(r) && r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == "" && r.Header.Get("Via") == ""
+}
+
+// byAddress reports whether a Host header is an IP address, localhost or this host's own name: no other site controls
+// those.
+func byAddress(hostPort string) bool {
+	name, _, err := net.SplitHostPort(hostPort)
+	if err != nil {
+		name = hostPort
+	}
+	if _, err = netip.ParseAddr(strings.Trim(name, "[]")); err == nil || name == "localhost" {
+		return true
+	}
+	own, err := os.Hostname()
+	return err == nil && strings.EqualFold(name, own)
+}
+
+// data serves only the requests that admit accepts.
+func (g guard) data(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch err := g.admit(r); {
+		case err == nil:
+			next.ServeHTTP(w, r)
+		case errors.Is(err, errToken):
+			w.Header().Set("WWW-Authenticate", `Bearer realm="sallyport"`)
+			http.Error(w, err.Error(), http.StatusUnauthorized)
+		default:
+			http.Error(w, err.Error(), http.StatusForbidden)
+		}
+	}
+}
+
+// stream is data for a response that lasts. It ends the request when admit no longer accepts it, as after a change of the token.
+func (g guard) stream(next http.Handler) http.HandlerFunc {
+	return g.data(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithCancel(r.Context())
+		var checking sync.WaitGroup
+		defer checking.Wait()
+		defer cancel()
+		checking.Go(func() {
+			defer cancel()
+			for ctx.Err() == nil && g.admit(r) == nil {
+				reconcile.Pause(ctx, time.Second)
+			}
+		})
+		next.ServeHTTP(w, r.WithContext(ctx))
+	}))
+}
+
+// document serves the page's HTML without a token: the HTML has no data, and prompts for the token when it needs one.
+// Remote clients are refused if no token file is configured.
+func (g guard) document(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !fromThisHost(r) && g == "" {
+			http.Error(w, errNoToken.Error(), http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}
+}

@@ -1,0 +1,53 @@
+package server
+
+import (
+	"net"
+
+	"github.com/sallyport/sallyport/internal/semaphore"
+)
+
+const (
+	// MostConnections limits a listener's concurrent connections from other hosts.
+	MostConnections = 1024
+	// MostOfOneAddress limits those from one address, so that some remain for other hosts.
+	MostOfOneAddress = 128
+)
+
+// limitedListener immediately closes connections above these limits. It does not count connections from this host,
+// because the kubelet's probes must always get through.
+type limitedListener struct {
+	net.Listener
+	places *semaphore.Semaphore
+}
+
+func limitConnections(l net.Listener) net.Listener {
+	return limitedListener{l, semaphore.New(MostConnections, MostOfOneAddress)}
+}
+
+// Accept implements net.Listener.
+func (s limitedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := s.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		from, ok := conn.RemoteAddr().(*net.TCPAddr)
+		if !ok || from.IP.IsLoopback() || from.IP.Equal(conn.LocalAddr().(*net.TCPAddr).IP) {
+			return conn, nil
+		}
+		if leave := s.places.Acquire(from.AddrPort().Addr()); leave != nil {
+			return &countedConn{Conn: conn, leave: leave}, nil
+		}
+		conn.Close()
+	}
+}
+
+type countedConn struct {
+	net.Conn
+	leave func()
+}
+
+func (c *countedConn) Close() error {
+	defer c.leave()
+	return c.Conn.Close()
+}

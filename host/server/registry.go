@@ -1,0 +1,23 @@
+package server
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+)
+
+// NewRegistry returns a registry with the given metrics, and the usual process_* and go_* series.
+func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(own...)
+	registry.MustRegister(yielding{collectors.NewGoCollector()}, yielding{collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})})
+	return registry
+}
+
+// yielding is a collector that never runs in real time. The runtime reads its heap statistics by spinning until no other
+// thread allocates. A real-time thread would keep that thread from the CPU, and the election with it.
+type yielding struct{ prometheus.Collector }
+
+// Collect implements prometheus.Collector.
+func (y yielding) Collect(to chan<- prometheus.Metric) {
+	notRealTime(func() { y.Collector.Collect(to) })
+}

@@ -1,0 +1,10 @@
+package status
+
+// Audit is the state of a gateway's audit log.
+type Audit struct {
+	Lines     uint64 `json:"lines"`     // written
+	Unwritten uint64 `json:"unwritten"` // lines that could not be written to disk
+	Missing   uint64 `json:"missing"`   // connections left out under overload
+	Gaps      uint64 `json:"gaps"`      // how often connections were left out
+	Error     string `json:"error,omitempty"`
+}

@@ -1,0 +1,38 @@
+package status
+
+import "net/netip"
+
+// RouteHealth is what a gateway has seen of whether a route works.
+type RouteHealth struct {
+	// Ready is the status of the route's condition Ready, and Reason its reason. They are "" if another gateway holds the
+	// route's first VIP.
+	Ready  string `json:"ready,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	// Partner is PartnerOK, PartnerFailing, or "" if this gateway has lately seen no new TCP connection of the route.
+	Partner  string           `json:"partner,omitempty"`
+	Failing  []FailingPartner `json:"failing,omitempty"`
+	Connects Connects         `json:"connects,omitzero"`
+}
+
+// The values of RouteHealth.Partner.
+const (
+	PartnerOK      = "ok"
+	PartnerFailing = "failing"
+)
+
+// FailingPartner is the cidr or host of a route's destination that has stopped answering an egress IP.
+type FailingPartner struct {
+	Destination string     `json:"destination"`
+	Source      netip.Addr `json:"source"`
+}
+
+// Connects counts the TCP connections that a route's pods have begun through this gateway.
+type Connects struct {
+	Tried    uint64 `json:"tried"`
+	Answered uint64 `json:"answered"`
+}
+
+// Plus returns the sum with further connections.
+func (c Connects) Plus(tried, answered int) Connects {
+	return Connects{Tried: c.Tried + uint64(tried), Answered: c.Answered + uint64(answered)}
+}

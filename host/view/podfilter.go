@@ -1,0 +1,43 @@
+//go:build linux
+
+package view
+
+import (
+	"net/netip"
+	"reflect"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/podstore"
+)
+
+// Narrow makes the View keep its pods in the roster, and ignore the changes of pods that do not concern a gateway.
+// Snapshot and the saved view then have the pods that Pods returned last. Call Narrow before Run.
+func (v *View) Narrow(pods *podstore.Roster) {
+	v.roster = pods
+	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {
+		s.KeepPodsIn(pods)
+		v.sourceFillsRoster = true
+	}
+}
+
+// Pods is podstore.Roster.View for a narrowed View.
+func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
+	pods := v.roster.View(s, further)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.live && (v.podsDue || len(pods) != len(v.snap.Pods)) {
+		v.markDirty()
+	}
+	v.snap.Pods = pods
+	v.podsDue = false
+	return pods
+}
+
+// narrow moves the pods of a source's view into the roster, and reports whether the view needs an apply. The caller holds mu.
+func (v *View) narrow(s *cluster.Snapshot) bool {
+	changed := v.sourceFillsRoster || v.roster.ReplacePods(s.Pods)
+	s.Pods = v.snap.Pods
+	changed = changed || !v.live || !reflect.DeepEqual(*s, v.snap)
+	v.podsDue = v.podsDue || changed
+	return changed
+}

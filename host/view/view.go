@@ -1,0 +1,276 @@
+//go:build linux
+
+package view
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/podstore"
+	"github.com/sallyport/sallyport/cluster/savedview"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// Source delivers the whole view once it has read everything, and again after every change. Run returns when its
+// context ends.
+type Source interface {
+	Run(ctx context.Context, deliver func(cluster.Snapshot)) error
+}
+
+// View keeps the newest Snapshot of a source, and its last good one on disk for a
+// start without the source.
+type View struct {
+	source  Source
+	file    string
+	changed func()
+	log     *slog.Logger
+	// roster has all pods after Narrow, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
+	roster            *podstore.Roster
+	sourceFillsRoster bool
+	outside           cluster.Outside
+
+	mu           sync.Mutex
+	snap         cluster.Snapshot
+	joined       cluster.Memo[joinedNodes]
+	have         bool
+	live         bool
+	podsDue      bool      // snap has changed since the last call of Pods
+	lastComplete time.Time // when the view was last known to be complete and current; zero: never
+	// older is the part of the saved view that is still in use (see deliver); nil if none is.
+	older *cluster.Snapshot
+
+	dirty chan struct{}
+}
+
+const (
+	// sourceTimeout is how long a start waits for the source before it uses the saved view.
+	sourceTimeout = time.Second
+	// saveAfter is how long after a change the view is written to disk.
+	saveAfter = 2 * time.Second
+	// Encoding a view of thousands of pods takes as long as applying it. So the next save waits saveDelayFactor times
+	// as long as the last one took, but at most maxSaveDelay.
+	saveDelayFactor, maxSaveDelay = 100, 15 * time.Second
+)
+
+// NewView returns a View that calls changed whenever Snapshot has something new.
+func NewView(source Source, stateDir, program string, changed func(), log *slog.Logger) *View {
+	return &View{
+		source: source, file: filepath.Join(stateDir, program+"-view.json"), changed: changed, log: log,
+		dirty: make(chan struct{}, 1),
+	}
+}
+
+// File returns the path at which the last good view is saved.
+func (v *View) File() string { return v.file }
+
+// Snapshot returns the newest view, or false if there is none yet.
+func (v *View) Snapshot() (cluster.Snapshot, bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.withOutside(v.snap), v.have
+}
+
+// Live reports whether the view comes from the source rather than from the saved file.
+func (v *View) Live() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.live
+}
+
+// Age returns the time since the view was last known to be complete and current. It returns false if the source has
+// never given such a view and none was saved.
+func (v *View) Age() (time.Duration, bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return time.Since(v.lastComplete), !v.lastComplete.IsZero()
+}
+
+// refreshAge resets the view's age if the source is healthy and the view complete. A source delivers nothing while
+// nothing changes, so its health has to be polled.
+func (v *View) refreshAge(now time.Time) {
+	if len(v.Problems()) > 0 {
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.live && !v.snap.Doubtful() {
+		v.lastComplete = now
+	}
+}
+
+// trackAge calls refreshAge every second until the context ends.
+func (v *View) trackAge(ctx context.Context) error {
+	reconcile.Every(ctx, time.Second, func(context.Context) { v.refreshAge(time.Now()) })
+	return nil
+}
+
+// Saved returns the view that is saved on disk, or false if there is none. Before Run begins, that is the last good
+// view of an earlier run.
+func (v *View) Saved() (cluster.Snapshot, bool) {
+	s, err := savedview.Restore(v.file)
+	s.Nodes, _ = v.outside.Join(s.Nodes)
+	return s, err == nil
+}
+
+// Problems returns what keeps the source from giving a newer view, if the source can report that.
+func (v *View) Problems() []cluster.Problem {
+	if s, ok := v.source.(interface{ Problems() []cluster.Problem }); ok {
+		return s.Problems()
+	}
+	return nil
+}
+
+// Run follows the source until the context ends.
+func (v *View) Run(ctx context.Context) error {
+	v.open()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		return v.source.Run(ctx, func(s cluster.Snapshot) {
+			if v.deliver(s) {
+				v.markDirty()
+			}
+		})
+	})
+	g.Go(func() error { return v.restore(ctx) })
+	g.Go(func() error { return v.save(ctx) })
+	g.Go(func() error { return v.trackAge(ctx) })
+	return g.Wait()
+}
+
+// deliver takes a view from the source. Until the source has given a sound view, objects of the saved view that it
+// lacks are kept: a file that broke while the program was down, or a folder that is not mounted yet, must not let
+// packets out unsteered. An object that the source refuses as invalid keeps its saved form for as long as it is
+// refused. deliver reports whether the view has changed.
+func (v *View) deliver(s cluster.Snapshot) bool {
+	v.mu.Lock()
+	if v.older != nil {
+		switch {
+		case s.Empty():
+			s.Problems = append(s.Problems, cluster.Problem{
+				Object: cluster.Object{Name: "source"}, Reason: cluster.Unreadable,
+				Message: "it has no objects at all: using the saved cluster state until it has some",
+			})
+		case !s.Doubtful():
+			*v.older = s.Refused(*v.older)
+		}
+		s = s.WithMissing(*v.older)
+		if v.older.Empty() {
+			v.older = nil
+		}
+	}
+	changed := v.roster == nil || v.narrow(&s)
+	v.snap, v.have, v.live = s, true, true
+	v.mu.Unlock()
+	v.refreshAge(time.Now())
+	if changed {
+		v.changed()
+	}
+	return changed
+}
+
+// open reads the saved view, before the source is asked.
+func (v *View) open() {
+	s, err := savedview.Restore(v.file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		v.log.Error("the saved cluster state cannot be used", "error", err)
+	default:
+		v.older = &s
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		if v.roster != nil {
+			v.roster.ReplacePods(s.Pods)
+			v.snap.Pods = s.Pods // in case the view is saved before the first call of Pods
+		}
+		if info, err := os.Stat(v.file); err == nil {
+			v.lastComplete = info.ModTime()
+		}
+	}
+}
+
+// restore takes the saved view when the source gives nothing in time.
+func (v *View) restore(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-time.After(sourceTimeout):
+	}
+	v.mu.Lock()
+	take := !v.have && v.older != nil
+	if take {
+		v.snap, v.have = *v.older, true
+	}
+	v.mu.Unlock()
+	if take {
+		v.log.Warn("--source is not available yet: using the saved cluster state", "file", v.file)
+		v.changed()
+	} else if !v.Live() {
+		v.log.Warn("--source is not available yet and no cluster state was saved: waiting", "file", v.file)
+	}
+	return nil
+}
+
+// markDirty has the view saved soon.
+func (v *View) markDirty() {
+	select {
+	case v.dirty <- struct{}{}:
+	default:
+	}
+}
+
+// save writes the view to disk a while after it changed. Saving immediately would take the CPU from applying the
+// change.
+func (v *View) save(ctx context.Context) error {
+	pause := saveAfter
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-v.dirty:
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+		v.mu.Lock()
+		s := v.snap
+		v.mu.Unlock()
+		began := time.Now()
+		var err error
+		// On a busy host, an ordinary thread would wait long for a CPU, and the garbage collector's pause would wait for it.
+		priority.NotRealTime(func() { err = savedview.Save(v.file, s) })
+		if err != nil {
+			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))
+		}
+		pause = saveDelay(time.Since(began))
+		if err != nil && ctx.Err() == nil { // a quiet cluster may bring no other change
+			pause = maxSaveDelay
+			v.markDirty()
+		}
+	}
+}
+
+// saveDelay returns how long after the next change to save, given how long the last save took.
+func saveDelay(took time.Duration) time.Duration {
+	return min(max(saveAfter, saveDelayFactor*took), maxSaveDelay)
+}
+
+// AgeSeconds returns Age for a status. It is nil if the view has never been current.
+func (v *View) AgeSeconds() *float64 {
+	if age, ok := v.Age(); ok {
+		return new(age.Seconds())
+	}
+	return nil
+}
