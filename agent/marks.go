@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// neededVIPs returns the VIPs that need a way from this node. Its first call reads the ways that the kernel has.
+// neededVIPs returns the VIPs for which this node needs a fwmark and a routing table. The first call reads those that
+// the previous agent left in the kernel.
 func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	if a.former == nil {
 		marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))

@@ -1,5 +1,5 @@
-// Package charts_test tests the chart with Helm itself: what it renders, what it
-// refuses, and that it says what the programs understand.
+// Package charts_test tests the chart with Helm itself: the objects that it renders, the values that it rejects, and
+// that the programs accept its flags.
 package charts_test
 
 import (

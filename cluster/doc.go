@@ -1,7 +1,6 @@
-// Package cluster decides what Sallyport does: from a Snapshot of the cluster
-// (routes, pods, namespaces, nodes) it derives the Plan that gateways and node
-// agents carry out, and the Problems that keep parts of the cluster from being
-// served. It is pure: the same Snapshot always gives the same Plan, sorted.
+// Package cluster decides what Sallyport does. Its input is a Snapshot of the cluster's routes, pods, namespaces and
+// nodes. From that it derives the Plan, which gateways and agents apply, and the Problems, which say why a part of the
+// cluster cannot be served. It is pure: the same Snapshot always gives the same Plan, in the same order.
 //
 // # Pools and blocks
 //

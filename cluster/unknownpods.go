@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// UnknownPodRanges says from which sources a node holds back packets to the routes' destinations: from the addresses in its pod
-// ranges that belong to no known pod.
+// UnknownPodRanges has the addresses in a node's pod CIDRs that belong to no known pod. The node drops their packets to
+// the routes' destinations.
 type UnknownPodRanges struct {
 	Ranges []netip.Prefix // sorted, none inside another
 	Known  []netip.Addr   // sorted
@@ -79,7 +79,8 @@ func residents(v6 bool, pods []Pod) []Resident {
 	return all
 }
 
-// Problems reports the pods outside every range, where only the CNI plugin can have a new pod's first packets held back.
+// Problems reports the pods outside all of the CIDRs. There, only the CNI plugin can keep a new pod's first packets
+// from leaking.
 func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Problem {
 	if !slices.ContainsFunc(routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIPs, r.Destinations) }) {
 		return nil
@@ -128,7 +129,7 @@ func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 	return c
 }
 
-// Takes reports whether any route takes packets to the destination.
+// Takes reports whether any route matches the destination.
 func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Matches(dst, protocol, port) })

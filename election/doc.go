@@ -1,10 +1,10 @@
 // Package election decides which member of a group holds each VIP. Two members never hold one VIP at the same instant,
 // whatever is lost, delayed, paused or partitioned.
 //
-// A holder has a lease: a quorum of voters has promised to follow nobody else for a while, and the holder acts only for
-// a shorter while, counted from when it asked. Safety rests on those promises, on clocks that run at nearly the right
-// rate (they need not agree), and on a restarted voter abstaining until any promise it may have made has ended. Terms
-// only order messages; they are not kept on disk.
+// A holder has a lease: a quorum of voters has promised to support no other member for some time. The holder acts for a
+// shorter time, counted from when it asked. Safety rests on those promises, and on clocks that run at nearly the right
+// rate. The clocks need not agree. A restarted voter abstains until any promise that it may have made has ended. Terms
+// only order messages, and are not stored on disk.
 //
 // The package is pure: the caller feeds time, messages and randomness to a Machine and carries out what it returns.
 //
@@ -44,8 +44,8 @@
 // An impaired holder hands over after 1.5 s. That time lets the others find the faults that they share, and it doubles
 // with each repeat. The successor's faults must be a strict subset of the holder's, so a shared fault moves nothing and
 // hides no other fault. Some faults show only on a holder. A member reports such a fault for five minutes after the VIP
-// has left, or the VIP would circle. A holder with another kind of fault still tries that member, which may have been
-// repaired.
+// has left, or the VIP would move for ever. A holder with another kind of fault still tries that member, which may have
+// been repaired.
 //
 // The evidence of a fault can have a harmless cause: a missing route to a destination that no pod uses, a view that
 // lags, a firewall rule against the only traffic, or a wrong clock beside a token's expiry. Such a mistake costs only a

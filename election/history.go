@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Period is a period in which a member knew one holder, or none.
+// Period is a span of time in which a member knew one holder, or none.
 type Period struct {
 	Holder string    `json:"holder"` // "": nobody was known to hold
 	Term   uint64    `json:"term"`

@@ -3,7 +3,7 @@ package election
 import "time"
 
 // A member that has just started lacks the holder's connections, and would give their packets other source ports. So it
-// stands after the members that have them. Like impairment, this plays no part in votes and promises.
+// becomes a candidate later than the members that have them. Like impairment, this plays no part in votes and promises.
 
 // emptyWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
 const emptyWait = 500 * time.Millisecond

@@ -152,11 +152,11 @@ func TestHolderCountsOnlyPromisesOfItsLeadership(t *testing.T) {
 	until := b.m.Status()[0].Until
 	b.pass(20 * time.Millisecond)
 	for name, e := range map[string]Entry{
-		"an earlier tenure":         {Kind: Ack, Term: first, Sent: b.now, For: 1},
-		"another life":              {Kind: Ack, Term: term, Sent: b.now, For: 2},
-		"what was not asked yet":    {Kind: Ack, Term: term, Sent: b.now + 1, For: 1},
-		"a vote that is not on":     {Kind: Grant, Term: term, Sent: b.now, For: 1},
-		"term zero":                 {Kind: Ack, Sent: b.now, For: 1},
+		"an earlier tenure":                   {Kind: Ack, Term: first, Sent: b.now, For: 1},
+		"another life":                        {Kind: Ack, Term: term, Sent: b.now, For: 2},
+		"what was not asked yet":              {Kind: Ack, Term: term, Sent: b.now + 1, For: 1},
+		"a vote that is not on":               {Kind: Grant, Term: term, Sent: b.now, For: 1},
+		"term zero":                           {Kind: Ack, Sent: b.now, For: 1},
 		"a granted pre-vote, which is no ack": {Kind: PreVoteGranted, Term: term, Sent: b.now, For: 1},
 	} {
 		b.say("n2", 1, e)

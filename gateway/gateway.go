@@ -46,7 +46,7 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Gateway is one gateway.
+// Gateway is the gateway daemon.
 type Gateway struct {
 	cfg Config
 	// configured are the VIPs as the flags give them, without this host's anchors and uplinks.
@@ -112,7 +112,7 @@ type Gateway struct {
 	stopped  atomic.Bool // the gateway has given up its VIPs for good
 }
 
-// New builds a replica, locks the program in memory and raises the priority of the process. It starts nothing.
+// New builds a Gateway, locks the program in memory and raises the priority of the process. It starts nothing.
 func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) (*Gateway, error) {
 	timing, ok := election.Profiles[cfg.Timing]
 	if !ok {

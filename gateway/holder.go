@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// addAnnouncers gives each kind of VIP its way of being announced.
+// addAnnouncers creates the Announcer for each kind of VIP.
 func (r *Gateway) addAnnouncers() (err error) {
 	r.arp, err = holder.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env holder.Env) (*arp.Announcer, error) {

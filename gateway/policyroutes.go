@@ -27,7 +27,7 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	}
 	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
 	for i, v := range c.VIPs {
-		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover is told the interface
+		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover gets the interface
 			c.VIPs[i].DefaultUplink = true
 			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
 		}
@@ -35,7 +35,8 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	return nil
 }
 
-// reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.
+// reserveMarks reserves the VIPs' marks on this host, and sets the policy routes that the rest of the gateway relies
+// on.
 func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
 	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {

@@ -1,7 +1,6 @@
-// Package snat says, as netfilter rules, what a gateway does with the packets that
-// nodes send it: admit only what a route allows, translate the source to the
-// VIP, and send replies back. Every replica has all of it in its kernel before it
-// ever holds a VIP. It is pure.
+// Package snat builds the gateway's nftables rules. They accept a node's packet only if a route allows it, SNAT it to
+// the VIP, and send the replies back. Every gateway has all of these rules in its kernel before it holds a VIP. The
+// package is pure. Table lists the paths of a packet.
 //
 // A connection's ct mark has its VIP and its route's ID, for which the fwmark has no room. If other software erases
 // that mark, the gateway cannot choose the source address, and drops the connection. For a block, one nftables map
@@ -22,8 +21,8 @@
 // product.
 //
 // The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore
-// have the VIP as their outer source, and the agent needs no Services to choose the way back. Later packets reach the
-// pod like replies to its outbound connections, whether or not the pod is ready.
+// have the VIP as their outer source, and the agent needs no Services to choose the return path. Later packets reach
+// the pod like replies to its outbound connections, whether or not the pod is ready.
 //
 // A TCP packet is dropped if it neither opens a connection nor belongs to a known one. A pod would answer it with an
 // RST, although another gateway may know the connection.

@@ -35,7 +35,7 @@ type Request struct {
 	From netip.Addr // an address of a VIP; the zero Addr means the host's own address
 }
 
-// Verdict says whether a next hop hears this host.
+// Verdict says whether a next hop answers this host.
 type Verdict uint8
 
 // The verdicts.
@@ -167,12 +167,12 @@ func (h *NextHopProber) Struck(r Request) bool {
 	return l != nil && l.strikes > 0
 }
 
-// strike counts a miss that the next hop's silence does not explain.
+// strike counts a missing answer while the next hop answers other addresses.
 func (h *NextHopProber) strike(l *line) {
 	if l.strikes++; l.strikes < refusalStrikes {
 		return
 	}
-	// A port that lacks one VIP may lack 30, and there is no time to test each as thoroughly.
+	// A switch port that drops one VIP may drop 30, and there is no time to test each as thoroughly.
 	for _, other := range l.hop.lines {
 		if other == l || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
 			h.refused[other.Request] = h.now + refusalTicks
@@ -198,8 +198,9 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 	return h.pending.Request, true
 }
 
-// next settles doubts first: about a next hop, by asking from another address, and then about a VIP. Otherwise the next
-// hops take turns, and so do the addresses for each of them.
+// next returns the next request. Unanswered requests come first: a silent next hop is asked from another address, and
+// then a VIP without an answer is tried again. Otherwise the next hops take turns, and so do the addresses for each of
+// them.
 func (h *NextHopProber) next() *line {
 	inDoubt := func(l *line) bool { return l.hop.misses > 0 && l.hop.misses < holderMisses && h.counts(l) }
 	for _, wanted := range []func(*line) bool{
@@ -237,7 +238,7 @@ func (h *NextHopProber) silent(o *hop, misses int) bool {
 	return o.misses >= misses && h.now-o.missedAt < refusalTicks
 }
 
-// Verdict judges a next hop for a VIP that this host holds, or stands by for.
+// Verdict judges a next hop for a VIP of which this host is the holder or a standby.
 func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 	switch o := h.hop(r.Hop); {
 	case o == nil:

@@ -1,5 +1,5 @@
-// Package dataplane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that
-// is possible, and otherwise says why the node's pods cannot be steered.
+// Package dataplane handles the CNIs whose pods' packets bypass netfilter. Where possible, it attaches BPF programs
+// that return those packets to netfilter. Otherwise it reports why the node's pods cannot be steered.
 package dataplane
 
 import (

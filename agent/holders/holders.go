@@ -1,5 +1,5 @@
-// Package holders sends an agent's reports to the holders of its VIPs: what its rules have, its new pods, the problems of
-// its routes, and the connections that its node has lost.
+// Package holders sends an agent's reports to the holders of its VIPs. The reports list the VIPs and blocks in the
+// agent's rules, its new pods, the problems of its routes, and the connections that its node has lost.
 package holders
 
 import (

@@ -1,5 +1,6 @@
-// Package keepalive keeps a node's idle TCP connections alive. After a failover it prompts them, so that the new holder learns
-// those that were not replicated. And it keeps conntrack from expiring them early.
+// Package keepalive keeps a node's idle TCP connections alive. After a failover it prompts each connection: it makes
+// the pod send an ACK, from which the new holder learns a connection that was not replicated. It also keeps conntrack
+// from expiring idle connections early.
 //
 // An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
 // the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0. An agent that starts prompts only if

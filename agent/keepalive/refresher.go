@@ -15,12 +15,12 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// mostRefreshed limits the memory and the look-ups. With more connections, each pass dumps.
+// mostRefreshed limits the memory and the conntrack lookups. With more connections, each pass dumps the table instead.
 const mostRefreshed = 32_768
 
-// TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to those that
-// have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
-// The leak search's sample shows those whose timeout other repeated ACKs have cut.
+// TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to
+// connections that have used the fast path, or were prompted. The first sweep finds those that an earlier agent has
+// left. The leak search's sample finds those whose timeout was shortened by other repeated ACKs.
 type TimeoutRefresher struct {
 	mask   uint32 // of the VIPs' marks
 	markOf ctmark.Reader
@@ -38,7 +38,7 @@ func NewTimeoutRefresher(mask uint32, markOf ctmark.Reader, log *slog.Logger) *T
 	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 
-// Follow takes in the ways after a sweep.
+// Follow records the VIPs' policy routes after a sweep.
 func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -95,7 +95,7 @@ func New(cfg Config) *Detector {
 	return d
 }
 
-// Expect announces a plan before the kernel gets it. A connection that this plan lets go is no leak.
+// Expect records the plan that is about to be applied. Connections that it no longer steers are not reported as leaks.
 func (d *Detector) Expect(plan cluster.Plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

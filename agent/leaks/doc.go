@@ -1,9 +1,10 @@
 // Package leaks finds the connections of selected pods that bypass the VIP, and decides which of them to end. It compares
 // the kernel's connections with the plan, so it does not depend on the agent's rules. It uses no clock and no I/O.
 //
-// A connection began in a gap if a route should have steered it then. The kernel does not record when a connection
-// began. So the first search after a pod gains a destination takes its connections there as older than the route, and
-// any that a later search adds began in a gap. A connection of a gap ends at once, and an older one after a Grace.
+// A gap is a time in which a route should have steered a pod's packets, and did not. The kernel does not record when a
+// connection began. So after a pod gains a destination, the first search counts its connections to that destination as
+// older than the route. Any connection that a later search adds began in a gap. Such a connection is ended at once, and
+// an older one after a Grace.
 //
 // The detector thus needs no list of the causes of gaps. It reads conntrack because a rule cannot report that it is
 // missing, and because conntrack also has the connections from before the agent started.

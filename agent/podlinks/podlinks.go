@@ -1,6 +1,6 @@
-// Package podlinks follows, over netlink, which interface of the node each pod's address is behind: the interface of its
-// host route (Calico, ptp), or the bridge port that its neighbour entry leads to (bridge, flannel). It reports at once
-// when that changes.
+// Package podlinks maps each pod address to an interface of the node, and reports at once when that changes. The
+// interface is that of the address's host route (Calico, ptp), or the bridge port of its neighbour entry (bridge,
+// flannel). The package follows both over netlink.
 package podlinks
 
 import (

@@ -1,5 +1,5 @@
-// Package replies finds the flows that a node's pods send by VIPs and that get no reply. Only the node can see traffic
-// that never arrives at a gateway.
+// Package replies finds the steered flows of a node's pods that get no reply. Only the node can see traffic that never
+// arrives at a gateway.
 package replies
 
 import (

@@ -26,7 +26,7 @@ func validateHost(path *field.Path, s string) field.ErrorList {
 	return field.ErrorList{field.Invalid(path, s, cureOfHost(s))}
 }
 
-// cureOfHost says what to write instead of a name that is none.
+// cureOfHost suggests a fix for an invalid hostname, such as a URL or an IP address.
 func cureOfHost(s string) string {
 	if addr, err := netip.ParseAddr(s); err == nil && addr.Zone() == "" {
 		return fmt.Sprintf("is an address: write cidr: %s", netip.PrefixFrom(addr, addr.BitLen()))

@@ -9,10 +9,10 @@
 // but CNIs with their own IPAM have no CIDR per node to route the replies to. The gateways could also not tell two new
 // pods with different routes apart, nor name the pod in the audit log.
 //
-// A false report gives a node no new access. The address gets only the routes of a pod on that node, as which the node
-// can already send. A gateway takes the node's identity from the report's source address. It ignores a report about
-// another node's pod, or with the address of another running pod, of a node or of a VIP. A report ends when the API
-// shows an address for the pod, and the node's kubelet can write any address there.
+// A false report gives a node no new access. The address gets only the routes of a pod on that node, and the node can
+// already send with that pod's address. A gateway takes the node's identity from the report's source address. It
+// ignores a report about another node's pod, or with the address of another running pod, of a node or of a VIP. A
+// report ends when the API shows an address for the pod, and the node's kubelet can write any address there.
 //
 // A masqueraded pod can send a report as its node, if it knows a new pod's UID. It gains no access, because gateways
 // accept only the node's tunnel packets, and the agent's next report replaces the false one.

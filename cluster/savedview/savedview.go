@@ -1,5 +1,5 @@
-// Package savedview keeps the last good Snapshot on disk, so that a host that
-// starts without its source steers and translates as before.
+// Package savedview stores the last good Snapshot on disk. A daemon that starts while its source is unavailable can
+// then steer and SNAT as before.
 package savedview
 
 import (

@@ -1,4 +1,4 @@
-// Package bpf has the code that the packages which load BPF programs share.
+// Package bpf has the helpers that the loaders of BPF programs share.
 package bpf
 
 import (

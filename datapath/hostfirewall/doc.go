@@ -1,5 +1,6 @@
-// Package hostfirewall deals with the host's own iptables rules, in both variants. It keeps our accept rules in chains
-// whose policy is DROP, counts the packets of ours that the host's firewall drops, and finds rules that write our marks.
+// Package hostfirewall handles the host's own iptables rules, both legacy and nft. It keeps Sallyport's accept rules in
+// chains whose policy is DROP. It also counts the packets of Sallyport that the host's firewall drops, and finds rules
+// that write Sallyport's mark bits.
 //
 // The accept rules go at the end of FORWARD, INPUT and OUTPUT, so that traffic which a NetworkPolicy denies stays
 // denied. The table sally_wall drops nothing. It counts the tunnel's packets before and after the host's firewall, and

@@ -1,6 +1,6 @@
-// Package steer says, as netfilter rules, what a node's agent does to the packets
-// of its selected pods: mark them for the tunnel, keep them from every other way
-// out, and keep their source as it is until a gateway translates it. It is pure.
+// Package steer builds the agent's nftables rules. They mark the packets of selected pods for the tunnel, drop such
+// packets on any other interface, and preserve their source address until a gateway SNATs it. The package is pure.
+// Table lists the paths of a packet.
 //
 // # Classification
 //

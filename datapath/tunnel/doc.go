@@ -1,9 +1,9 @@
-// Package tunnel says which device, rules and routes carry packets between the
-// nodes and the holder of a VIP. It is pure; vxlan puts it into the kernel.
+// Package tunnel plans the device, ip rules and kernel routes that carry packets between the nodes and the holder of a
+// VIP. It is pure. Package vxlan applies its plans.
 //
-// There is one VXLAN-GPE device in external mode: no MAC, no FDB, no neighbour
-// entries, the route carries the remote. Towards the gateways the remote is the
-// VIP itself, so that a failover needs no change on any node.
+// There is one VXLAN-GPE device in external mode. It needs no MAC, FDB or neighbour entries, because each kernel route
+// has the tunnel's remote address. Towards the gateways that address is the VIP itself, so a failover needs no change
+// on any node.
 //
 // # Fwmarks and routing tables
 //

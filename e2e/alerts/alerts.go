@@ -1,5 +1,5 @@
-// Package alerts records a lab's metrics, and replays them against the chart's alert rules with promtool. The replay goes on
-// after the recording's end, so that a test need not wait for a rule's ten minutes.
+// Package alerts records a lab's metrics, and replays them against the chart's alert rules with promtool. The replay
+// continues after the recording's end, so that a test need not wait for a rule's ten minutes.
 package alerts
 
 import (

@@ -1,6 +1,5 @@
-// Package chaos breaks a lab at random, over and over, and watches from outside that
-// what Sallyport promises holds: what happens is a function of a seed, and so happens
-// again with it.
+// Package chaos injects random faults into a lab, and checks Sallyport's guarantees from outside. A seed determines the
+// faults, so a run can be repeated.
 //
 // # Conditions
 //

@@ -1,4 +1,4 @@
-// Package chromium shows a page to a headless Chromium, for tests of pages as people see them.
+// Package chromium loads a page in a headless Chromium, so that tests see it as a user does.
 package chromium
 
 import (

@@ -1,16 +1,15 @@
-// Package guide runs the commands of a page of the documentation as its reader would, one
-// block after the other, and compares what they say with what the page shows.
+// Package guide runs the code blocks of a page of the manual in order, and compares their output with the output on the
+// page.
 //
-// A block is fenced and marked `sh`. Further words behind it, which nobody sees where the
-// page is shown, say how it is run:
+// A block is fenced and marked `sh`. Further words after `sh`, which a rendered page hides, say how the block is run:
 //
-//	background   goes on until the page ends, as in another terminal
-//	again        until it says what is shown, as somebody does who waits
-//	outside      and any other word: on that host, not on the reader's; on each of several
+//	background   runs until the page ends, as in another terminal
+//	again        is repeated until its output matches
+//	outside      or any other word: runs on the host of that name, or on each of several
 //
-// A block marked with a language and a file, such as `yaml cluster/pod.yaml`, is written there.
-// A block marked `text` right behind it is what it shows: `…` stands for any text in a
-// line, a line of it alone for any lines. Spaces in a row are one, as in tables.
+// A block that is marked with a language and a path, such as `yaml cluster/pod.yaml`, is written to that file. A block
+// marked `text` right after a command is its expected output. There, `…` matches any text in a line, and a line with
+// only `…` matches any lines. Repeated spaces count as one.
 package guide
 
 import (

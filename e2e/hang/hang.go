@@ -1,8 +1,8 @@
-// Package hang makes a single thread of a program hang, as a driver or a lock does that keeps it in
-// the kernel: it runs no further, and the other threads go on.
+// Package hang stops a single thread of a program, as if a driver or a lock kept it in the kernel. The other threads
+// keep running.
 //
-// A process of its own holds it, by ptrace(2): a process that waits for its children, as tests
-// do, would take the stops of whom it traces for their end.
+// A separate process stops the thread by ptrace(2). A test waits for its child processes, and would mistake a ptrace
+// stop for an exit.
 package hang
 
 import (

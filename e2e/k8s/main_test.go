@@ -1,7 +1,6 @@
-// Package k8s proves on a real Kubernetes cluster, with real kubelets and real packets,
-// what Sallyport promises. Each file is a scenario; package cluster makes the cluster.
-// What loads or times the machine itself has it alone; the other scenarios are parallel, for
-// a machine with processors to spare. `make e2e` runs one at a time: two need as long on two.
+// Package k8s tests Sallyport's guarantees on a real Kubernetes cluster, with real kubelets and packets. Each file is a
+// scenario, and package cluster makes the cluster. A scenario that loads the machine or measures time runs alone. The
+// others can run in parallel, but `make e2e` runs one at a time, because two CPUs gain nothing from it.
 //
 //	E2E_PREFIX       prefix of the cluster's namespaces, for runs side by side
 //	E2E_REPORTS      folder for the reports of failed scenarios, default a temporary one

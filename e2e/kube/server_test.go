@@ -1,5 +1,4 @@
-// Package kube_test runs what talks to the Kubernetes API against a real API server
-// and its etcd, without nodes.
+// Package kube_test tests the clients of the Kubernetes API against a real API server and etcd, without nodes.
 package kube_test
 
 import (

@@ -1,9 +1,7 @@
-// Package lab makes, out of network namespaces on one Linux machine, the network
-// that Sallyport is for: nodes with pods behind a masquerading bridge CNI, the
-// segment they share, a router, and a partner behind it that admits only the VIP.
-// It runs the programs on the nodes, breaks things on demand, and measures what
-// pods and partner see of it. The packet tests, the demo, the benchmarks and the
-// command cmd/lab all stand on it.
+// Package lab builds a test network from network namespaces on one Linux machine. It has nodes on a shared layer 2
+// network, pods behind a masquerading bridge CNI, a router, and a partner that allows only the VIP. The package runs
+// the programs on the nodes, injects faults, and measures their effect on pods and partner. The packet tests, the demo,
+// the benchmarks and the command cmd/lab all use it.
 //
 //	pod-1-1 pod-1-2     pod-2-1 …            partner 203.0.113.5 (only the VIP)
 //	    \   /              |                    |    203.0.113.9 (everyone)

@@ -1,5 +1,4 @@
-// Package processor tells benchmarks what processor time they take: on a busy machine it
-// says more than the clock.
+// Package processor measures the CPU time of benchmarks. On a busy machine, that is more reliable than elapsed time.
 package processor
 
 import (

@@ -1,5 +1,4 @@
-// Package prometheus runs a real Prometheus for a test, so that metrics, alerts and a
-// dashboard are judged by who reads them.
+// Package prometheus runs a real Prometheus, against which a test evaluates the metrics, the alerts and the dashboard.
 package prometheus
 
 import (

@@ -1,6 +1,7 @@
-// Package released holds today's product to its promises. Each release has a directory here, named by its version, with
-// the files that its programs have stored and what they mean. The last release also has its commit, and lists of the names
-// that users may have built on, one on a line. Tests beside the code give both to today's product.
+// Package released checks that the current code is compatible with the releases. Each release has a directory here,
+// named by its version. It has the files that the release's programs stored, and their expected content. The last
+// release also has its commit, and lists of the names that users may depend on. The tests TestReleased… in other
+// packages compare the current code with both.
 package released
 
 import (

@@ -1,13 +1,12 @@
-// Package witness tells how long the machine itself stood still: a host takes its guests' processors away for
-// 100 ms at a time, and says so to nobody. What must not take longer than so is compared with
-// that and with what the witness saw in the same span:
+// Package witness measures how long the machine itself has stalled. A hypervisor can pause a guest's CPUs for 100 ms at
+// a time, without any notice. A test therefore adds the stalls of the same period to its time limit:
 //
 //	w, err := witness.Start()            // once for the process; needs the right to real-time priority
 //	defer w.Stop()
 //	…
 //	if took := to.Sub(from); took > promised+w.Within(from, to) {
 //
-// Load is no standstill: the witness goes before all other programs on each processor.
+// Load does not count as a stall, because the witness has real-time priority on each CPU.
 package witness
 
 import (

@@ -169,7 +169,7 @@ func (g *Gossip) noteResolved(host string, port uint16, ips []netip.Addr, err er
 	g.addressBook.resolved(host, addrs, now)
 }
 
-// peersHost is the pseudo host name under which the book keeps the addresses of SetPeers.
+// peersHost is the pseudo host name under which the address book keeps the addresses of SetPeers.
 const peersHost = "(peers)"
 
 // SetPeers replaces the members to find besides those of Join, each at Bind's port. The list may contain this member

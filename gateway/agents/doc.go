@@ -1,5 +1,6 @@
-// Package agents is what a holder asks and tells the nodes' agents by pings through the tunnel, and what they tell it
-// at the VIP's TCP port. An agent's word outranks a ping that gets no answer.
+// Package agents is a holder's exchange with the nodes' agents. The holder probes and notifies the nodes by pings
+// through the tunnel, and the agents report to a TCP port of the VIP. An agent's report outranks a ping that gets no
+// answer.
 //
 // # The hello
 //

@@ -1,6 +1,6 @@
-// Package audit answers which pod connected where and when, and from which port of a VIP. It tracks the connections of audited routes,
-// makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's events, the view and
-// the time.
+// Package audit records which pod connected where and when, and from which port of a VIP. It tracks the connections of
+// audited routes, makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's
+// events, the view and the time.
 package audit
 
 import (
@@ -36,7 +36,7 @@ const (
 	Present                 // a dump of the table listed it
 )
 
-// Kind of a Observation.
+// Kind is the type of an Observation.
 type Kind uint8
 
 // Observation is one report of the kernel about a connection: an event, or an entry of a dump.

@@ -1,4 +1,4 @@
-// Package holder decides which VIPs a gateway holds, and carries that into the kernel: it runs the election, opens the
+// Package holder decides which VIPs a gateway holds, and applies that to the kernel. It runs the election, opens the
 // fence for each lease, has an Announcer claim the VIP, and hands VIPs over.
 //
 // A lease is useless if the claim fails. A gateway therefore leaves the VIP to another one if its claim keeps failing

@@ -26,7 +26,7 @@ type claimer interface {
 	Release(v vip.VIP) error
 }
 
-// leaseApplier carries leases into the kernel: fence, address, announcement.
+// leaseApplier applies leases to the kernel: it opens the fence, adds the VIP's address and announces it.
 //
 // The election's goroutine renews the fence in the same turn as the lease. If another goroutine did that and hung, the
 // VIP would be silent here while the lease kept it from all other gateways. Addresses are added and removed in the
@@ -101,7 +101,7 @@ func (k *leaseApplier) close(v vip.VIP) {
 	}
 }
 
-// run serves until the context ends, then releases what is held.
+// run applies leases until the context ends, and then releases the held VIPs.
 func (k *leaseApplier) run(ctx context.Context) error {
 	for {
 		select {
@@ -152,8 +152,8 @@ func (k *leaseApplier) reconcile() (busy bool) {
 	return busy
 }
 
-// noteProgress restarts the patience of the changes in progress, because another change has ended. An announcer
-// changes one VIP at a time, and a wait for other VIPs is no hang. The caller holds mu.
+// noteProgress restarts the timeouts of the claims and releases in progress, because another one has ended. An
+// announcer changes one VIP at a time, so waiting for other VIPs does not count as a hang. The caller holds mu.
 func (k *leaseApplier) noteProgress() {
 	for _, p := range k.states {
 		p.busySince = k.now()

@@ -1,5 +1,6 @@
-// Package news carries what a gateway tells the others besides its votes. It travels behind the blocks in the answers to
-// memberlist's probes, so it needs no packet of its own, and arrives within a few seconds.
+// Package news carries the facts that a gateway tells the others outside the election, such as its failing partners.
+// They follow the blocks in the answers to memberlist's probes, so they need no packet of their own, and arrive within
+// a few seconds.
 package news
 
 import (

@@ -1,6 +1,6 @@
-// Package nexthop checks that the next hops of each VIP hear this gateway. It asks them by ordinary ARP and neighbour
-// discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also teaches
-// the new holder to a router that ignores gratuitous ARP.
+// Package nexthop checks that this gateway can reach the next hops of each VIP. It asks them by ordinary ARP and
+// neighbour discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also
+// teaches the new holder to a router that ignores gratuitous ARP.
 //
 // Silence is counted in timer ticks and not in elapsed time, so a stall of this host does not count as missed answers.
 // A standby reports silence sooner and for longer than a holder. During an outage of the router, no standby therefore

@@ -5,7 +5,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Period is a period of a VIP's history.
+// Period is one entry of a VIP's history.
 type Period struct {
 	election.Period
 

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Wanted is what a program wants in the kernel for one address family.
+// Wanted is the desired kernel state of a daemon for one address family.
 type Wanted struct {
 	Tunnel tunnel.Plan
 	Table  netfilter.Table
@@ -49,8 +49,8 @@ type Applier struct {
 // ApplyResult is the result of Applier.Apply.
 type ApplyResult struct {
 	Errors FamilyErrors
-	// Written and Rejected say, by family (true: IPv6), whether the kernel has taken the wanted rules. Written rules drop
-	// what cannot enter the tunnel, whatever else has failed.
+	// Written and Rejected say, by family (true: IPv6), whether the kernel has accepted the wanted rules. Those rules
+	// drop the packets that cannot enter the tunnel, whatever else has failed.
 	Written, Rejected map[bool]bool
 	// Open is true if a family has neither its rules nor a substitute, so that selected pods may use the node's IP.
 	Open bool

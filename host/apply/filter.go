@@ -25,7 +25,7 @@ import (
 // NFTables is the name of the packet filter in the status and the metrics.
 const NFTables = "nftables"
 
-// Filter is the host's packet filter, for one table of ours.
+// Filter keeps one nftables table of Sallyport, with its accept rules in the host's firewall.
 type Filter struct {
 	table      string
 	applier    *nft.Applier
@@ -52,7 +52,8 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 	}, nil
 }
 
-// Apply makes the kernel equal to the table. If the kernel refuses all tables, routes applies the block.
+// Apply makes the kernel equal to the table. If the kernel rejects the table and its substitutes, routes installs
+// "prohibit" routes instead.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -61,7 +62,8 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
 }
 
-// applyGuard makes the guard follow the table. The node steers without a guard too, but an outdated one drops too much.
+// applyGuard updates the table of steer.Guard to match the agent's table. The node steers without a guard too, but an
+// outdated guard drops too much.
 func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
 	if f.guard == nil {
 		return nil
@@ -99,7 +101,7 @@ func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table ne
 	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
 }
 
-// block installs the best substitute for the agent's table that the kernel takes, and says what that means for pods.
+// block installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
 func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
 	cfg := f.wall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
@@ -140,8 +142,8 @@ func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) err
 	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
 }
 
-// Run keeps the host's own firewall from dropping what the table lets through, until the
-// context ends. The rules stay, as the table does.
+// Run keeps the accept rules in the host's own firewall, until the context ends. The rules then stay, as the table
+// does.
 func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx) }
 
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.

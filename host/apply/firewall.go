@@ -26,8 +26,8 @@ import (
 // firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
 const firewallEvery = 5 * time.Second
 
-// firewall keeps our accept rules in the host's own firewall, and counts what that firewall drops, for one table of
-// ours.
+// firewall keeps the accept rules for one of Sallyport's tables in the host's own firewall, and counts the packets that
+// this firewall drops.
 type firewall struct {
 	accepts hostfirewall.Accepts
 	port    hostfirewall.Port // the segment's, if any
@@ -320,7 +320,7 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	})
 }
 
-// blame returns the losses that meant selects, with the chains that may have caused them. The caller holds w.mu.
+// blame returns the losses for which meant is true, with the chains that may have caused them. The caller holds w.mu.
 func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
 	for of, hook := range lossHooks {
 		var packets uint64

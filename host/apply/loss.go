@@ -21,7 +21,7 @@ type loss struct {
 // packets may be enforcing a NetworkPolicy.
 const lossGrace = 10 * time.Second
 
-// lasts reports whether the drops go on for longer than a new pod waits for its own rules.
+// lasts reports whether the drops have continued for longer than a new pod waits for its own rules.
 func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
 // whole reports whether the drops last and no packet gets through.

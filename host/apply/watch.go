@@ -24,7 +24,8 @@ func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 	}, f.table, hostfirewall.CountingName, nft.IPTablesFilter)
 }
 
-// Undone returns the problem that another program keeps changing the object that what names, or nil if what is "".
+// Undone returns the problem that other software keeps changing an object of Sallyport. what names the object. Undone
+// returns nil if what is "".
 func Undone(what string) []cluster.Problem {
 	if what == "" {
 		return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // LeftBehind returns a problem for each VIP that is on this host although Sallyport did not put it there, such as one
-// left by keepalived or netplan. What this host's pods send by such a VIP never reaches the holder.
+// left by keepalived or netplan. The tunnel packets of this host's pods to such a VIP never reach the holder.
 func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) {
 	own, err := h.Own(vips)
 	if err == nil {

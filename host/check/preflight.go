@@ -225,7 +225,7 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 			p.fail(object, "is down, or has no carrier", "bring it up")
 			return nil
 		}
-		// The tunnel ends at the first end, and must leave IPv6 packets in it their minimum MTU.
+		// The tunnel ends at the first address. Its MTU there must be at least IPv6's minimum.
 		needed := 1280
 		if interfaceAddr.Addr.Is6() {
 			needed += tunnel.OverheadIPv6

@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Kernel is what a trace reads of this host.
+// Kernel reads this host's kernel state for a trace.
 type Kernel struct {
 	Filter *apply.Filter
 	Tunnel *vxlan.Applier
@@ -43,7 +43,7 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 	return to
 }
 
-// sampleSize is enough connections to see how a pod's connections fare.
+// sampleSize is how many of a pod's connections a trace examines.
 const sampleSize = 5
 
 // Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about,

@@ -1,4 +1,4 @@
-// Package dnscache tracks the addresses of partners' host names. An address stays for a day after DNS last returned it or
+// Package dnscache caches the addresses of FQDN destinations. An address stays for a day after DNS last returned it or
 // a connection last used it, because applications cache addresses for longer than DNS allows. The package is pure.
 package dnscache
 
@@ -25,8 +25,8 @@ const (
 	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
 	// troubleAfter is how long DNS must fail for a name with addresses before that is reported.
 	troubleAfter = 15 * time.Second
-	// touchEvery is how old the recorded use of an address, or question for a name, must be before a new one is
-	// recorded. Each such record is sent to all nodes.
+	// touchEvery is the least time between two records of an address's use, or of a DNS query for a name. Each such
+	// record is sent to all nodes.
 	touchEvery = time.Hour
 )
 
@@ -69,8 +69,8 @@ type Address struct {
 // Current reports whether the last DNS answer had the address.
 func (a Address) Current() bool { return a.Last.IsZero() }
 
-// Want adds the hosts of routes to the cache, and removes the names that match none of them. A wildcard adds nothing:
-// its names come in when pods ask for them.
+// Want adds the hostnames of routes to the cache, and removes the names that match none of them. A wildcard adds
+// nothing: its names are added when pods query them.
 func (b *Cache) Want(hosts []string) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
@@ -141,7 +141,7 @@ func (b *Cache) Ask(name string, now time.Time) (news bool) {
 	return news
 }
 
-// Unasked reports whether this is a name under a wildcard with no question recorded in the last touchEvery.
+// Unasked reports whether this is a name under a wildcard with no DNS query recorded in the last touchEvery.
 func (n *Name) Unasked(now time.Time) bool {
 	return !n.Wanted.IsZero() && now.Sub(n.Wanted) > touchEvery
 }
@@ -217,7 +217,7 @@ func (n *Name) sortAndTrim() {
 	slices.SortFunc(n.Addresses, func(a, b Address) int { return a.Addr.Compare(b.Addr) })
 }
 
-// Failed records that DNS gave no addresses. The last addresses stay in force.
+// Failed records that DNS gave no addresses. The last addresses stay in effect.
 func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
@@ -282,7 +282,7 @@ func (b *Cache) Follow(told Cache, now time.Time) (changed bool) {
 		b.Names = map[string]*Name{}
 	}
 	for name, n := range b.Names {
-		n.dropped = len(told.Names) > 0 && told.Names[name] == nil // an empty cache is that of a holder not heard yet
+		n.dropped = len(told.Names) > 0 && told.Names[name] == nil // an empty cache means that the holder has not answered yet
 	}
 	for name, theirs := range told.Names {
 		n := b.Names[name]

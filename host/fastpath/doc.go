@@ -8,7 +8,7 @@
 // 300 seconds for unacknowledged data.
 //
 // Agents and gateways therefore correct such entries once a minute, and at their start and exit, even with the fast
-// path off. The same pass restores the timeouts that the answers to package datapath/conntrack/prompt have cut. If
+// path off. The same pass restores the timeouts that a pod's answers to prompts have shortened (package prompt). If
 // nf_conntrack_tcp_timeout_unacknowledged or nf_conntrack_tcp_timeout_max_retrans is lowered, the interval is a fifth
 // of the lower value. If a peer vanishes without a FIN or RST, its entry stays for the normal timeout, like that of an
 // idle connection.

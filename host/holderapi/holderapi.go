@@ -1,5 +1,6 @@
-// Package holderapi serves a VIP's names to standby gateways and agents, takes the agents' hellos and reports, and has
-// the client for both. It listens at the VIP itself: a host that cannot reach the VIP has no use for either.
+// Package holderapi is the HTTP API of a VIP's holder, with its server and its client. It serves the addresses of FQDN
+// destinations to standbys and agents, and receives the agents' hellos and reports. It listens at the VIP itself,
+// because a host that cannot reach the VIP has no use for the API.
 package holderapi
 
 import (

@@ -22,7 +22,7 @@ type forwardingProgram interface {
 // OutsidePath returns the path at which an agent serves a path of an outside gateway.
 func OutsidePath(name, path string) string { return "/outside/" + name + path }
 
-// forwardedPaths change nothing.
+// forwardedPaths are the paths that an agent forwards. All of them are read-only.
 var forwardedPaths = []string{"status", "doctor", "trace", "readyz"}
 
 // forwardDialTimeout is below the tools' timeout, so that they can print the cause.

@@ -175,7 +175,8 @@ func (g guard) data(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// stream is data for a response that lasts. It ends the request when admit no longer accepts it, as after a change of the token.
+// stream is like data, for a long-lived response. It ends the request when admit no longer accepts it, as after a
+// change of the token.
 func (g guard) stream(next http.Handler) http.HandlerFunc {
 	return g.data(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())

@@ -13,8 +13,8 @@ func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
 	return registry
 }
 
-// yielding is a collector that never runs in real time. The runtime reads its heap statistics by spinning until no other
-// thread allocates. A real-time thread would keep that thread from the CPU, and the election with it.
+// yielding is a collector that never runs with real-time priority. The runtime reads its heap statistics by spinning
+// until no other thread allocates. A real-time thread would keep that thread from the CPU, and the election with it.
 type yielding struct{ prometheus.Collector }
 
 // Collect implements prometheus.Collector.

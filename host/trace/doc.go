@@ -1,5 +1,5 @@
-// Package trace follows one packet from its pod to the partner and back, using what agents and gateways found in their
-// kernels. It reports what was found at each decision, and the cure for the first that is wrong. The package is pure.
+// Package trace follows one packet from its pod to the partner and back, using the state that agents and gateways found
+// in their kernels. It reports the result of each step, and the fix for the first wrong one. The package is pure.
 //
 // Agents and gateways answer by asking what an apply would change in their kernel. This one mechanism covers rules,
 // sets, kernel routes and devices, including the fence and the segment. It does not cover the fast path's programs, or

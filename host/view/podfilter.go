@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
-// Narrow makes the View keep its pods in the roster, and ignore the changes of pods that do not concern a gateway.
-// Snapshot and the saved view then have the pods that Pods returned last. Call Narrow before Run.
+// Narrow makes the View store its pods in the roster, and ignore changes of the pods that a gateway does not need.
+// Snapshot and the saved view then have only the pods that Pods returned last. Call Narrow before Run.
 func (v *View) Narrow(pods *podstore.Roster) {
 	v.roster = pods
 	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {
@@ -20,7 +20,7 @@ func (v *View) Narrow(pods *podstore.Roster) {
 	}
 }
 
-// Pods is podstore.Roster.View for a narrowed View.
+// Pods returns the pods that a gateway needs, after Narrow. See podstore.Roster.View.
 func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	pods := v.roster.View(s, further)
 	v.mu.Lock()

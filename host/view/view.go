@@ -123,7 +123,7 @@ func (v *View) Saved() (cluster.Snapshot, bool) {
 	return s, err == nil
 }
 
-// Problems returns what keeps the source from giving a newer view, if the source can report that.
+// Problems returns the reasons why the source cannot deliver a newer view, if the source reports them.
 func (v *View) Problems() []cluster.Problem {
 	if s, ok := v.source.(interface{ Problems() []cluster.Problem }); ok {
 		return s.Problems()
@@ -148,10 +148,10 @@ func (v *View) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// deliver takes a view from the source. Until the source has given a sound view, objects of the saved view that it
-// lacks are kept: a file that broke while the program was down, or a folder that is not mounted yet, must not let
-// packets out unsteered. An object that the source refuses as invalid keeps its saved form for as long as it is
-// refused. deliver reports whether the view has changed.
+// deliver accepts a view from the source. Until the source has given a view without errors, the objects that only the
+// saved view has are kept. Otherwise a file that broke while the daemon was down, or a directory that is not mounted
+// yet, would cause a leak. An object that the source rejects as invalid keeps its saved form for as long as it is
+// rejected. deliver reports whether the view has changed.
 func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
 	if v.older != nil {
@@ -200,7 +200,7 @@ func (v *View) open() {
 	}
 }
 
-// restore takes the saved view when the source gives nothing in time.
+// restore uses the saved view if the source has delivered nothing in time.
 func (v *View) restore(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

@@ -1,4 +1,5 @@
-// Package credential removes from credentials what editors, shells and `kubectl create secret --from-file` add to them.
+// Package credential trims the characters that editors, shells and `kubectl create secret --from-file` add to a
+// credential, such as a final newline.
 package credential
 
 import (

@@ -1,5 +1,5 @@
-// Package priority raises the scheduling priority of the process: an election misses heartbeats for lack of a CPU long
-// before it misses them for a slow network.
+// Package priority raises the scheduling priority of the process. A busy CPU delays heartbeats much more often than a
+// slow network does.
 //
 // The election runs at nice -20, or with real-time priority on request. Real time is not the default, because
 // many hosts deny it to pods. Other tasks and child processes have normal priority unless they ask for more.

@@ -13,7 +13,8 @@ const (
 	fightDelay       = time.Second
 )
 
-// Repair asks for a run because another program has changed the object of ours that what names. It never blocks.
+// Repair requests a run because other software has changed one of Sallyport's objects. what names that object. Repair
+// never blocks.
 func (l *Loop) Repair(what string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package semaphore is a semaphore with a total limit and a limit for each client, so that no client takes all places.
+// Package semaphore limits concurrent work, in total and for each client, so that one client cannot use up the total.
 package semaphore
 
 import (
@@ -7,28 +7,28 @@ import (
 	"sync"
 )
 
-// Semaphore is a limited number of places for clients, which are identified by address.
+// Semaphore has a limited number of slots for clients, which are identified by address.
 type Semaphore struct {
 	all, each int
 
 	mu    sync.Mutex
 	taken int
 	from  map[netip.Addr]int
-	freed chan struct{} // closed when a place becomes free
+	freed chan struct{} // closed when a slot becomes free
 }
 
-// New returns Semaphore with a limit of all in total, and of each for one address.
+// New returns a Semaphore with all slots, of which one address can have at most each.
 func New(all, each int) *Semaphore {
 	return &Semaphore{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
 }
 
-// Acquire takes a place until leave is called. It returns nil if none is free. Calling leave again has no effect.
+// Acquire takes a slot until release is called. It returns nil if no slot is free. Calling release again has no effect.
 func (p *Semaphore) Acquire(client netip.Addr) (release func()) {
 	release, _ = p.acquire(client.Unmap())
 	return release
 }
 
-// Wait is like Acquire, but waits for a free place. It returns nil if the context ends first.
+// Wait is like Acquire, but waits for a free slot. It returns nil if the context ends first.
 func (p *Semaphore) Wait(ctx context.Context, client netip.Addr) (release func()) {
 	for {
 		release, freed := p.acquire(client.Unmap())

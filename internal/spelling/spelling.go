@@ -1,4 +1,4 @@
-// Package spelling finds what a misspelt name was meant to be. It is pure.
+// Package spelling suggests the name that a misspelt name is closest to. It is pure.
 package spelling
 
 // Nearest returns the known name that a word was most likely meant to be: the first with the smallest edit distance. It

@@ -39,7 +39,7 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Listener is a listener for clients.
+// Listener accepts the clients of a proxy.
 type Listener struct {
 	net.Listener
 	// To is the fixed target of all its clients; nil: each client names its own.

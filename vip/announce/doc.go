@@ -1,4 +1,5 @@
-// Package announce claims a VIP for this host and tells the segment, for as long as it is held.
+// Package announce claims a VIP for this host, and announces it by gratuitous ARP or NDP for as long as the host holds
+// it.
 //
 // Gratuitous ARP is sent both as a request and as a reply, several times in the first seconds, and then every 30
 // seconds. The repeats of all VIPs share one rate limit for each interface, because switches limit ARP for each port.

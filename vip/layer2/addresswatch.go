@@ -33,7 +33,7 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 	return loop.RunOn(ctx, h.Changes(ctx, Removals))
 }
 
-// Without returns an error once the host has been without the address for the duration patience. That time does not run
+// Without returns an error once the host has lacked the address for the duration patience. That time does not count
 // while the address's interface has no other address either, as during an outage of its link. A VIP on HeldDevice is
 // not the host's address. Without returns nil when ctx is done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {

@@ -1,4 +1,4 @@
-// Package layer2 connects this host to the segments that VIPs live on. It adds and removes addresses, watches links,
+// Package layer2 connects this host to the layer 2 networks of the VIPs. It adds and removes addresses, watches links,
 // and sends and receives ARP and neighbour discovery.
 //
 // # Where the address is

@@ -24,7 +24,7 @@ type InterfaceAddr struct {
 	PrefixRoute bool
 }
 
-// Speaks returns an error when the kernel does not have the VIP's family.
+// Speaks returns an error if the kernel lacks the VIP's address family.
 func (h *Host) Speaks(v vip.VIP) error {
 	if v.Addr.Is4() {
 		return nil
@@ -35,8 +35,8 @@ func (h *Host) Speaks(v vip.VIP) error {
 	return nil
 }
 
-// InterfaceAddrs returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
-// send all traffic there. An interface that the VIP leaves open is looked up by its subnet.
+// InterfaceAddrs returns the VIP's addresses with their current interface indexes and MACs. The inside address (via=)
+// comes first, because nodes send all traffic there. If the VIP names no interface, the address's subnet selects one.
 func (h *Host) InterfaceAddrs(v vip.VIP) ([]InterfaceAddr, error) {
 	if !v.Placed() {
 		seen, err := h.Interfaces()

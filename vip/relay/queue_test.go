@@ -40,7 +40,9 @@ func tap(t *testing.T, n *ns.NS) *os.File {
 
 // All that comes while nobody has the VIP waits and leaves for the one who has it then,
 // more than the kernel's own setting has room for; and that is as before afterwards.
-func TestManyPacketsWaitForTheSuccessor(t *testing.T) { ethernet.Both(t, testManyPacketsWaitForTheSuccessor) }
+func TestManyPacketsWaitForTheSuccessor(t *testing.T) {
+	ethernet.Both(t, testManyPacketsWaitForTheSuccessor)
+}
 
 func testManyPacketsWaitForTheSuccessor(t *testing.T, addr netip.Addr) {
 	const many = 2000

@@ -16,7 +16,9 @@ import (
 
 // What hosts sent to the one before the successor waits for it: the successor's own, which no
 // kernel would take back as it is, and everybody else's, as it came.
-func TestRelayKeepsPacketsForTheSuccessor(t *testing.T) { ethernet.Both(t, testRelayKeepsPacketsForTheSuccessor) }
+func TestRelayKeepsPacketsForTheSuccessor(t *testing.T) {
+	ethernet.Both(t, testRelayKeepsPacketsForTheSuccessor)
+}
 
 func testRelayKeepsPacketsForTheSuccessor(t *testing.T, addr netip.Addr) {
 	s := ethernet.New(t, "a", "b", "c")

@@ -18,9 +18,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// RoutedRelay is the relay of routed VIPs. The network may deliver their packets to any gateway at any time, so this relay
-// is always up, and stays when the process ends. It forwards a packet over the segment whenever this host does not have
-// the VIP, and the kernel finds the holder there by ARP or NDP. Nothing is translated.
+// RoutedRelay is the relay of routed VIPs. The network may deliver their packets to any gateway at any time, so this
+// relay is always up, and stays when the process ends. It forwards a packet over the segment whenever this host does
+// not have the VIP, and the kernel finds the holder there by ARP or NDP. The relay does no NAT.
 type RoutedRelay struct {
 	host  *layer2.Host
 	stale atomic.Bool // the table may differ from applied
@@ -93,7 +93,8 @@ func (s *RoutedRelay) Apply(l Layout) error {
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
 }
 
-// compareLaterPerNode spaces the comparisons of an unchanged layout with the kernel, which read every node's element.
+// compareLaterPerNode is the interval, per node, between comparisons of an unchanged layout with the kernel. Each
+// comparison reads every node's set element.
 const compareLaterPerNode = 5 * time.Millisecond
 
 func (s *RoutedRelay) keep(l Layout) error {

@@ -1,9 +1,9 @@
-// Package sourceroute makes packets with a VIP as source leave by the VIP's own interface when the host would send them by
-// another. They go to the next hop of that interface's own default route.
+// Package sourceroute routes packets by their source address. A packet from a VIP leaves by the VIP's own interface,
+// even if the host's routes would choose another. It goes to the next hop of that interface's default route.
 //
-// The shared table of an address family has the destinations of all VIPs, and one ip rule sends packets from the tunnel to
-// it. Where the VIPs need different ways, each also has its own table, which comes first. The shared table then serves only
-// the reverse-path filter. The host's own packets follow the host's own routes.
+// The shared table of an address family has the destinations of all VIPs, and one ip rule sends packets from the tunnel
+// to it. Where the VIPs need different routes, each also has its own table, which comes first. The shared table then
+// serves only the reverse-path filter. The host's own packets follow the host's own routes.
 //
 // # Outward tables
 //

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Route is the route to one destination.
+// Route is the kernel route to one destination.
 type Route struct {
 	Dst netip.Prefix
 	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
@@ -20,9 +20,9 @@ type Route struct {
 	Via netip.Addr
 }
 
-// Routes returns the routes and the ip rule for the shared ways of an address family. They use the first of our routing tables,
-// to which no mark leads. No two ways may have the same destination. The packets from the sources use that table too, and so
-// does the reverse-path filter for packets to them.
+// Routes returns the plan for the shared table of an address family: its kernel routes and its ip rule. That table is
+// Sallyport's first routing table, which no fwmark selects. No two routes may have the same destination. The packets
+// from the sources use that table too, and so does the reverse-path filter for packets to them.
 func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, routes)
@@ -38,7 +38,7 @@ func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) t
 // Own is the table of one VIP.
 type Own struct {
 	Routes []Route
-	// Only is the interface of all the VIP's packets, or "" if the host's own routes have a say.
+	// Only is the interface of all the VIP's packets, or "" if the host's own routes may choose another.
 	Only string
 	// Closed rejects the VIP's packets.
 	Closed bool

@@ -1,4 +1,5 @@
-// Package search shows a node's connections to the leak detector of package leaks, and ends those that it names.
+// Package search reads a node's conntrack entries for the detector of package leaks, and ends the connections that the
+// detector reports.
 package search
 
 import (

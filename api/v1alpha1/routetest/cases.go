@@ -1,5 +1,5 @@
-// Package routetest has EgressRoutes, right and wrong, that whoever judges them is to agree on:
-// the validation of package v1alpha1 and the CRD's in an API server.
+// Package routetest has valid and invalid EgressRoutes. The validation of package v1alpha1 and that of the CRD in an
+// API server must agree on each of them.
 package routetest
 
 import (

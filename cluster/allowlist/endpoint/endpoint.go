@@ -1,4 +1,5 @@
-// Package endpoint serves a list over HTTP, with an ETag and long polling: a request can wait until the list changes.
+// Package endpoint serves an allowlist over HTTP, with an ETag and long polling: a request can wait until the list
+// changes.
 package endpoint
 
 import (

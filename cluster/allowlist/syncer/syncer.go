@@ -1,5 +1,5 @@
-// Package syncer keeps a firewall's sets equal to the last trusted list, across restarts and while the cluster is
-// unreachable.
+// Package syncer keeps a firewall's sets equal to the last trusted allowlist, across restarts and while the cluster is
+// unreachable. It is the command "sallyport allowlist sync".
 //
 // A wrong list would lock the cluster out, so the sets stay unchanged in these cases:
 //

@@ -1,4 +1,4 @@
-// Package probe makes one real connection and reports which source address the outside saw.
+// Package probe makes one real connection, and reports which source address the server saw.
 package probe
 
 import (

@@ -1,5 +1,5 @@
-// Package survey asks all gateways and agents of a cluster for their status, from
-// outside, and puts the answers together.
+// Package survey asks all gateways and agents of a cluster for their status, and combines the answers. It runs outside
+// the cluster, in the kubectl plugin.
 package survey
 
 import (

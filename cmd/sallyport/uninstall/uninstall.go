@@ -1,6 +1,6 @@
-// Package uninstall takes gateways and agents off a cluster before their release is deleted. It deletes both workloads,
-// and waits until the pods of a cleaning DaemonSet are ready on every node that answers. Such a pod becomes ready once
-// it has cleaned its node.
+// Package uninstall removes the gateways and agents from a cluster before their Helm release is deleted. It deletes
+// both workloads, and waits until the pods of a cleanup DaemonSet are ready on every reachable node. Such a pod becomes
+// ready once it has cleaned its node.
 package uninstall
 
 import (

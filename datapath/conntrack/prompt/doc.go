@@ -1,5 +1,5 @@
-// Package prompt makes a pod send a packet on a TCP connection that it is only waiting on. A new holder that never got
-// the connection learns it from that packet.
+// Package prompt makes a pod send a packet on an idle TCP connection. If the connection was not replicated, a new
+// holder creates its conntrack entry from that packet.
 //
 // The prompt is a SYN-ACK with a sequence number outside the window. The pod answers with an ACK and changes nothing
 // (RFC 9293, section 3.10.7.4). A NAT inside the pod translates a SYN-ACK without judging it (tcp_conntracks,

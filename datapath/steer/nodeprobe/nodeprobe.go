@@ -1,7 +1,6 @@
-// Package nodeprobe finds out, from another host, whether a node steers its selected pods into the tunnel. It needs no help
-// from the node's programs: it sends the node a ping inside a tunnel packet. The
-// agent's rules, which outlive the agent, drop that ping. A node with only a gateway answers it, and on a node with
-// neither the tunnel's port is closed.
+// Package nodeprobe finds out, from another host, whether a node steers its selected pods into the tunnel. It sends the
+// node a ping inside a tunnel packet, and so needs no process on the node. The agent's rules, which outlive the agent,
+// drop that ping. A node with only a gateway answers it. On a node with neither, the tunnel's port is closed.
 package nodeprobe
 
 import (

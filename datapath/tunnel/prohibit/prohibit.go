@@ -1,5 +1,5 @@
-// Package prohibit plans how to block destinations by policy routing. It is the agent's last way to fail closed: on a
-// kernel that takes none of its nftables rules, and beside a CNI that takes packets past them.
+// Package prohibit plans "prohibit" routes that block destinations. They are the agent's last resort to fail closed: on
+// a kernel that rejects all of its nftables rules, and beside a CNI whose packets bypass those rules.
 package prohibit
 
 import (

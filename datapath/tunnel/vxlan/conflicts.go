@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Conflicts returns what other programs on this host use of our resources: the tunnel's port, our routing tables, the
-// priority of our ip rules, our bits of the mark. A conflict may work by luck, so it is only reported.
+// Conflicts reports other software on this host that uses Sallyport's tunnel port, routing tables, ip rule priority or
+// mark bits. Both may still work by luck, so a conflict is only reported.
 func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

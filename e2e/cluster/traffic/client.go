@@ -1,5 +1,5 @@
-// Package traffic is what the pods of a cluster's tests send to the partner, and how
-// they tell what became of it. Its clients are the lab's.
+// Package traffic sends traffic from the pods of a test cluster to the partner, and reports the results. It uses the
+// clients of package lab.
 package traffic
 
 import (

@@ -1,8 +1,8 @@
-// Build makes the program of each release from the history, once, and prints where it is:
-// one a line, VERSION PATH. Upgrades are tested with them.
+// Build compiles the program of each release from the Git history, and caches it. It prints one line for each: VERSION
+// PATH. The upgrade tests run these programs.
 //
-// Given a version, it builds that release only. Given a file of package main too, it makes that program of the
-// release's packages: today's are tested with them.
+// With a version as its argument, it builds only that release. With a file of package main as a second argument, it
+// compiles that file against the release's packages.
 package main
 
 import (

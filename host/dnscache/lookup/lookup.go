@@ -1,4 +1,4 @@
-// Package lookup asks DNS which addresses a name has.
+// Package lookup resolves a hostname by DNS.
 package lookup
 
 import (

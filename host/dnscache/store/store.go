@@ -1,5 +1,5 @@
-// Package store keeps the names of all VIPs on one host: what is known of them, and what of that is in force. An
-// address is published only once it is in the kernel, and in a file so that a restart does not forget it.
+// Package store keeps one host's DNS caches for all VIPs, and tracks which of their addresses are applied. An address
+// is published only once it is in the kernel. It is also saved in a file, so that it survives a restart.
 package store
 
 import (

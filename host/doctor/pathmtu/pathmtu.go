@@ -1,4 +1,4 @@
-// Package pathmtu finds out how large a packet may be on its way to an address and back.
+// Package pathmtu measures the path MTU to an address and back, by pings.
 package pathmtu
 
 import (

@@ -1,6 +1,6 @@
-// Package conditions decides what people read about routes in the API: the status of each EgressRoute, which replica writes
-// it, and the events on routes and pods. It is pure: the same ReplicaState always gives the same status, so that nothing is
-// written when nothing changed.
+// Package conditions decides what Sallyport reports in the Kubernetes API: the status of each EgressRoute, which
+// gateway writes it, and the events on routes and pods. It is pure. The same ReplicaState always gives the same status,
+// so nothing is written when nothing has changed.
 //
 // The holder of a route's VIP writes the route's status, whose conditions show the problems that name the route. The
 // patch includes the resource version that it is based on, so the API server rejects a late patch from a gateway that

@@ -1,7 +1,7 @@
 // Package nft makes the kernel's nftables equal to a netfilter.Table. It reads the table over netlink, keeps that copy
-// current from the kernel's events, and applies the difference in one transaction. It compares with the kernel, not
-// with what it last wrote, so the next Apply repairs whatever others do to our tables, and an Apply with nothing to do
-// writes nothing.
+// current from the kernel's events, and applies the difference in one transaction. It compares with the kernel and not
+// with its last write. So the next Apply repairs any change by other software, and an Apply without a difference writes
+// nothing.
 //
 // An Applier keeps the large tables of the agent and the gateway. A TableReconciler keeps the small tables that are written
 // whole: the fence, the relays, the segment's guard and the DNS queue. Each rule's comment starts with a digest of the

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Earlier names other programs' chains that can translate sources before ours does. The first chain to bind a
-// connection wins.
+// Earlier returns the names of other software's chains that can SNAT a connection before Sallyport's chain does. The
+// first chain that sets a connection's source wins.
 func Earlier() ([]string, error) {
 	itself := func(p place) place { return p }
 	anything := func(string) bool { return true }

@@ -1,4 +1,4 @@
-// Cluster builds and runs the Kubernetes cluster of the tests, to play with.
+// Cluster builds and runs the tests' Kubernetes cluster, for experiments.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Pod is the program of the tests' pods. As "pause" it holds a pod's namespaces; as
-// "client" it talks to the partner and tells over HTTP what it lived through; as "partner" it
-// is one; as "web" it answers to who calls; as "call PARTNER SOURCE" it fails unless the partner sees that source.
+// Pod is the program of the tests' pods. Its first argument selects a role. "pause" holds a pod's namespaces. "client"
+// connects to the partner, and reports the results over HTTP. "partner" is that partner. "web" answers callbacks. "call
+// PARTNER SOURCE" fails unless the partner sees that source address.
 package main
 
 import (

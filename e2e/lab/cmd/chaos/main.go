@@ -1,4 +1,4 @@
-// Command chaos breaks a lab at random and watches that what Sallyport promises holds.
+// Command chaos injects random faults into a lab, and checks Sallyport's guarantees.
 package main
 
 import (

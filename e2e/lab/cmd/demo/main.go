@@ -1,5 +1,5 @@
-// Command demo shows a failover with real packets: three nodes, a partner, traffic,
-// and what the traffic sees while the holder of the VIP is struck again and again.
+// Command demo shows a failover with real packets. It sends traffic from three nodes to a partner, fails the VIP's
+// holder repeatedly, and prints the effect on the traffic.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command lab keeps a network of namespaces up to play with: nodes, pods, a router
-// and a partner, gateways and agents on the nodes, and faults to try on them.
+// Command lab keeps a lab running for experiments: nodes with gateways and agents, pods, a router and a partner. It can
+// also inject faults.
 package main
 
 import (
