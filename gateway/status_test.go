@@ -32,7 +32,8 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 		})
 	}
 	r := &Gateway{cfg: Config{Gossip: gossip.Config{Name: "a"}}, started: time.Now()}
-	if r.mirror, err = replication.New(replication.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, PolicyRoutes: []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: one.Addr}}}}, slog.New(slog.DiscardHandler)); err != nil {
+	routes := []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: one.Addr}}}
+	if r.mirror, err = replication.New(replication.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, PolicyRoutes: routes}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.followsHolders(machine.Status(), false); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {

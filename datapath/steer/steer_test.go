@@ -145,7 +145,8 @@ func TestTable(t *testing.T) {
 		for i := range c.gone {
 			policyRoutes[i].Gone = true
 		}
-		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.unknownPodRanges, policyRoutes, Marked{Callees: c.unknownPodRanges.Known, CalleeRanges: c.unknownPodRanges.Ranges})
+		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.unknownPodRanges, policyRoutes,
+			Marked{Callees: c.unknownPodRanges.Known, CalleeRanges: c.unknownPodRanges.Ranges})
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
