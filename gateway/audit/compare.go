@@ -33,7 +33,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		e = b.enter(s, d)
 		b.found++
 		if s.Over {
-			e.closed, e.reset, e.written = at.UnixNano(), s.Reset, first
+			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
 			if !b.Counting && !e.written {
 				e.written = true
 				out = b.appendEnd(out, s, &e, at, d, "")

@@ -249,6 +249,18 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 	}
 }
 
+func TestAConnectionThatClosesDuringTheFirstComparisonIsRecorded(t *testing.T) {
+	b, d := Tracker{Gateway: "a"}, NewDirectory(planOf("web", audited), nil)
+	b.Holder(nil, theVIP, "a", began, d)
+	out, _ := b.Compare(nil, []Observation{sight(Present, 1, over), sight(Present, 2, over)}, true, began, d)
+	for _, s := range []Observation{sight(Began, 2), sight(Closed, 2, over), sight(Gone, 2, over), sight(Gone, 1, over)} {
+		out = b.See(out, &s, began, d)
+	}
+	if len(out) != 1 || out[0].Port != 2 || out[0].Reason != Finished || out[0].TakenOver {
+		t.Errorf("the records are %+v, want only the end of the connection that began after the audit", out)
+	}
+}
+
 // What was found in the table and is then told to have begun was left out by nobody.
 func TestWhatIsFoundIsCounted(t *testing.T) {
 	b, d := Tracker{Gateway: "a"}, NewDirectory(planOf("web", audited), nil)
