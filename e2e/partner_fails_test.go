@@ -68,6 +68,7 @@ func TestAHandshakeThatTheClientResetsIsAnAnswer(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{}, families[:1])
 	w.nft(selected(1), "table inet check { chain in { type filter hook input priority -5; tcp flags & (syn|ack) == syn|ack reject with tcp reset; }; }")
+	defer w.nft(selected(1), "delete table inet check") // the lab is used again
 	w.await(func() error {
 		for range 10 {
 			if _, err := w.SeenAs(selected(1), families[0].partner, 20*time.Millisecond); err == nil {
