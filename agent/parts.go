@@ -39,6 +39,7 @@ func (a *Agent) listParts() []part {
 		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
 		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
+		{Tasks: []task.Task{{Name: "conntrack index", Run: task.Infallible(a.leaks.KeepIndex)}}},
 		{Tasks: []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
 		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
 		{Tasks: []task.Task{{Name: "young connections", Run: a.prompter.Run}}},

@@ -137,17 +137,29 @@ func (c *PlannedCallback) strands(pod netip.AddrPort) bool {
 
 // MayStrand reports whether a change of the callbacks can leave a flow Stranded.
 func MayStrand(before, now []PlannedCallback) bool {
+	pods, anyPod := StrandedPods(before, now)
+	return anyPod || len(pods) > 0
+}
+
+// StrandedPods returns the pods whose flows a change of the callbacks can leave Stranded. If a port gets its first
+// endpoints, that can be any pod.
+func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool) {
 	for i := range now {
 		c := &now[i]
 		if c.Protocol != UDP || len(c.Pods) == 0 {
 			continue
 		}
 		was := callbackAt(before, UDP, netip.AddrPortFrom(c.VIP, c.Port))
-		if was == nil || len(was.Pods) == 0 || slices.ContainsFunc(was.Pods, c.strands) {
-			return true
+		if was == nil || len(was.Pods) == 0 {
+			return nil, true
+		}
+		for _, pod := range was.Pods {
+			if c.strands(pod) {
+				pods = append(pods, pod.Addr())
+			}
 		}
 	}
-	return false
+	return pods, false
 }
 
 // SameConsent reports whether two plans' callbacks have the same ports, callers and Services. It ignores which pods are

@@ -106,6 +106,15 @@ func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	return ended
 }
 
+// Keep adds the former owners of those addresses for which s has none yet. A nil s stays nil.
+func (s Owners) Keep(former Owners) {
+	for addr, owner := range former {
+		if _, known := s[addr]; s != nil && !known {
+			s[addr] = owner
+		}
+	}
+}
+
 func sameTenant(a, b *Pod) bool {
 	return a.Name == b.Name && a.UID == b.UID && a.Namespace == b.Namespace && a.Ended == b.Ended && a.HostNetwork == b.HostNetwork &&
 		a.Terminating == b.Terminating && slices.Equal(a.Addrs, b.Addrs)

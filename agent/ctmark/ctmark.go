@@ -51,6 +51,14 @@ func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	return 0
 }
 
+// PodOf returns the pod's end of an entry: the source, or for a callback the end that replies.
+func (c *Marks) PodOf(e *conntrack.Entry) netip.Addr {
+	if c.Of(e) != 0 && !c.Get().IsSender(e.Original.Src) {
+		return e.Reply.Src
+	}
+	return e.Original.Src
+}
+
 // Intact is like Of, and returns 0 for an unknown value too.
 func (c *Marks) Intact(e *conntrack.Entry) uint32 {
 	if mark := c.Of(e); slices.Contains(c.Get().Values, mark) {

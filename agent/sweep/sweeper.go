@@ -43,7 +43,8 @@ import (
 // Scope says which entries a dump is to show to Stale, and deletes those for which Stale is true.
 type Scope struct {
 	Everything bool
-	Sources    []netip.Addr // whose entries may be stale, unless it is Everything
+	Pods       []netip.Addr // whose entries may be stale, unless it is Everything
+	Callbacks  bool         // a pod may have entries of which it is not the source
 	Stale      func(*conntrack.Entry) bool
 }
 
@@ -107,11 +108,12 @@ func (s *Sweeper) Sweep(v View) error {
 	c := &s.change
 	over := c.Owners.Over(c.Former)
 	scope := Scope{
-		Everything: c.Former == nil || s.revokes || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
-		Sources:    append(c.Edited(), over...),
+		Everything: c.Former == nil || s.revokes || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
+		Pods:       append(c.Edited(), over...),
+		Callbacks:  s.cfg.Marks.Called(),
 	}
 	if v.Damaged {
-		scope.Sources = append(scope.Sources, leaks.Selected(v.Plan)...)
+		scope.Pods = append(scope.Pods, leaks.Selected(v.Plan)...)
 	}
 	var resets []conntrack.Entry
 	var waiting, adopted []conntrack.Tuple
@@ -132,7 +134,7 @@ func (s *Sweeper) Sweep(v View) error {
 		}
 		return false
 	}
-	if scope.Everything || len(scope.Sources) > 0 {
+	if scope.Everything || len(scope.Pods) > 0 {
 		if err := s.cfg.Dump(scope); err != nil {
 			return err
 		}
@@ -165,11 +167,10 @@ func (s *Sweeper) follow(v View) {
 	if c.Owners == nil {
 		c.Owners = cluster.OwnersOf(v.Pods)
 	} else {
-		for addr, owner := range c.Owners.Follow(s.pods, v.Pods) {
+		former := c.Owners.Follow(s.pods, v.Pods)
+		c.Former.Keep(former)
+		for addr := range former {
 			c.Routes.ForgetPod(addr)
-			if _, known := c.Former[addr]; c.Former != nil && !known {
-				c.Former[addr] = owner
-			}
 		}
 	}
 	s.pods = v.Pods

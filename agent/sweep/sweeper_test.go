@@ -87,7 +87,7 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 	netns.Test(t)
 	marks := &ctmark.Marks{Layout: testedMarks}
 	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
-		_, err := conntrack.Filter{Sources: scope.Sources}.Forget(scope.Stale)
+		_, err := conntrack.Filter{Sources: scope.Pods}.Forget(scope.Stale)
 		return err
 	}}, cluster.Plan{})
 	apply := func(vip netip.Addr, cidr string) {
@@ -145,7 +145,7 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 		},
 		Dump: func(scope Scope) error {
 			_, err := conntrack.Filter{}.Forget(func(e *conntrack.Entry) bool {
-				return (scope.Everything || slices.Contains(scope.Sources, e.Original.Src)) && scope.Stale(e)
+				return (scope.Everything || slices.Contains(scope.Pods, e.Original.Src)) && scope.Stale(e)
 			})
 			return err
 		},
@@ -274,7 +274,7 @@ func TestAConnectionEndsWithItsNamespacesPermission(t *testing.T) {
 	netns.Test(t)
 	marks := &ctmark.Marks{Layout: testedMarks}
 	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
-		_, err := conntrack.Filter{}.Forget(func(e *conntrack.Entry) bool { return (scope.Everything || len(scope.Sources) > 0) && scope.Stale(e) })
+		_, err := conntrack.Filter{}.Forget(func(e *conntrack.Entry) bool { return (scope.Everything || len(scope.Pods) > 0) && scope.Stale(e) })
 		return err
 	}}, cluster.Plan{})
 	paying := map[string]string{"paying": "yes"}

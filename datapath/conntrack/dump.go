@@ -44,15 +44,22 @@ func (f Filter) Dump(keep func(*Entry) bool) ([]Entry, error) {
 // Forget deletes the selected entries for which match returns true, and returns their number.
 func (f Filter) Forget(match func(*Entry) bool) (int, error) {
 	entries, err := f.Dump(match)
-	if err != nil || len(entries) == 0 {
-		return 0, err
-	}
-	w, err := NewWriter()
 	if err != nil {
 		return 0, err
 	}
+	return len(entries), deleteAll(entries)
+}
+
+func deleteAll(entries []Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	w, err := NewWriter()
+	if err != nil {
+		return err
+	}
 	defer w.Close()
-	return len(entries), w.Delete(entries)
+	return w.Delete(entries)
 }
 
 // selects needs sorted sources.

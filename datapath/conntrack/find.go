@@ -29,7 +29,9 @@ func (w *Writer) Find(reply Tuple, zone uint16) (found Entry, err error) {
 }
 
 // LookUp calls see for each entry of zone 0 that has one of the tuples, in either direction.
-func LookUp(tuples []Tuple, see func(*Entry)) error {
+func LookUp(tuples []Tuple, see func(*Entry)) error { return lookUp(0, tuples, see) }
+
+func lookUp(zone uint16, tuples []Tuple, see func(*Entry)) error {
 	if len(tuples) == 0 {
 		return nil
 	}
@@ -39,7 +41,7 @@ func LookUp(tuples []Tuple, see func(*Entry)) error {
 	}
 	defer w.Close()
 	for _, t := range tuples {
-		if e, err := w.Find(t, 0); err == nil {
+		if e, err := w.Find(t, zone); err == nil {
 			see(&e)
 		} else if !errors.Is(err, unix.ENOENT) {
 			return err

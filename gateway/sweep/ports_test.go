@@ -25,7 +25,7 @@ var siteVIP, sitePeer = netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("
 
 func newSite(t *testing.T, namespaces ...string) *site {
 	netns.Test(t)
-	s := &site{T: t, sweeper: &Sweeper{zone: 51, vips: []netip.Addr{siteVIP}, mirror: noStandbys{}, end: noFastPath, again: func() {}}}
+	s := &site{T: t, sweeper: newSweeper(51, []netip.Addr{siteVIP})}
 	paying := map[string]string{"paying": "yes"}
 	s.view.Routes = []cluster.Route{{Name: "bank", VIPs: []netip.Addr{siteVIP}, NamespaceSelector: cluster.Selector{MatchLabels: paying}}}
 	for i, name := range namespaces {

@@ -38,8 +38,8 @@ type remapped struct {
 // remember takes in an entry that has lost its route.
 func (s *Sweeper) remember(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
-	if isRemapped && e.Open() && e.Timeout > 0 && !s.owners.Ended(s.ended, e.Pod()) {
-		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.owners[e.Pod()], deleted: time.Now()})
+	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
+		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
 }
 
@@ -47,7 +47,7 @@ func (s *Sweeper) remember(e *conntrack.Entry) {
 func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var admitted []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
-		if time.Since(r.deleted) > returnsWithin || s.owners[r.entry.Pod()] != r.pod {
+		if time.Since(r.deleted) > returnsWithin || s.change.Owners[r.entry.Pod()] != r.pod {
 			return true
 		}
 		public := s.anchors.Public(&r.entry)
@@ -133,7 +133,7 @@ func (s *Sweeper) reportReturns(plan cluster.Plan) {
 		delete(s.gone, r.Name)
 		if was && g.Created.Equal(r.Created) {
 			for _, vip := range r.VIPs {
-				if slices.Contains(s.vips, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
+				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
 					s.notify(vip)
 				}
 			}

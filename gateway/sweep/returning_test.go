@@ -37,15 +37,14 @@ func TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns(t *testing.T) 
 		{name: "too late", vip: vip, uid: "first", away: returnsWithin},
 		{name: "on a standby", vip: vip, uid: "first", standby: true},
 	} {
-		s := &Sweeper{
-			zone: uint16(i + 1), vips: []netip.Addr{vip}, mirror: noStandbys{}, end: noFastPath, again: func() {}, notify: func(netip.Addr) {}, log: slog.Default(),
-			held: func() map[netip.Addr]bool { return map[netip.Addr]bool{vip: !c.standby} },
-		}
+		s := newSweeper(uint16(i+1), []netip.Addr{vip})
+		s.notify, s.log = func(netip.Addr) {}, slog.Default()
+		s.held = func() map[netip.Addr]bool { return map[netip.Addr]bool{vip: !c.standby} }
 		follow := func(uid string, plan cluster.Plan) []conntrack.Entry {
 			if err := s.Follow(cluster.Snapshot{Pods: []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}}}}, plan); err != nil {
 				t.Fatal(err)
 			}
-			left, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Zone == s.zone })
+			left, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Zone == s.index.Zone })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -56,7 +55,7 @@ func TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns(t *testing.T) 
 			e := conntrack.Entry{
 				Original: conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: pod, SrcPort: own, Dst: partner.Addr(), DstPort: 443},
 				Reply:    conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: partner.Addr(), SrcPort: 443, Dst: vip, DstPort: public},
-				Zone:     s.zone, Mark: snat.WithRoute(0x100, 7), Timeout: time.Hour, Status: conntrack.SeenReply, TCPState: conntrack.TCPEstablished,
+				Zone:     s.index.Zone, Mark: snat.WithRoute(0x100, 7), Timeout: time.Hour, Status: conntrack.SeenReply, TCPState: conntrack.TCPEstablished,
 			}
 			if err := conntrack.Insert(e); err != nil {
 				t.Fatal(err)

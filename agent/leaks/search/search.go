@@ -46,6 +46,7 @@ type Config struct {
 	UnsettledFile string
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader
+	PodOf         func(*conntrack.Entry) netip.Addr
 	Hidden        func() bool // see check.Conflicts.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
@@ -72,7 +73,7 @@ func New(cfg Config) *Searcher {
 	unsettled := newMarker(cfg.UnsettledFile)
 	cfg.Interrupted = unsettled.exists
 	return &Searcher{
-		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg.MarkOf, cfg.Hidden, cfg.Observers...), unsettled: unsettled,
+		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg), unsettled: unsettled,
 		marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log,
 	}
 }
@@ -211,6 +212,9 @@ func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 	}
 	return problems
 }
+
+// KeepIndex lets searches find a pod's entries without a walk, until the context ends.
+func (l *Searcher) KeepIndex(ctx context.Context) { l.suspects.index.Run(ctx) }
 
 // Run searches on a timer, because a leak may have a cause that the agent never hears of. It calls changed when the
 // reports have changed.

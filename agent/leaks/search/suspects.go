@@ -29,6 +29,7 @@ type suspects struct {
 	markOf    ctmark.Reader
 	hidden    func() bool // see check.Conflicts.HidesLeaks
 	observers []func(*conntrack.Entry)
+	index     conntrack.Index
 
 	mu       sync.Mutex // guards openings
 	openings conntrack.Openings
@@ -39,8 +40,11 @@ type suspects struct {
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
-func newSuspects(markOf ctmark.Reader, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
-	return &suspects{markOf: markOf, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+func newSuspects(cfg Config) *suspects {
+	return &suspects{
+		markOf: cfg.MarkOf, hidden: cfg.Hidden, observers: cfg.Observers, index: conntrack.Index{PodOf: cfg.PodOf, Deaf: cfg.Hidden},
+		opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{},
+	}
 }
 
 // listenTo subscribes to the new entries of the plan's pods.
@@ -106,24 +110,27 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 	if s.incomplete || conntrack.LookUp(tuples, take) != nil {
 		sources = search.Selected()
 	}
-	var filter conntrack.Filter
-	if !also.Everything {
-		filter.Sources = slices.Concat(sources, also.Sources)
-	}
-	if also.Everything || len(filter.Sources) > 0 {
-		if _, err := filter.Forget(func(e *conntrack.Entry) bool {
-			if e.Zone != 0 {
-				return false
-			}
-			s.observe(e)
-			take(e)
-			if s.markOf(e) == 0 && !e.Over() {
-				search.Read(connectionOf(e))
-			}
-			return also.Stale != nil && also.Stale(e)
-		}); err != nil {
-			return nil, nil, err
+	stale := func(e *conntrack.Entry) bool {
+		if e.Zone != 0 {
+			return false
 		}
+		s.observe(e)
+		take(e)
+		if s.markOf(e) == 0 && !e.Over() {
+			search.Read(connectionOf(e))
+		}
+		return also.Stale != nil && also.Stale(e)
+	}
+	if also.Callbacks {
+		s.index.ExpectCallbacks()
+	}
+	if also.Everything {
+		_, err = conntrack.Filter{}.Forget(stale)
+	} else {
+		_, err = s.index.Forget(slices.Concat(sources, also.Pods), stale)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	for id, e := range s.opened {
 		if _, there := found[id]; !there {

@@ -45,7 +45,10 @@ func newWatchedNode(t *testing.T) *watchedNode {
 			n.dumps++
 		}
 	}
-	n.Searcher = New(Config{Marks: testedMarks, MarkOf: anyMark, Hidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log})
+	n.Searcher = New(Config{
+		Marks: testedMarks, MarkOf: anyMark, PodOf: (*conntrack.Entry).Pod,
+		Hidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log,
+	})
 	t.Cleanup(n.Close)
 	n.route("203.0.113.0/25")
 	n.open("192.0.2.99", 0)

@@ -1,0 +1,69 @@
+package conntrack
+
+import (
+	"encoding/binary"
+	"math"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// refine replaces a socket filter's last instruction, which accepts the event, by further checks.
+func refine(program, end []bpf.Instruction) []bpf.Instruction {
+	return slices.Concat(program[:len(program)-1], end)
+}
+
+// findAddresses stores the offset of the original tuple's addresses in A and in the scratch memory.
+var findAddresses = []bpf.Instruction{
+	bpf.LoadConstant{Dst: bpf.RegA, Val: unix.NLMSG_HDRLEN + nfgenmsgLen},
+	bpf.LoadConstant{Dst: bpf.RegX, Val: ctaTupleOrig}, bpf.LoadExtension{Num: extAttribute},
+	bpf.LoadConstant{Dst: bpf.RegX, Val: ctaTupleIP}, bpf.LoadExtension{Num: extNested},
+	bpf.StoreScratch{Src: bpf.RegA},
+}
+
+// fromAny returns the end of a socket filter. It accepts an event if the last 32 bits of the original source are those of
+// one of the sources.
+func fromAny(sources []netip.Addr) []bpf.Instruction {
+	accept := bpf.RetConstant{Val: math.MaxUint32}
+	program := slices.Concat(findAddresses, []bpf.Instruction{
+		bpf.LoadConstant{Dst: bpf.RegX, Val: ctaIPv4Src}, bpf.LoadExtension{Num: extNested},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, SkipTrue: 4},
+		bpf.LoadScratch{Dst: bpf.RegA},
+		bpf.LoadConstant{Dst: bpf.RegX, Val: ctaIPv6Src}, bpf.LoadExtension{Num: extNested},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAdd, Val: 12},
+		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 4},
+	})
+	for _, source := range sources {
+		bytes := source.As16()
+		program = append(program, bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: binary.BigEndian.Uint32(bytes[12:]), SkipTrue: 1}, accept)
+	}
+	return append(program, bpf.RetConstant{})
+}
+
+// mostMuted sources fit a socket filter with the smallest default of net.core.optmem_max.
+const mostMuted = 24
+
+// fromNone returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.
+func fromNone(sources []netip.Addr) []bpf.Instruction {
+	program := slices.Clone(findAddresses)
+	for _, kind := range []uint32{ctaIPv4Src, ctaIPv6Src} {
+		var checks []bpf.Instruction
+		for _, source := range sources {
+			if bytes := source.AsSlice(); source.Is4() == (kind == ctaIPv4Src) {
+				for at := 0; at < len(bytes); at += 4 {
+					checks = append(checks,
+						bpf.LoadIndirect{Off: uint32(unix.NLA_HDRLEN + at), Size: 4},
+						bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: binary.BigEndian.Uint32(bytes[at:]), SkipTrue: uint8((len(bytes)-at)/2 - 1)})
+				}
+				checks = append(checks, bpf.RetConstant{})
+			}
+		}
+		program = slices.Concat(program, []bpf.Instruction{
+			bpf.LoadScratch{Dst: bpf.RegA}, bpf.LoadConstant{Dst: bpf.RegX, Val: kind}, bpf.LoadExtension{Num: extNested}, bpf.TAX{},
+			bpf.JumpIf{Cond: bpf.JumpNotEqual, SkipTrue: 1}, bpf.Jump{Skip: uint32(len(checks))},
+		}, checks)
+	}
+	return append(program, bpf.RetConstant{Val: math.MaxUint32})
+}

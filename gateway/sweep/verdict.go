@@ -1,0 +1,125 @@
+package sweep
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// verdict is what a sweep does to a conntrack entry.
+type verdict string
+
+const (
+	keep     verdict = "keep"
+	renumber verdict = "renumber" // the entry gets the new ID of its route, or that of the route's successor
+	end      verdict = "end"      // it is deleted, because its pod, its VIP or the consent to its caller is gone
+	restart  verdict = "restart"  // it is deleted, and the pod's next packet is classified again
+	orphan   verdict = "orphan"   // it is deleted and remembered, because its route may return
+)
+
+// Change is the difference between the last sweep and now.
+type Change struct {
+	Zone uint16
+	VIPs []netip.Addr // of this gateway
+
+	Before, After cluster.Plan
+	// Owners have the pod addresses now. Former are those that have lost an address, and nil in the first sweep.
+	Owners, Former cluster.Owners
+	LostIDs        cluster.Renumbering
+	Readdressed    map[uint16]cluster.PlannedRoute
+	Permissions    cluster.Permissions
+	Revokes        bool              // a namespace may have lost a permission
+	Abandoned      *netfilter.Masked // the ct mark of abandoned flows, if entries have got it
+}
+
+// concernsAll reports whether the change can end connections of pods that it has not changed.
+func (c *Change) concernsAll() bool {
+	return c.Former == nil || c.Revokes || c.Abandoned != nil || len(c.LostIDs)+len(c.Readdressed) > 0 ||
+		!cluster.SameConsent(c.Before.Callbacks, c.After.Callbacks)
+}
+
+// judge returns a pure function that gives an entry its verdict and its route. The entry must have the VIP in place of an
+// anchor.
+func (c *Change) judge() func(*conntrack.Entry) (verdict, uint16) {
+	names := map[uint16]string{}
+	if c.Revokes || c.Former == nil {
+		for _, r := range c.After.Routes {
+			names[r.ID] = r.Name
+		}
+	}
+	return func(e *conntrack.Entry) (verdict, uint16) {
+		route, hasRoute := c.LostIDs.Follow(snat.RouteOf(e.Mark))
+		if !hasRoute {
+			route, hasRoute = c.After.Successor(connectionOf(e))
+		}
+		revoked := hasRoute && len(names) > 0 && !e.Callback() && c.Permissions.Excludes(names[route], c.Owners[e.Pod()])
+		if revoked {
+			route, hasRoute = c.After.Successor(connectionOf(e))
+		}
+		switch {
+		case e.Zone != c.Zone:
+		case revoked && !hasRoute, stranded(c.After.Callbacks, e), c.abandoned(e), hasFormerSource(e, c.Readdressed[route]):
+			return restart, route
+		case !hasRoute:
+			return orphan, route
+		case c.Owners.Ended(c.Former, e.Pod()), c.ofFormerVIP(e), c.lostConsent(e, route):
+			return end, route
+		case route != snat.RouteOf(e.Mark):
+			return renumber, route
+		}
+		return keep, route
+	}
+}
+
+func (c *Change) abandoned(e *conntrack.Entry) bool {
+	return c.Abandoned != nil && e.Mark&c.Abandoned.Mask == c.Abandoned.Value
+}
+
+// ofFormerVIP reports whether only an earlier run had the entry's VIP. The rules refuse its packets.
+func (c *Change) ofFormerVIP(e *conntrack.Entry) bool {
+	return c.Former == nil && !slices.Contains(c.VIPs, c.After.Blocks.VIP(e.VIP()))
+}
+
+// lostConsent reports whether a callback's caller is no longer allowed, or its port has another Service or none.
+func (c *Change) lostConsent(e *conntrack.Entry, route uint16) bool {
+	if !e.Callback() {
+		return false
+	}
+	o := e.Original
+	answering := func(p cluster.Plan, route uint16) string {
+		return p.StillAnswering(route, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
+	}
+	before, now := answering(c.Before, snat.RouteOf(e.Mark)), answering(c.After, route)
+	return now == "" || before != "" && before != now
+}
+
+func connectionOf(e *conntrack.Entry) cluster.Connection {
+	o := e.Original
+	c := cluster.Connection{Protocol: cluster.Protocol(o.Protocol), From: o.Src, To: netip.AddrPortFrom(o.Dst, o.DstPort)}
+	if !e.Callback() {
+		c.Source = e.VIP()
+	}
+	return c
+}
+
+// stranded reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a
+// callback to a pod that no longer answers at the port, or an outbound flow that uses the Service's port of the VIP and
+// so receives the caller's datagrams as its replies.
+func stranded(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
+	o, r, protocol := e.Original, e.Reply, cluster.Protocol(e.Original.Protocol)
+	if e.Callback() {
+		return cluster.Stranded(callbacks, protocol, netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(r.Src, r.SrcPort))
+	}
+	at := netip.AddrPortFrom(r.Dst, r.DstPort)
+	return cluster.Stranded(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.Answering(callbacks, protocol, o.Dst, at) != ""
+}
+
+// hasFormerSource reports whether an unanswered UDP flow has an address that its route has lost. Such a flow may never end
+// by itself. An agent ends it only if the route's VIP changes too.
+func hasFormerSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
+	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
+}
