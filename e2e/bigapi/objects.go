@@ -96,7 +96,24 @@ func (s slot) pod(generation int, running bool) *corev1.Pod {
 	return p
 }
 
-func route(name string, metadata, status any) any {
+const sharedRoute = "shared"
+
+func sharedSpec(count int) map[string]any {
+	var destinations []any
+	for i := range count {
+		destinations = append(destinations, map[string]string{"cidr": fmt.Sprintf("198.18.%d.%d/32", 2*i>>8, 2*i&255)})
+	}
+	selected := metav1.LabelSelectorRequirement{Key: corev1.LabelMetadataName, Operator: metav1.LabelSelectorOpIn}
+	for i := range Routes {
+		selected.Values = append(selected.Values, Namespace(i*selectedOneIn))
+	}
+	return map[string]any{
+		"vip": "192.0.2.10", "podSelector": struct{}{}, "destinations": destinations,
+		"namespaceSelector": metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{selected}},
+	}
+}
+
+func route(name string, metadata, status any) map[string]any {
 	return map[string]any{
 		"apiVersion": "sallyport.dev/v1alpha1", "kind": "EgressRoute", "metadata": metadata, "status": status,
 		"spec": map[string]any{

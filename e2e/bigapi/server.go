@@ -25,6 +25,8 @@ import (
 type Server struct {
 	// StatusWrites counts the patches of routes.
 	StatusWrites atomic.Int64
+	// Shared is the number of destinations of a further route, which selects the pods of all other routes.
+	Shared int
 
 	http        http.Server
 	nodes       int
@@ -88,7 +90,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) route(name string) any {
 	status, _ := s.statuses.Load(name)
-	return route(name, metav1.ObjectMeta{Name: name, UID: types.UID(name), Generation: 1, ResourceVersion: "1"}, status)
+	r := route(name, metav1.ObjectMeta{Name: name, UID: types.UID(name), Generation: 1, ResourceVersion: "1"}, status)
+	if name == sharedRoute {
+		r["spec"] = sharedSpec(s.Shared)
+	}
+	return r
 }
 
 func (s *Server) watch(rw http.ResponseWriter, r *http.Request, plural string) {
@@ -144,6 +150,9 @@ func (s *Server) list(w *watcher, put func([]byte)) {
 	default:
 		for i := range Routes {
 			put(line(watch.Added, s.route(Namespace(i*selectedOneIn))))
+		}
+		if s.Shared > 0 {
+			put(line(watch.Added, s.route(sharedRoute)))
 		}
 		put(line(watch.Bookmark, route("", end, nil)))
 	}

@@ -12,6 +12,8 @@ import (
 
 // Zone is a name server, and what it knows.
 type Zone struct {
+	TTL uint32 // of addresses; change it only before Serve
+
 	mu     sync.Mutex
 	names  map[string][]netip.Addr
 	alias  map[string]string
@@ -21,7 +23,7 @@ type Zone struct {
 
 // NewZone knows nothing, and answers nowhere yet.
 func NewZone() *Zone {
-	return &Zone{names: map[string][]netip.Addr{}, alias: map[string]string{}, asked: map[string]int{}}
+	return &Zone{TTL: 1, names: map[string][]netip.Addr{}, alias: map[string]string{}, asked: map[string]int{}}
 }
 
 // Alias makes a name a CNAME of another, as a Service of type ExternalName is.
@@ -62,7 +64,7 @@ func (z *Zone) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	}
 	addrs, known := z.names[name]
 	z.mu.Unlock()
-	header := dns.RR_Header{Name: asked.Name, Rrtype: asked.Qtype, Class: dns.ClassINET, Ttl: 1}
+	header := dns.RR_Header{Name: asked.Name, Rrtype: asked.Qtype, Class: dns.ClassINET, Ttl: z.TTL}
 	switch {
 	case !known:
 		answer.Rcode = dns.RcodeNameError

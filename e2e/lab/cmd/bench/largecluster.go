@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/sallyport/sallyport/agent/cni"
@@ -31,6 +32,7 @@ const (
 // role is that of the costliest process.
 type largeCluster struct {
 	*world
+	clusterShape
 	api    *bigapi.Server
 	source []string // the flags for api
 
@@ -40,26 +42,33 @@ type largeCluster struct {
 	stalls                                   standstills
 }
 
-func (b *bench) measureCluster(ctx context.Context, nodes int) (_ *largeCluster, err error) {
+func (b *bench) measureCluster(ctx context.Context, shape clusterShape) (_ *largeCluster, err error) {
 	w, err := b.up("s", lab.Options{Nodes: workerNode, GatewayNodes: []int{1, 2, 3}, PodsPerNode: -1, FairCPU: true})
 	if err != nil {
 		return nil, err
 	}
-	c := &largeCluster{world: w, api: bigapi.New(nodes), startCPU: map[lab.Role]float64{}, churnCPU: map[lab.Role]float64{}, peak: map[lab.Role]float64{}}
+	c := &largeCluster{
+		world: w, clusterShape: shape, api: bigapi.New(shape.nodes),
+		startCPU: map[lab.Role]float64{}, churnCPU: map[lab.Role]float64{}, peak: map[lab.Role]float64{},
+	}
+	c.api.Shared = shape.shared
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, w.LogTails(10))
 		}
 		err = errors.Join(err, w.Close(), c.api.Close())
 	}()
-	progress("scale: %d nodes: starting", nodes)
+	progress("scale: %s: starting", shape.title)
 	if c.source, err = c.api.ServeIn(c.Lab); err != nil {
 		return nil, err
 	}
 	if err := c.startPrograms(); err != nil {
 		return nil, err
 	}
-	progress("scale: %d nodes: churn", nodes)
+	if err := c.connect(); err != nil {
+		return nil, err
+	}
+	progress("scale: %s: churn", shape.title)
 	if err := c.underChurn(ctx, b.trials); err != nil {
 		return nil, err
 	}
@@ -107,6 +116,22 @@ func (c *largeCluster) startOne(role lab.Role, j int, args ...string) error {
 	})
 	c.startCPU[role] = max(c.startCPU[role], processTime(p.Pid))
 	return err
+}
+
+// connect gives a lasting pod on the worker node the connections.
+func (c *largeCluster) connect() error {
+	if c.connections == 0 {
+		return nil
+	}
+	const name = "busy"
+	if _, _, err := c.arrive(name); err != nil {
+		return err
+	}
+	connections, err := newCloner(c.world, name, workerNode, lab.PublicAddr)
+	if err != nil {
+		return err
+	}
+	return connections.add(nil, c.connections)
 }
 
 // underChurn replaces pods of all namespaces, and then only unselected pods.
@@ -179,22 +204,31 @@ func (c *largeCluster) churn(ctx context.Context, newPods int) error {
 	return err
 }
 
-// startPod does what a kubelet and the CNI plugin do, and measures the time from the plugin's call until the partner has
-// answered the pod. The API never shows the pod's address, and each pod has that of the one before.
+// startPod measures a new pod, and deletes it. So each pod has the address of the one before.
 func (c *largeCluster) startPod(name string) error {
-	p, err := c.AddPod(lab.PodSpec{Name: name, Node: workerNode, Unlisted: true})
+	object, took, err := c.arrive(name)
 	if err != nil {
 		return err
 	}
-	object := bigapi.Pod(bigapi.Namespace(0), name, lab.NodeName(workerNode))
-	c.api.SendPod(watch.Added, object)
 	defer c.api.SendPod(watch.Deleted, object)
+	c.newPods.add(took)
+	return c.RemovePod(name)
+}
+
+// arrive does what a kubelet and the CNI plugin do, and measures the time from the plugin's call until the partner has
+// answered the pod. The API never shows the pod's address.
+func (c *largeCluster) arrive(name string) (object *corev1.Pod, took time.Duration, err error) {
+	p, err := c.AddPod(lab.PodSpec{Name: name, Node: workerNode, Unlisted: true})
+	if err != nil {
+		return nil, 0, err
+	}
+	object = bigapi.Pod(bigapi.Namespace(0), name, lab.NodeName(workerNode))
+	c.api.SendPod(watch.Added, object)
 	began := time.Now()
 	cni.Link{Mark: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
 	as, err := c.SeenAs(name, lab.PublicAddr, patience)
-	c.newPods.add(time.Since(began))
 	if err == nil && as != c.Options.VIPs[0] {
 		err = fmt.Errorf("%s is seen as %s", name, as)
 	}
-	return errors.Join(err, c.RemovePod(name))
+	return object, time.Since(began), err
 }

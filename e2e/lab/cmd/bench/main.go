@@ -31,13 +31,13 @@ func run() int {
 
 // bench is one run of the command.
 type bench struct {
-	binary, prefix, out string
-	beside              string // another build of the program, to compare with
-	trials              int
-	duration, rest      time.Duration
-	handovers, entries  int
-	only                []string // of the variants of a section, by name; empty: all
-	command             string   // what to type to get the same
+	binary, prefix, out    string
+	beside                 string // another build of the program, to compare with
+	trials                 int
+	duration, rest, window time.Duration
+	handovers, entries     int
+	only                   []string // of the variants of a section, by name; empty: all
+	command                string   // what to type to get the same
 }
 
 // section measures one part of the document.
@@ -67,10 +67,11 @@ var sections = []section{
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
 	{"dense", "5,000 pods on one node, and 1,000 routes", (*bench).dense},
 	{"scale", "500 and 5,000 nodes with 30 pods each, under churn", (*bench).scale},
+	{"pairs", "whether the costs of pods, churn, connections, routes and four more axes multiply", (*bench).pairs},
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups"}
+var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups", "pairs"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
@@ -98,6 +99,9 @@ func newCommand() *cobra.Command {
 			if b.rest < 0 || b.rest > restEvery/2 {
 				return fmt.Errorf("--rest %v: give 0 to %v", b.rest, restEvery/2)
 			}
+			if b.window < time.Second {
+				return fmt.Errorf("--window %v: give at least 1s", b.window)
+			}
 			return b.run(cmd.Context(), args)
 		},
 	}
@@ -105,6 +109,7 @@ func newCommand() *cobra.Command {
 	f.IntVar(&b.trials, "trials", 15, "trials of each figure")
 	f.DurationVar(&b.duration, "duration", 10*time.Minute, "of the section quiet")
 	f.DurationVar(&b.rest, "rest", 0, fmt.Sprintf("of every %v, in which all busy loops of the section quiet rest: for a host that makes a guest stand still which is never idle", restEvery))
+	f.DurationVar(&b.window, "window", 20*time.Second, "for which the section pairs watches the daemons of each site")
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
 	f.IntVar(&b.entries, "entries", 250_000, "conntrack entries of the section entries, which also measures a tenth of them")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
@@ -120,7 +125,7 @@ func newCommand() *cobra.Command {
 // consequence and left out.
 func commandLine(cmd *cobra.Command, args []string) string {
 	words := append([]string{"bin/bench"}, args...)
-	for _, name := range []string{"trials", "duration", "rest", "handovers", "entries", "only"} {
+	for _, name := range []string{"trials", "duration", "rest", "window", "handovers", "entries", "only"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			words = append(words, "--"+name, strings.Trim(f.Value.String(), "[]"))
 		}
