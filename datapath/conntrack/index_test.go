@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // indexed is a real table of more than largeTable entries, with its index.
@@ -31,7 +31,7 @@ func newIndexed(t *testing.T) *indexed {
 	t.Cleanup(x.drop)
 	x.open(bystander, largeTable)
 	x.open(indexedPod, 2)
-	x.tend()
+	x.refresh()
 	return x
 }
 
@@ -85,13 +85,25 @@ func TestAnIndexFindsAPodsEntriesWithoutAWalk(t *testing.T) {
 	x.finds("the other pod", bystander, false, largeTable, false)
 }
 
+func TestASmallTableIsIndexedOnlyUnderChurn(t *testing.T) {
+	x := newIndexed(t)
+	x.finds("the other pod", bystander, true, largeTable, false)
+	x.wantedUntil, x.restUntil = time.Time{}, time.Time{}
+	x.refresh()
+	for range oftenAsked {
+		x.finds("a quiet node", indexedPod, false, 2, true)
+	}
+	x.refresh()
+	x.finds("under churn", indexedPod, false, 2, false)
+}
+
 func TestABusyPodIsMutedAndFoundByAWalk(t *testing.T) {
 	for _, pods := range [][2]string{{"10.244.2.10", "10.244.2.11"}, {"fd00:1::5", "fd00:2::5"}} {
 		t.Run(pods[0], func(t *testing.T) {
 			x := newIndexed(t)
 			busy, similar := netip.MustParseAddr(pods[0]), netip.MustParseAddr(pods[1])
 			x.open(busy, mostPerPod+1)
-			x.tend()
+			x.refresh()
 			x.open(busy, 1)
 			x.listener.drain(func(e *Entry) { t.Errorf("the kernel has sent an event about %s", e.Original) })
 			x.open(similar, 1)
@@ -109,7 +121,7 @@ func TestAnIndexFindsCallbacksOfABusyCaller(t *testing.T) {
 	x := newIndexed(t)
 	caller := netip.MustParseAddr("10.244.2.10")
 	x.open(caller, mostPerPod+1)
-	x.tend()
+	x.refresh()
 	call := func() {
 		e := x.entry(caller)
 		e.Reply.Src = indexedPod
@@ -119,7 +131,7 @@ func TestAnIndexFindsCallbacksOfABusyCaller(t *testing.T) {
 	x.ExpectCallbacks()
 	x.finds("a call from a muted source", indexedPod, true, 3, true)
 	x.restUntil = time.Time{}
-	x.tend()
+	x.refresh()
 	call()
 	x.finds("a later call", indexedPod, true, 1, false)
 }
@@ -156,6 +168,6 @@ func TestOldPodsMakeRoomInAnIndex(t *testing.T) {
 	x.finds("a new pod", indexedPod.Next(), true, 1, false)
 	x.finds("an old pod", indexedPod, true, 2, true)
 	x.restUntil = time.Time{}
-	x.tend()
+	x.refresh()
 	x.finds("the next old pod", bystander, false, largeTable, false)
 }
