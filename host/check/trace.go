@@ -74,7 +74,9 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 		answered[r.Src] = answered[r.Src] || answerArrived(*e)
 		return o.Src == c.View.Addr && r.Src == packet.Dst
 	}
-	entries, err := settled(ctx, func() ([]conntrack.Entry, error) { return conntrack.Filter{Zone: k.Zone}.Dump(concerns) })
+	entries, err := settled(ctx, func() ([]conntrack.Entry, error) {
+		return conntrack.Filter{Zone: k.Zone, Sources: c.View.Addrs}.Dump(concerns)
+	})
 	note(err)
 	c.Contacted = unansweredFirst(answered)
 	slices.SortFunc(entries, newestFirst)
