@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // Loop runs Do. New sets the defaults.
@@ -14,6 +16,8 @@ type Loop struct {
 	Do   func(context.Context) error
 	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Settle time.Duration
+	// Limit, if not nil, delays requests that come faster. One run then serves more of them.
+	Limit *rate.Limiter
 	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
 	// MaxRetry is the longest wait after a failure; default Resync.
@@ -92,10 +96,14 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 			l.Kick()
 			continue
 		case <-l.kick:
+			settle := l.Settle
+			if l.Limit != nil {
+				settle = max(settle, l.Limit.Reserve().Delay())
+			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(l.Settle):
+			case <-time.After(settle):
 			}
 			select { // this run also serves the kicks that came meanwhile
 			case <-l.kick:

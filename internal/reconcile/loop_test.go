@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
@@ -220,6 +222,24 @@ func TestTheSameErrorIsLoggedTwiceAMinute(t *testing.T) {
 		synctest.Wait()
 		if strings.Count(log.String(), "cause 1") != 1 || strings.Count(log.String(), "cause 2") != 2 {
 			t.Errorf("want the first error once and the second twice:\n%s", &log)
+		}
+	})
+}
+
+func TestALimitSpacesTheRunsAfterABurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, runs := start(t, func(int) error { return nil })
+		l.Limit = rate.NewLimiter(rate.Every(time.Second), 3)
+		for range 25 {
+			l.Kick()
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(5 * time.Second)
+		for i, at := range *runs {
+			(*runs)[i] = at.Round(time.Millisecond)
+		}
+		if got := fmt.Sprint(*runs); got != "[2ms 102ms 202ms 1s 2s 3s]" {
+			t.Errorf("the runs are at %s, want three at once, then one a second, and one after the last kick", got)
 		}
 	})
 }

@@ -160,7 +160,7 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 func toolCosts(ctx context.Context, w *world, daemons func() []float64) (costs []float64, err error) {
 	command := func(want string, args ...string) func() error {
 		return func() error {
-			if out, err := w.Exec(lab.NodeName(1), w.Options.Binary, args...); !strings.Contains(out, want) { // a finding fails the command
+			if out, err := w.Exec(lab.NodeName(1), w.Options.Binary, append(args, "--timeout=1m")...); !strings.Contains(out, want) { // a finding fails the command
 				return errors.Join(fmt.Errorf("%s has not printed %q: %.500s", args[0], want, out), err)
 			}
 			return nil
