@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 func TestWhichCallersGetAHint(t *testing.T) {
@@ -46,12 +48,29 @@ func TestWhichCallersGetAHint(t *testing.T) {
 		want  string
 	}{{0, both}, {time.Minute, ""}, {hintEvery, both}} {
 		var got []string
-		for _, e := range h.update(view, unselected, now.Add(c.after), func(string, bool) map[netip.Addr]time.Duration { return called }) {
+		for _, e := range h.update(view, plan, unselected, now.Add(c.after), func(string, bool) map[netip.Addr]time.Duration { return called }) {
 			_, advice, _ := strings.Cut(e.Note, "To use the VIP 192.0.2.10, add the annotation sallyport.dev/egress-routes")
 			got = append(got, e.Object.Name+advice)
 		}
 		if strings.Join(got, ", ") != c.want || len(h.notes()) != 2 {
 			t.Errorf("after %v the hints are %q, want %q; the notes are %v", c.after, got, c.want, h.notes())
 		}
+	}
+}
+
+func TestTheRulesForHintsHaveEachDestinationOnce(t *testing.T) {
+	const routes = 10
+	view := cluster.Snapshot{Nodes: []cluster.Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}}
+	for i := range byte(routes) {
+		name, to := fmt.Sprint("r", i), netip.PrefixFrom(netip.AddrFrom4([4]byte{198, 18, i, 0}), 24)
+		view.Routes = append(view.Routes, cluster.Route{Name: name, VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: to}}})
+		addr := netip.AddrFrom4([4]byte{10, 244, 1, 10 + i})
+		view.Pods = append(view.Pods, cluster.Pod{Namespace: "shop", Name: name, Node: "n1", Addrs: []netip.Addr{addr}, Annotated: true, Annotation: name})
+	}
+	plan, _ := cluster.Build(view, nil)
+	var table netfilter.Table
+	steer.NoteUnselected(&table, cluster.Unselected(view, plan.Of(false), false))
+	if classes := table.Classifiers[0].Classes; len(classes) != 1 || len(classes[0]) != routes {
+		t.Errorf("the classes are %v, want one with %d destinations", classes, routes)
 	}
 }
