@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/arrivals"
 	"github.com/sallyport/sallyport/cluster/podstore"
@@ -148,7 +146,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	r.cfg = cfg
 	a := &applier{Gateway: r, translates: map[bool]bool{}, called: map[netip.Addr]map[netip.Addr]netip.Addr{}}
 	r.loop = reconcile.New("gateway", log, a.reconcile)
-	r.loop.Limit = rate.NewLimiter(rate.Inf, applyBurst)
+	r.loop.Paced = true
 	cfg.Gossip.PeerAdded = r.loop.Kick // for snat.Config.Relays; the periodic apply removes former gateways
 	cfg.Gossip.Advert = cfg.blocks().Advert()
 	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }

@@ -16,8 +16,8 @@ type Loop struct {
 	Do   func(context.Context) error
 	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Settle time.Duration
-	// Limit, if not nil, delays requests that come faster. One run then serves more of them.
-	Limit *rate.Limiter
+	// Paced keeps constant requests from taking more than about a tenth of a CPU. One run then serves more of them.
+	Paced bool
 	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
 	// MaxRetry is the longest wait after a failure; default Resync.
@@ -40,6 +40,14 @@ type Loop struct {
 	repairing  bool          // Repair has asked for a run that has not begun yet
 	undone     string        // what another program changed last
 }
+
+// The runs of a Paced loop begin paceFactor times their duration apart, and at most longestPace. The first paceBurst
+// requests after a quiet time do not wait.
+const (
+	paceFactor  = 10
+	longestPace = 200 * time.Millisecond
+	paceBurst   = 10
+)
 
 // logAgainAfter is how long a loop does not log the same error again.
 const logAgainAfter = 30 * time.Second
@@ -88,6 +96,7 @@ func (l *Loop) Run(ctx context.Context) error { return l.RunOn(ctx, nil) }
 func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 	ctx = context.WithValue(ctx, loopKey{}, l)
 	var next <-chan time.Time
+	pace := rate.NewLimiter(rate.Inf, paceBurst)
 	for {
 		select {
 		case <-ctx.Done():
@@ -96,14 +105,10 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 			l.Kick()
 			continue
 		case <-l.kick:
-			settle := l.Settle
-			if l.Limit != nil {
-				settle = max(settle, l.Limit.Reserve().Delay())
-			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(settle):
+			case <-time.After(max(l.Settle, pace.Reserve().Delay())):
 			}
 			select { // this run also serves the kicks that came meanwhile
 			case <-l.kick:
@@ -115,7 +120,11 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 			return nil
 		}
 		l.beginRun()
+		began := time.Now()
 		err := l.Do(ctx)
+		if l.Paced {
+			pace.SetLimit(rate.Every(min(paceFactor*time.Since(began), longestPace)))
+		}
 		if ctx.Err() != nil {
 			l.endRun(nil)
 			return nil

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"golang.org/x/time/rate"
 )
 
 func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
@@ -226,20 +224,24 @@ func TestTheSameErrorIsLoggedTwiceAMinute(t *testing.T) {
 	})
 }
 
-func TestALimitSpacesTheRunsAfterABurst(t *testing.T) {
+func TestConstantKicksTakeATenthOfTheTimeOfAPacedLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, runs := start(t, func(int) error { return nil })
-		l.Limit = rate.NewLimiter(rate.Every(time.Second), 3)
-		for range 25 {
+		const run = 10 * time.Millisecond
+		l, runs := start(t, func(int) error {
+			time.Sleep(run)
+			return nil
+		})
+		l.Paced = true
+		for range 500 {
 			l.Kick()
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(2 * run)
 		}
-		time.Sleep(5 * time.Second)
-		for i, at := range *runs {
-			(*runs)[i] = at.Round(time.Millisecond)
+		time.Sleep(time.Second)
+		if got := (*runs)[paceBurst-1]; got != (paceBurst-1)*2*run+l.Settle {
+			t.Errorf("the last run of the burst is at %v", got)
 		}
-		if got := fmt.Sprint(*runs); got != "[2ms 102ms 202ms 1s 2s 3s]" {
-			t.Errorf("the runs are at %s, want three at once, then one a second, and one after the last kick", got)
+		if n := len(*runs); n < 100 || n > 102+paceBurst || (*runs)[n-1] < 499*2*run {
+			t.Errorf("%d runs in 10 s, the last at %v; want about 100, and one after the last kick", n, (*runs)[n-1])
 		}
 	})
 }
