@@ -1,6 +1,7 @@
 package layer2
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -158,5 +159,22 @@ func TestARoutedVIPHasTheScopeNowhereBesideCilium(t *testing.T) {
 	ethernet.Must(t, a.Add(a.interfaceAddr(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
 	if got := a.Sh(t, "ip -o addr show dev eth0 to "+addr.String()); !strings.Contains(got, "scope nowhere") {
 		t.Errorf("the address is %q", got)
+	}
+}
+
+// kube-proxy in IPVS mode adds an address for each Service, and several loops list all addresses twice a minute.
+func TestListingAddressesAllocatesNothingForEach(t *testing.T) {
+	const services = 1000
+	a := stations(t, "a")["a"]
+	a.Sh(t, fmt.Sprintf(`for i in $(seq %d); do echo "address add 10.96.$((i / 250)).$((i %% 250))/32 dev eth0"; done | ip -batch -`, services))
+	var seen []vip.Interface
+	var err error
+	allocations := testing.AllocsPerRun(3, func() { seen, err = a.Interfaces() })
+	ethernet.Must(t, err)
+	if !slices.ContainsFunc(seen, func(i vip.Interface) bool { return i.Name == "eth0" && len(i.Prefixes) >= services }) {
+		t.Fatal("eth0 lacks addresses")
+	}
+	if allocations > services/2 {
+		t.Errorf("%.0f allocations for %d addresses", allocations, services)
 	}
 }

@@ -8,6 +8,9 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // From include/uapi/linux/ip.h, ipv6.h and if_link.h; x/sys/unix lacks them.
@@ -196,23 +199,14 @@ type address struct {
 // addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6.
 // An index other than 0 makes the kernel list only that interface's. With IPVS, the host has an address for each Service.
 func (c *conn) addresses(family uint8, index int) ([]address, error) {
-	var list []address
-	msg := nl.NewIfAddrmsg(int(family))
-	msg.Index = uint32(index)
-	err := c.dump(unix.RTM_GETADDR, body(msg), func() { list = nil }, func(b []byte) {
-		if len(b) < unix.SizeofIfAddrmsg || b[0] != family {
-			return
-		}
-		h := nl.DeserializeIfAddrmsg(b)
-		a := address{bits: int(h.Prefixlen), index: int(h.Index)}
-		for typ, data := range attributes(b[unix.SizeofIfAddrmsg:]) {
-			if typ == unix.IFA_LOCAL || typ == unix.IFA_ADDRESS && !a.addr.IsValid() { // IPv6 sends IFA_LOCAL only with a peer address
-				a.addr = asAddr(data)
+	list, err := listwatch.Whole(func() (list []address, _ error) {
+		err := c.Addresses(family, index, func(a netlink.Address) {
+			c.reads++
+			if family == unix.AF_INET || !a.Addr.IsLinkLocalUnicast() {
+				list = append(list, address{addr: a.Addr, bits: int(a.Bits), index: a.Index})
 			}
-		}
-		if family == unix.AF_INET || !a.addr.IsLinkLocalUnicast() {
-			list = append(list, a)
-		}
+		})
+		return list, err
 	})
 	if err != nil && !errors.Is(err, unix.ENODEV) { // an interface that has gone has no addresses
 		return nil, fmt.Errorf("list addresses: %w", err)

@@ -1,7 +1,6 @@
 package tcx
 
 import (
-	"bytes"
 	"fmt"
 	"net"
 	"net/netip"
@@ -11,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	rtnetlink "github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
@@ -63,26 +63,22 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
 }
 
-// interfacesWith returns the interfaces that have the address. It parses no other address, because it runs at each apply,
-// and kube-proxy may have added thousands.
+// eachAddress calls each for the host's addresses of a family. Call it through listwatch.Whole.
+func eachAddress(family int, each func(rtnetlink.Address)) error {
+	socket, err := rtnetlink.Open(rtnetlink.Config{Protocol: unix.NETLINK_ROUTE})
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	return socket.Addresses(uint8(family), 0, each)
+}
+
+// interfacesWith returns the interfaces that have the address.
 func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
-	wanted := addr.AsSlice()
-	request := nl.NewNetlinkRequest(unix.RTM_GETADDR, unix.NLM_F_DUMP)
-	request.AddData(nl.NewIfAddrmsg(nl.GetIPFamily(wanted)))
-	err := request.ExecuteIter(unix.NETLINK_ROUTE, unix.RTM_NEWADDR, func(message []byte) bool {
-		if !bytes.Contains(message, wanted) {
-			return true
+	err := eachAddress(nl.GetIPFamily(addr.AsSlice()), func(a rtnetlink.Address) {
+		if a.Addr == addr {
+			indexes = append(indexes, a.Index)
 		}
-		header := nl.DeserializeIfAddrmsg(message)
-		attributes, _ := nl.ParseRouteAttrAsMap(message[header.Len():])
-		own, has := attributes[unix.IFA_LOCAL]
-		if !has { // with IFA_LOCAL, IFA_ADDRESS may be a peer's
-			own = attributes[unix.IFA_ADDRESS]
-		}
-		if bytes.Equal(own.Value, wanted) {
-			indexes = append(indexes, int(header.Index))
-		}
-		return true
 	})
 	return indexes, err
 }

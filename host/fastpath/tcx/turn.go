@@ -6,9 +6,10 @@ import (
 	"net/netip"
 
 	"github.com/cilium/ebpf"
-	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/bpf"
+	rtnetlink "github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
@@ -66,15 +67,16 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 // Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses. It also
 // restores a detached program.
 func (t *Turn) Apply() error {
-	addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	ends, err := listwatch.Whole(func() (map[[16]byte]end, error) {
+		ends := map[[16]byte]end{}
+		return ends, eachAddress(unix.AF_UNSPEC, func(a rtnetlink.Address) {
+			if a.Addr.Unmap().IsGlobalUnicast() {
+				ends[a.Addr.As16()] = end{VIP: alwaysOpen}
+			}
+		})
+	})
 	if err != nil {
 		return fmt.Errorf("list addresses: %w", err)
-	}
-	ends := map[[16]byte]end{}
-	for _, a := range addrs {
-		if own, is := netip.AddrFromSlice(a.IP); is && own.Unmap().IsGlobalUnicast() {
-			ends[own.As16()] = end{VIP: alwaysOpen}
-		}
 	}
 	for vip, v := range t.vips {
 		ends[v.Inside.As16()] = end{VIP: t.pass.numbers[vip], Mark: v.Mark}
