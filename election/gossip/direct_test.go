@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/sallyport/sallyport/e2e/await"
 )
 
@@ -19,7 +21,7 @@ func TestTheShortcutReadsWhatMemberlistWrites(t *testing.T) {
 	var got, datagram []byte
 	s := shortcut{keyring: sender.keyring, deliver: func(frame []byte) { got = bytes.Clone(frame) }}
 	await.True(t, "the shortcut takes a frame", func() bool {
-		if sender.Broadcast([]byte("hello")) != nil {
+		if sender.list.Load().SendBestEffort(&memberlist.Node{Addr: l.addr(1).Addr().AsSlice(), Port: l.addr(1).Port()}, []byte("hello")) != nil {
 			return false
 		}
 		buf := make([]byte, 2048)
@@ -37,4 +39,13 @@ func TestTheShortcutReadsWhatMemberlistWrites(t *testing.T) {
 	if err := sender.SetKeys(keysOf("another")); err != nil || s.take(datagram) {
 		t.Errorf("a removed key is still accepted: %v", err)
 	}
+}
+
+// The shortcut leaves a frame to memberlist if its key is not the receiver's primary one.
+func TestMemberlistReadsWhatIsSealed(t *testing.T) {
+	l := newLAN(t, 2)
+	a := l.start(0, func(c *Config) { c.Keys = keysOf("one", "another") })
+	b := l.start(1, func(c *Config) { c.Keys = keysOf("another", "one") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	hears(t, b, a, "hello")
 }
