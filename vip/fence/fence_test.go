@@ -286,3 +286,23 @@ func TestFenceIsNeverOpenedForLongerThanAsked(t *testing.T) {
 		}
 	})
 }
+
+// A holder sends 100 renewals a second for each VIP, and each walks a chain in up to three tables.
+func TestEveryRungIsInAShortChain(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		a := stations(t, addr, "a")["a"]
+		a.install(t)
+		for i := range a.fence.rungs {
+			for timer := range timerSets {
+				if err := a.fence.sendRenewal(addr, rungNumber(a.fence.rungs, i, timer)); err != nil {
+					t.Fatalf("rung %d of %s: %v", i, timerSets[timer], err)
+				}
+			}
+		}
+		for chain := range strings.SplitSeq(a.Sh(t, "nft list ruleset"), "chain ") {
+			if rungs := strings.Count(chain, " update @"); rungs > 32 {
+				t.Errorf("the chain %s has %d rungs", strings.Fields(chain)[0], rungs)
+			}
+		}
+	})
+}

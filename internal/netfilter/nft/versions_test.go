@@ -110,7 +110,7 @@ func installAll(t *testing.T, s *ethernet.Station) {
 	r, err := relay.New(h, []floating.VIP{{Addr: four, Interface: "eth0"}, {Addr: six, Interface: "eth0"}}, 4793, log)
 	ethernet.Must(t, err)
 	defer r.Stop()
-	ethernet.Must(t, errors.Join(f.Install(t.Context(), []netip.Addr{four, six}, fence.Shortest), f.Guard(t.Context(), "eth0"),
+	ethernet.Must(t, errors.Join(f.Install(t.Context(), []netip.Addr{four, six}, fence.Shortest+16*time.Millisecond), f.Guard(t.Context(), "eth0"),
 		r.Up(t.Context(), four, []netip.Addr{four.Next()}), r.Up(t.Context(), six, nil)))
 }
 
