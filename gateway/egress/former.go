@@ -131,6 +131,8 @@ func (o *Routes) connected() (map[former]bool, error) {
 // inheritAll finds the partners whose destinations were removed before this gateway started. It looks when the gateway
 // first holds a VIP, because it then has the VIP's connections.
 func (o *Routes) inheritAll(ctx context.Context) {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
 	done := map[netip.Addr]bool{}
 	reconcile.Every(ctx, heldEvery, func(context.Context) {
 		interfaces, held := map[netip.Addr]string{}, o.env.Held()
@@ -141,6 +143,9 @@ func (o *Routes) inheritAll(ctx context.Context) {
 		}
 		if len(interfaces) > 0 {
 			o.inherit(interfaces)
+		}
+		if len(done) == len(o.env.VIPs) {
+			end()
 		}
 	})
 }
