@@ -23,11 +23,12 @@ import (
 
 // Client speaks to one API server.
 type Client struct {
-	config *rest.Config
-	http   *http.Client     // shared by the API groups, so that they use one connection
-	core   *rest.RESTClient // pods, namespaces, nodes, Services
-	slices *rest.RESTClient // EndpointSlices
-	routes *rest.RESTClient // EgressRoutes
+	config  *rest.Config
+	http    *http.Client     // shared by the API groups, so that they use one connection
+	core    *rest.RESTClient // pods, namespaces, nodes, Services
+	trimmed *rest.RESTClient // core, for the watches of a Source
+	slices  *rest.RESTClient // EndpointSlices
+	routes  *rest.RESTClient // EgressRoutes
 	// troubles is shared by all watches, so that each failure is logged once.
 	troubles *troubles
 
@@ -71,6 +72,9 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 	if c.core, err = c.group(corev1.SchemeGroupVersion, "/api", runtime.ContentTypeProtobuf); err != nil {
 		return nil, err
 	}
+	if c.trimmed, err = c.groupWith(trimming{codecs}, corev1.SchemeGroupVersion, "/api", runtime.ContentTypeProtobuf); err != nil {
+		return nil, err
+	}
 	if c.slices, err = c.group(discoveryv1.SchemeGroupVersion, "/apis", runtime.ContentTypeProtobuf); err != nil {
 		return nil, err
 	}
@@ -106,12 +110,18 @@ var scheme = func() *runtime.Scheme {
 	return s
 }()
 
+var codecs = serializer.NewCodecFactory(scheme).WithoutConversion()
+
 func (c *Client) group(gv schema.GroupVersion, path, contentType string) (*rest.RESTClient, error) {
+	return c.groupWith(codecs, gv, path, contentType)
+}
+
+func (c *Client) groupWith(serializers runtime.NegotiatedSerializer, gv schema.GroupVersion, path, contentType string) (*rest.RESTClient, error) {
 	config := c.Config()
 	config.GroupVersion, config.APIPath = &gv, path
 	config.ContentType = contentType
 	config.AcceptContentTypes = contentType + "," + runtime.ContentTypeJSON
-	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+	config.NegotiatedSerializer = serializers
 	client, err := rest.RESTClientForConfigAndClient(config, c.http)
 	if err != nil {
 		return nil, fmt.Errorf("create a client for %s: %w", gv, err)

@@ -108,7 +108,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	defer reflectors.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	core := func(plural string) resource { return resource{client: s.client.core, plural: plural} }
+	core := func(plural string) resource { return resource{client: s.client.trimmed, plural: plural} }
 	pods, namespaces, nodes := core("pods"), core("namespaces"), core("nodes")
 	routes := resource{client: s.client.routes, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}
 	pods.example, namespaces.example, nodes.example = &corev1.Pod{}, &corev1.Namespace{}, &corev1.Node{}

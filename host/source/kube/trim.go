@@ -1,0 +1,93 @@
+package kube
+
+import (
+	"bytes"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// A trim removes fields from an encoded protobuf message, in place. It leaves malformed input to the decoder.
+type trim func(message []byte) []byte
+
+// trims says what happens to a message's fields, by their numbers in generated.proto of k8s.io/api and
+// k8s.io/apimachinery. A field with a nil trim is removed, and one that is not listed stays.
+type trims map[protowire.Number]trim
+
+// The largest fields that package objects does not read. They are most of a Pod or a Node, and client-go would copy them
+// three times.
+var (
+	ofMetadata = trims{13: nil, 17: nil} // ownerReferences, managedFields
+	ofPod      = trims{
+		1: ofMetadata.apply,
+		2: trims{1: nil, 2: nil, 18: nil, 20: nil, 22: nil}.apply, // spec: volumes, containers, affinity, initContainers, tolerations
+		3: trims{2: nil, 8: nil, 10: nil}.apply,                   // status: conditions, containerStatuses, initContainerStatuses
+	}
+	ofNode = trims{
+		1: ofMetadata.apply,
+		3: trims{1: nil, 2: nil, 4: nil, 8: nil}.apply, // status: capacity, allocatable, conditions, images
+	}
+)
+
+func (t trims) apply(message []byte) []byte {
+	kept := message[:0]
+	for rest := message; len(rest) > 0; {
+		number, wireType, size := protowire.ConsumeField(rest)
+		if size < 0 {
+			return append(kept, rest...)
+		}
+		field := rest[:size]
+		rest = rest[size:]
+		switch inner, listed := t[number]; {
+		case !listed || wireType != protowire.BytesType:
+			kept = append(kept, field...)
+		case inner != nil:
+			_, _, tag := protowire.ConsumeTag(field)
+			value, _ := protowire.ConsumeBytes(field[tag:])
+			kept = protowire.AppendBytes(append(kept, field[:tag]...), inner(value))
+		}
+	}
+	return kept
+}
+
+// inEvents returns the trim of a metav1.WatchEvent whose object is of a core kind. It leaves other kinds, such as the Status
+// of an error, as they are.
+func (t trims) inEvents(kind string) trim {
+	typeMeta, _ := (&runtime.TypeMeta{APIVersion: "v1", Kind: kind}).Marshal() // it cannot fail
+	// An object is a magic number and a runtime.Unknown, which has the kind first.
+	prefix := protowire.AppendBytes(protowire.AppendTag([]byte("k8s\x00"), 1, protowire.BytesType), typeMeta)
+	unknown := trims{2: t.apply}
+	object := func(raw []byte) []byte {
+		if rest, is := bytes.CutPrefix(raw, prefix); is {
+			return raw[:len(prefix)+len(unknown.apply(rest))]
+		}
+		return raw
+	}
+	return trims{2: trims{1: object}.apply}.apply
+}
+
+// trimming is the serializers of a client whose watches deliver Pods and Nodes only as far as a Source reads them.
+type trimming struct{ runtime.NegotiatedSerializer }
+
+func (t trimming) SupportedMediaTypes() []runtime.SerializerInfo {
+	all := slices.Clone(t.NegotiatedSerializer.SupportedMediaTypes())
+	for i, info := range all {
+		if info.MediaType == runtime.ContentTypeProtobuf {
+			stream := *info.StreamSerializer
+			stream.Serializer = eventTrimmer{stream.Serializer}
+			all[i].StreamSerializer = &stream
+		}
+	}
+	return all
+}
+
+type eventTrimmer struct{ runtime.Serializer }
+
+var trimPodEvent, trimNodeEvent = ofPod.inEvents("Pod"), ofNode.inEvents("Node")
+
+// Decode changes event, which is in the stream's own buffer.
+func (e eventTrimmer) Decode(event []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	return e.Serializer.Decode(trimNodeEvent(trimPodEvent(event)), defaults, into)
+}
