@@ -1,9 +1,8 @@
 package objects
 
 import (
-	"maps"
+	"encoding/binary"
 	"slices"
-	"strconv"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -54,11 +53,16 @@ func (in Intern) labelSet(labels map[string]string) map[string]string {
 	if len(labels) == 0 {
 		return nil
 	}
-	// strconv.AppendQuote grows its buffer by just what it needs. Without spare capacity it would copy the key once for
-	// each label.
-	key := make([]byte, 0, 2*labelBytes(labels)+8*len(labels))
-	for _, k := range slices.Sorted(maps.Keys(labels)) {
-		key = strconv.AppendQuote(strconv.AppendQuote(key, k), labels[k])
+	names := make([]string, 0, 16) // these two stay on the stack for a usual pod
+	key := make([]byte, 0, 512)
+	for name := range labels {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		for _, s := range [...]string{name, labels[name]} {
+			key = append(binary.AppendUvarint(key, uint64(len(s))), s...)
+		}
 	}
 	if shared, ok := in.labels[string(key)]; ok {
 		return shared

@@ -114,6 +114,8 @@ func port(p v1alpha1.Port) cluster.Port {
 	return out
 }
 
+var podIPPath, podIPsPath = field.NewPath("status", "podIP"), field.NewPath("status", "podIPs")
+
 // Pod converts an API Pod.
 func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	pod := cluster.Pod{
@@ -126,14 +128,13 @@ func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	pod.Annotation, pod.Annotated = p.Annotations[v1alpha1.RoutesAnnotation]
 	pod.MisspeltKey = cluster.MisspeltKey(p.Annotations)
 	errs := tooLarge(&pod.Labels, &pod.Annotation)
-	path := field.NewPath("status", "podIPs")
 	for i, ip := range p.Status.PodIPs {
-		errs = addPodIP(&pod, errs, path.Index(i).Child("ip"), ip.IP)
+		errs = addPodIP(&pod, errs, podIPsPath.Index(i).Child("ip"), ip.IP)
 	}
 	// The author of a subnet may list only the second family in podIPs.
 	unlistedSubnet := strings.Contains(p.Status.PodIP, "/") && !slices.Contains(p.Status.PodIPs, corev1.PodIP{IP: p.Status.PodIP})
 	if len(p.Status.PodIPs) == 0 && p.Status.PodIP != "" || unlistedSubnet {
-		errs = addPodIP(&pod, errs, field.NewPath("status", "podIP"), p.Status.PodIP)
+		errs = addPodIP(&pod, errs, podIPPath, p.Status.PodIP)
 	}
 	return pod, errs
 }
