@@ -118,7 +118,7 @@ func queries(t *testing.T) map[string][]string {
 // The page on status has every metric that there is; a test of host sees to that.
 func TestDashboardAndAlertsNameOnlyMetricsThatExist(t *testing.T) {
 	exist := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(sallyport_[a-z_]+)` \\|").FindAllStringSubmatch(page(t, "../docs/status.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(sallyport_[a-z_]+)` \\|").FindAllStringSubmatch(page(t, "../docs/reference/status.md"), -1) {
 		exist[m[1]] = true
 	}
 	named := regexp.MustCompile(`sallyport_[a-z_]+`)

@@ -114,9 +114,11 @@ func TestAQuotaForThePriorityClass(t *testing.T) {
 
 // Where a Pod Security Standard refuses the pods, an installation that waits for them says nothing until it fails.
 func TestWhoInstallsByAPageHasANamespaceThatTakesThePods(t *testing.T) {
-	pages, err := filepath.Glob("../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
+	top, _ := filepath.Glob("../docs/*.md")
+	nested, _ := filepath.Glob("../docs/*/*.md")
+	pages := append(top, nested...)
+	if len(pages) < 30 {
+		t.Fatalf("the manual has only the pages %v", pages)
 	}
 	seen := 0
 	for _, file := range append(pages, readme, "../README.md") {

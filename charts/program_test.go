@@ -19,7 +19,7 @@ var everything = []string{"--set", `gateway.vips={192.0.2.10@eth0\,via=10.0.0.10
 func flags(t *testing.T, command string) map[string]string {
 	t.Helper()
 	flags := map[string]string{}
-	for _, table := range regexp.MustCompile("(?s)<!-- flags of ([^\n]*) -->\n(.*?)<!-- end -->").FindAllStringSubmatch(page(t, "../docs/commands.md"), -1) {
+	for _, table := range regexp.MustCompile("(?s)<!-- flags of ([^\n]*) -->\n(.*?)<!-- end -->").FindAllStringSubmatch(page(t, "../docs/reference/commands.md"), -1) {
 		if !slices.Contains(strings.Split(table[1], ", "), command) {
 			continue
 		}
@@ -28,7 +28,7 @@ func flags(t *testing.T, command string) map[string]string {
 		}
 	}
 	if len(flags) == 0 {
-		t.Fatalf("docs/commands.md has no flags of %s", command)
+		t.Fatalf("docs/reference/commands.md has no flags of %s", command)
 	}
 	return flags
 }

@@ -27,7 +27,7 @@ fi
 exec ip netns exec "$LAB$host" "$@"
 `
 
-// startAcceptance returns the site of docs/acceptance.md on plain hosts, and the page's reader.
+// startAcceptance returns the site of docs/start/acceptance.md on plain hosts, and the page's reader.
 func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	t.Helper()
 	w := newWorld(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}})
@@ -36,7 +36,7 @@ func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	bin := t.TempDir()
 	w.must(os.Symlink(binary, filepath.Join(bin, "sallyport")))
 	w.must(os.WriteFile(filepath.Join(bin, "ssh"), []byte(labSSH), 0o755))
-	a := guide.Acceptance{T: t, Page: "../docs/acceptance.md", Platform: "hosts", Shell: func(script string) *exec.Cmd {
+	a := guide.Acceptance{T: t, Page: "../docs/start/acceptance.md", Platform: "hosts", Shell: func(script string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
 		cmd.Dir = ".."
 		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "LAB="+w.FullName(""))

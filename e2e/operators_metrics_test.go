@@ -27,7 +27,7 @@ const (
 	monitor       = "monitor"
 	alertsFile    = "../charts/sallyport/files/alerts.yaml"
 	dashboardFile = "../charts/sallyport/files/dashboard.json"
-	statusPage    = "../docs/status.md"
+	statusPage    = "../docs/reference/status.md"
 	scraped       = time.Second
 )
 

@@ -29,7 +29,7 @@ func (w *relayWorld) startCalls() {
 }
 
 // takesFastPath waits until a transfer from the worker bypasses netfilter there and on the holder. It may need several
-// connections: with two uplinks, half of them leave the holder through netfilter (docs/fast-path.md).
+// connections: with two uplinks, half of them leave the holder through netfilter (docs/reference/fast-path.md).
 func (w *relayWorld) takesFastPath(holder int) {
 	w.t.Helper()
 	stop := func() error { return nil }

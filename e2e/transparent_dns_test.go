@@ -309,7 +309,7 @@ func compareDNSOf(t *testing.T, seeds []uint64) {
 	defer workers.Wait()
 	for worker := range dnsWorkers {
 		workers.Go(func() {
-			// The handover drops the waiting responses once on each of two nodes (docs/names.md), and a resolver asks again.
+			// The handover drops the waiting responses once on each of two nodes (docs/guides/fqdn.md), and a resolver asks again.
 			droppable := 2
 			for i := worker; i < len(seeds); i += dnsWorkers {
 				r := rand.New(rand.NewPCG(seeds[i], 53))

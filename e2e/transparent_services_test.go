@@ -354,7 +354,7 @@ func (w *world) newServiceRun(seed uint64, port uint16, ports map[string]*atomic
 		add(lab.PartnerHost, 0, partner)
 		add(lab.PartnerHost, 0, lab.PublicAddr)
 		for j, pod := range []string{selected(1), selected(2), unselected(3)} { // the last two are backends themselves
-			if !w.Options.Cilium.HostRouting() { // docs/cilium.md has the limits of such calls
+			if !w.Options.Cilium.HostRouting() { // docs/networks/cilium.md has the limits of such calls
 				add(pod, j+1, w.addrOf(pod), w.NodeIP(j+1))
 			}
 		}

@@ -27,7 +27,7 @@ type reserved struct {
 
 var reservedByDefault = reserved{mask: 0x1f00, zone: 51}
 
-// reservations are the only excuses for a difference. Each has its sentence in docs/node.md.
+// reservations are the only excuses for a difference. Each has its sentence in docs/reference/node.md.
 var reservations = []struct {
 	sentence string
 	covers   func(reserved, bystander) bool

@@ -204,7 +204,7 @@ var upkeeps = []struct {
 }
 
 var (
-	// listedAsOurs matches the devices, routes and ip rules that docs/node.md lists.
+	// listedAsOurs matches the devices, routes and ip rules that docs/reference/node.md lists.
 	listedAsOurs = regexp.MustCompile(`\b(sally0|cnisally-held|proto 83)\b`)
 	// linkIndex begins the line of an address.
 	linkIndex = regexp.MustCompile(`^\d+: `)

@@ -247,7 +247,7 @@ func TestVMNetworkWireGuard(t *testing.T) {
 	tr.survives()
 }
 
-// isReadableAtTheSwitch checks the limit that docs/security.md states.
+// isReadableAtTheSwitch checks the limit that docs/reference/security.md states.
 func (tr *tour) isReadableAtTheSwitch() {
 	const text = "a pod's text\n"
 	j, file := tr.Others(tr.holder())[0], filepath.Join(tr.t.TempDir(), "switch.pcap")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs steps 2 and 3 of docs/acceptance.md. The exit status is 0 only if the last line is PASS.
+# Runs steps 2 and 3 of docs/start/acceptance.md. The exit status is 0 only if the last line is PASS.
 set -u
 
 usage() {

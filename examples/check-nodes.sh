@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that pods on every node use a VIP, beside any CNI. It is a step of docs/acceptance.md.
+# Checks that pods on every node use a VIP, beside any CNI. It is a step of docs/start/acceptance.md.
 # shellcheck disable=SC2317,SC2329 # report and eventually call functions by name
 set -u
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Prints a tar archive with the files of an outside gateway: its settings, the gossip key, the HTTP token, and a kubeconfig
-# with a token of the chart's service account. It copies none of your own credentials. See docs/outside.md.
+# with a token of the chart's service account. It copies none of your own credentials. See docs/networks/outside.md.
 #
 #   outside-files.sh NAME | ssh root@HOST tar -xoC /etc/sallyport
 #

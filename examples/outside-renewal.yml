@@ -1,4 +1,4 @@
-# Renews the tokens of outside gateways (docs/outside.md). Put in your hosts, and an image with bash, kubectl, tar and ssh.
+# Renews the tokens of outside gateways (docs/networks/outside.md). Put in your hosts, and an image with bash, kubectl, tar and ssh.
 # The pod must reach the hosts' TCP port 22. Give it a key of its own, with this prefix in root's authorized_keys:
 #
 #   restrict,command="tar -xoC /etc/sallyport token key http-token"

@@ -56,7 +56,7 @@ func TestTheChartsDefaultImageIsNeverOlderThanTheChart(t *testing.T) {
 }
 
 func TestThePackagesSettingsAreFlags(t *testing.T) {
-	commands := string(read(t, "../docs/commands.md"))
+	commands := string(read(t, "../docs/reference/commands.md"))
 	variables := regexp.MustCompile(`SALLYPORT_([A-Z_]+)`).FindAllSubmatch(read(t, "linux/env"), -1)
 	if len(variables) < 5 {
 		t.Fatalf("linux/env has only %q", variables)

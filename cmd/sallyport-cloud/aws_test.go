@@ -36,7 +36,7 @@ func TestTheAWSGuide(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	page, err := os.ReadFile("../../docs/cloud-aws.md")
+	page, err := os.ReadFile("../../docs/networks/aws.md")
 	if err != nil {
 		t.Fatal(err)
 	}

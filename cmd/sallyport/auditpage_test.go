@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit/journal"
 )
 
-const auditPage = "../../docs/audit.md"
+const auditPage = "../../docs/guides/audit.md"
 
 // exampleLog has what a gateway writes of a connection that somebody complains about, and
 // of one that nobody does.
@@ -61,7 +61,7 @@ func exampleLog(t *testing.T) (path string) {
 	return path
 }
 
-// TestAuditPageShowsWhatIsPrinted: the question of docs/audit.md, asked of a log, has its
+// TestAuditPageShowsWhatIsPrinted: the question of docs/guides/audit.md, asked of a log, has its
 // answer, and the line that it shows is the log's.
 func TestAuditPageShowsWhatIsPrinted(t *testing.T) {
 	log := exampleLog(t)

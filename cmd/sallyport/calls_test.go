@@ -82,7 +82,7 @@ func (c call) parse() error {
 // Each command in a code block or a code span must parse, and so must each example of --help.
 func TestTheManualsCommandsParse(t *testing.T) {
 	texts := map[string]string{}
-	for _, pattern := range []string{"*.md", "docs/*.md", "examples/*.md", "charts/*/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "examples/*.md", "charts/*/*.md"} {
 		files, err := filepath.Glob("../../" + pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const commandsPage = "../../docs/commands.md"
+const commandsPage = "../../docs/reference/commands.md"
 
-var update = flag.Bool("update", false, "write the tables of flags into docs/commands.md")
+var update = flag.Bool("update", false, "write the tables of flags into docs/reference/commands.md")
 
 // groups have flags in common, which the page has once for all of a group.
 var groups = [][]string{

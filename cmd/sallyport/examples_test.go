@@ -76,14 +76,14 @@ func (s schema) fields(at string) (all []string) {
 }
 
 func TestTheReferenceHasEveryFieldOfTheCRD(t *testing.T) {
-	root, reference := routeSchema(t), page(t, "../../docs/egressroute.md")
+	root, reference := routeSchema(t), page(t, "../../docs/reference/egressroute.md")
 	fields := append(root.Properties["spec"].fields("spec"), root.Properties["status"].fields("status")...)
 	if len(fields) < 20 {
 		t.Fatalf("the CRD has only %v", fields)
 	}
 	for _, field := range fields {
 		if !strings.Contains(reference, "\n| `"+field+"` |") {
-			t.Errorf("docs/egressroute.md has no row for %s", field)
+			t.Errorf("docs/reference/egressroute.md has no row for %s", field)
 		}
 	}
 }

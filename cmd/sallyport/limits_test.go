@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-const securityPage = "../../docs/security.md"
+const securityPage = "../../docs/reference/security.md"
 
 var units = map[string]int64{"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "ms": 1e6, "s": 1e9, "min": 60e9}
 

@@ -29,15 +29,23 @@ var others = map[string][]string{
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.nodeName spec.podCIDRs status.items[].node`),
 }
 
+// manualFiles returns the pages in docs/ and in its directories.
+func manualFiles(t *testing.T) []string {
+	t.Helper()
+	top, _ := filepath.Glob("../../docs/*.md")
+	nested, _ := filepath.Glob("../../docs/*/*.md")
+	files := append(top, nested...)
+	if len(files) < 30 {
+		t.Fatalf("the manual has only the pages %v", files)
+	}
+	return files
+}
+
 // pages are those that a user reads, by file. How it came about is in the others, and in words of its time.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	files, err := filepath.Glob("../../docs/*.md")
-	if err != nil || len(files) < 10 {
-		t.Fatalf("pages: %v, %v", files, err)
-	}
 	all := map[string]string{}
-	for _, file := range append(files, "../../README.md", "../../charts/sallyport/README.md") {
+	for _, file := range append(manualFiles(t), "../../README.md", "../../charts/sallyport/README.md") {
 		if name := filepath.Base(file); name != "design.md" && name != "benchmarks.md" {
 			all[file] = page(t, file)
 		}
@@ -95,7 +103,7 @@ func TestPagesNameOnlyFlagsThatThereAre(t *testing.T) {
 
 // The page on status has the metrics that there are: another test holds it to the program.
 func TestPagesNameOnlyMetricsThatThereAre(t *testing.T) {
-	metrics := named(map[string]string{"": page(t, "../../docs/status.md"), "of a proxy": page(t, "../../docs/proxy.md")}, "(?m)^\\| `(sallyport_[a-z_]+)` \\|")
+	metrics := named(map[string]string{"": page(t, "../../docs/reference/status.md"), "of a proxy": page(t, "../../docs/guides/proxy.md")}, "(?m)^\\| `(sallyport_[a-z_]+)` \\|")
 	histogram := regexp.MustCompile(`_(bucket|sum|count)$`)
 	hold(t, "metric", named(pages(t), `\b(sallyport_[a-z_]+)`), func(name string) bool {
 		_, is := metrics[name]

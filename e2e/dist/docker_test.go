@@ -118,7 +118,7 @@ func followTutorial(t *testing.T, l *lab.Lab, e engine) map[string]machine {
 			return cmd, nil
 		},
 	}
-	must(t, r.Read(t.Context(), "../../docs/getting-started-hosts.md"))
+	must(t, r.Read(t.Context(), "../../docs/start/hosts.md"))
 	return hosts
 }
 

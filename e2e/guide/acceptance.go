@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Acceptance follows docs/acceptance.md. That page's blocks have names in place of hosts, and share shell variables.
+// Acceptance follows docs/start/acceptance.md. That page's blocks have names in place of hosts, and share shell variables.
 type Acceptance struct {
 	T        *testing.T
 	Page     string // the file

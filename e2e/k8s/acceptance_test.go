@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// The commands of docs/acceptance.md pass with the default values, and neither they nor the script leave anything
+// The commands of docs/start/acceptance.md pass with the default values, and neither they nor the script leave anything
 // behind. Package e2e has the broken networks.
 func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	if testing.Short() {
@@ -25,7 +25,7 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	for _, name := range []string{"sallyport", "kubectl-sallyport"} {
 		w.must(os.Symlink(filepath.Join(repository, "bin", "sallyport"), filepath.Join(bin, name)))
 	}
-	a := guide.Acceptance{T: t, Page: filepath.Join(repository, "docs", "acceptance.md"), Shell: func(script string) *exec.Cmd {
+	a := guide.Acceptance{T: t, Page: filepath.Join(repository, "docs", "start", "acceptance.md"), Shell: func(script string) *exec.Cmd {
 		cmd := w.API.Shell("bash", "-c", "PATH="+bin+":$PATH\n"+script)
 		cmd.Dir = repository
 		return cmd

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// The chart's settings for Cilium work in containers, and so does the check of docs/cilium.md. The CNI is the bridge
+// The chart's settings for Cilium work in containers, and so does the check of docs/networks/cilium.md. The CNI is the bridge
 // plugin, which has no NetworkPolicy, so the check has to find exactly that fault.
 func TestTheCheckForCilium(t *testing.T) {
 	w := start(t, cluster.Options{Nodes: 2, Resolver: public})

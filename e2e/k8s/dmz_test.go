@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/stock"
 )
 
-// dmz is the site of docs/outside.md: two nodes, and three Debian hosts behind a firewall.
+// dmz is the site of docs/networks/outside.md: two nodes, and three Debian hosts behind a firewall.
 type dmz struct {
 	*world
 	machines stock.Hosts
@@ -37,7 +37,7 @@ func startDMZ(t *testing.T) *dmz {
 	w := start(t, cluster.Options{Nodes: 5, Spare: len(dmzHosts), DMZ: dmzHosts, VIPs: []netip.Addr{theVIP, dmzVIP}})
 	w.vip = dmzVIP
 	w.arp.Stop() // it watches the nodes' segment
-	page, err := os.ReadFile("../../docs/outside.md")
+	page, err := os.ReadFile("../../docs/networks/outside.md")
 	w.must(err)
 	d := &dmz{world: w, dir: t.TempDir(), page: string(page)}
 	d.machines, err = stock.BootHosts(w.ctx, w.Lab, t.Output())

@@ -40,6 +40,6 @@ func TestGettingStartedDoesWhatItSays(t *testing.T) {
 			return nil, errors.New("there is no host " + host)
 		},
 	}
-	w.must(r.Read(w.ctx, filepath.Join(repository, "docs", "getting-started-kubernetes.md")))
+	w.must(r.Read(w.ctx, filepath.Join(repository, "docs", "start", "kubernetes.md")))
 	w.oneHolder()
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// TestOutsideGateways follows docs/outside.md. One connection of each node lasts from the installation to the upgrade.
+// TestOutsideGateways follows docs/networks/outside.md. One connection of each node lasts from the installation to the upgrade.
 func TestOutsideGateways(t *testing.T) {
 	d := startDMZ(t)
 	zone := lab.NewZone()

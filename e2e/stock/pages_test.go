@@ -39,7 +39,7 @@ func TestTheTwoPages(t *testing.T) {
 		w.dailyTasks(reader)
 		return nil
 	}
-	w.must(tutorial.Read(w.ctx, w.excerpt("getting-started-kubernetes.md", "1. Build", "7. Remove everything")))
+	w.must(tutorial.Read(w.ctx, w.excerpt("start/kubernetes.md", "1. Build", "7. Remove everything")))
 }
 
 func (w *world) dailyTasks(reader guide.Reader) {
@@ -141,7 +141,7 @@ func (w *world) excerpt(name, from, to string) string {
 	w.must(err)
 	_, text, _ := strings.Cut(string(page), "\n## "+from+"\n") // a Reader rejects a page without commands
 	text, _, _ = strings.Cut(text, "\n## "+to)
-	file := filepath.Join(w.t.TempDir(), name)
+	file := filepath.Join(w.t.TempDir(), filepath.Base(name))
 	w.must(os.WriteFile(file, []byte(text), 0o644))
 	return file
 }

@@ -47,7 +47,7 @@ func neighbours(h Host) (out []Finding) {
 
 var wholeCluster = cluster.Object{Name: "cluster"}
 
-// size compares with the table in docs/sizing.md.
+// size compares with the table in docs/reference/sizing.md.
 func size(hosts []Host) (out []Finding) {
 	check := func(what string, supported int, of func(Size) int) {
 		most := 0

@@ -29,7 +29,7 @@ func statusFields(t reflect.Type, into map[string]bool) {
 }
 
 func TestStatusPageHasEveryField(t *testing.T) {
-	const file = "../../docs/status.md"
+	const file = "../../docs/reference/status.md"
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestStatusPageHasEveryField(t *testing.T) {
 }
 
 func TestStatusPageHasExactlyTheMetrics(t *testing.T) {
-	const file = "../../docs/status.md"
+	const file = "../../docs/reference/status.md"
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// roomyLimit is a memory limit that holds the locked program beside the largest gateway of docs/sizing.md. A gateway may
+// roomyLimit is a memory limit that holds the locked program beside the largest gateway of docs/reference/sizing.md. A gateway may
 // fit into a lower limit only because the kernel evicts its unused code, and the lock would then get it killed.
 const roomyLimit = 512 << 20
 

@@ -1,4 +1,4 @@
-# Cilium, in any routing mode. See docs/cilium.md.
+# Cilium, in any routing mode. See docs/networks/cilium.md.
 agent:
   # The agents pin BPF programs here, which hand pods' packets to netfilter.
   bpfDir: /sys/fs/bpf

@@ -110,7 +110,7 @@ SALLYPORT_{{ upper $flag | replace "-" "_" }}={{ quote $value }}
 {{- fail (printf "gateway.outside: it has more hosts than the %d of gateway.replicas: set that to the number of all gateways" (int .Values.gateway.replicas)) }}
 {{- end }}
 {{- if not .Values.http.tokenSecret }}
-{{- fail "gateway.outside: the hosts serve their status to the nodes, which needs a token: set http.tokenSecret, as in docs/outside.md" }}
+{{- fail "gateway.outside: the hosts serve their status to the nodes, which needs a token: set http.tokenSecret, as in docs/networks/outside.md" }}
 {{- end }}
 {{- if and (not $pods) (include "sallyport.bgp.enabled" .) }}
 {{- fail "gateway.bgp: all gateways are in gateway.outside, so no pod would run the speaker: remove gateway.bgp, and run a BGP speaker on each host" }}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAFullRunRewritesThePageAndDescribesTheMachineOnce(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/benchmarks.md")
+	text, err := os.ReadFile("../../../../docs/internals/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Command bench measures what docs/benchmarks.md says, in labs of its own, and
+// Command bench measures what docs/internals/benchmarks.md says, in labs of its own, and
 // writes it there: how long a failover takes, whether a busy machine causes one,
 // what the packet path costs, and how the programs bear many pods and routes.
 package main
@@ -83,7 +83,7 @@ func newCommand() *cobra.Command {
 		long += fmt.Sprintf("  %-11s %s\n", s.name, s.short)
 	}
 	c := &cobra.Command{
-		Use: "bench [section...]", Short: "Measure what docs/benchmarks.md says", Long: long,
+		Use: "bench [section...]", Short: "Measure what docs/internals/benchmarks.md says", Long: long,
 		ValidArgs: names, Args: cobra.OnlyValidArgs, SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			b.command = commandLine(cmd, args)
@@ -113,7 +113,7 @@ func newCommand() *cobra.Command {
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
 	f.IntVar(&b.entries, "entries", 250_000, "conntrack entries of the section entries, which also measures a tenth of them")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
-	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - only prints")
+	f.StringVar(&b.out, "out", "docs/internals/benchmarks.md", "document to write to; - only prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
 	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips, cost and entries; go run ./e2e/released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
