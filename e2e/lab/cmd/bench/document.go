@@ -26,12 +26,15 @@ func splice(document, name, figures string) (string, error) {
 // details has, by section, texts that identify the rows which are printed but left out of the document. A text in a
 // table's heading leaves out the whole table.
 var details = map[string][]string{
-	"peers":      {"`SIGSTOP`", "keepalived 50 ms", "labs rebuilt"},
-	"path":       {"large packet"},
-	"throughput": {"dual stack, IPv4"},
-	"flows":      {"event overruns", "meanwhile"},
+	"peers":      {"`SIGSTOP`", "`SIGTERM`", "keepalived 50 ms", "`--request-retry", "labs rebuilt"},
+	"pauses":     {"3 more, both standbys", "3 more, the holder", "memory pressure"},
+	"path":       {"large packet", "from a standby's node"},
+	"throughput": {"dual stack, IPv4", "from the holder's own node", "5,000 pods"},
+	"idle":       {"3,000 addresses"},
+	"flows":      {"event overruns", "meanwhile", "short connections by packets", "CPU for 100000"},
+	"blocks":     {"without tenants", "routed VIP"},
 	"scale":      {"status writes", "applies for"},
-	"dense":      {"part of it", "resident after"},
+	"dense":      {"part of it", "resident after", "start of the process", "a pod that opts in"},
 }
 
 func withoutDetails(section, tables string) string {
