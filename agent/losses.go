@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// This file collects the doctor's facts about the known faults in docs/transparency.md. It leaves out what it cannot read.
+// This file collects the doctor's facts about the known faults in docs/start/developers.md. It leaves out what it cannot read.
 
 // usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
 var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}

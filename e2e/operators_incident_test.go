@@ -181,7 +181,7 @@ func TestThePageWorksBehindATLSProxy(t *testing.T) {
 		t.Skip("needs nginx: install the package nginx-light")
 	}
 	w := startIncident(t)
-	manual, err := os.ReadFile("../docs/dashboard.md")
+	manual, err := os.ReadFile("../docs/reference/status.md")
 	w.must(err)
 	_, location, _ := strings.Cut(string(manual), "```nginx\n")
 	location, _, _ = strings.Cut(location, "```")

@@ -39,7 +39,7 @@ func seeds(t *testing.T) []uint64 {
 }
 
 // difference is a way in which an application can tell, by design, that Sallyport is in the path.
-// Its text is the first cell of its row in docs/transparency.md.
+// Its text is the first cell of its row in docs/start/developers.md.
 type difference string
 
 // intended is the one list of such differences. A comparison may excuse nothing else.
@@ -56,7 +56,7 @@ func intend(name string) difference {
 // The manual's tables with the heading "Difference" have one row for each intended difference, and no other.
 func TestTransparentDifferencesAreInTheManual(t *testing.T) {
 	t.Parallel()
-	const file = "../docs/transparency.md"
+	const file = "../docs/start/developers.md"
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// These tests follow docs/wireguard.md.
+// These tests follow docs/reference/security.md.
 
 const secretText = "a pod's secret text"
 
@@ -81,7 +81,7 @@ func (w *encryptedWorld) link(ends ...wireGuardEnd) {
 
 // guard runs the manual's commands.
 func (w *encryptedWorld) guard(host, far string) {
-	page, err := os.ReadFile("../docs/wireguard.md")
+	page, err := os.ReadFile("../docs/reference/security.md")
 	w.must(err)
 	commands := regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(page)[1]
 	w.run(host, "FAR=%s\n%s", far, strings.ReplaceAll(string(commands), "wg0", "wg-"+host))

@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "write the tables of flags into docs/ref
 // groups have flags in common, which the page has once for all of a group.
 var groups = [][]string{
 	{"sallyport gateway", "sallyport agent"},
-	{"sallyport status", "sallyport dashboard", "sallyport trace", "sallyport doctor"},
+	{"sallyport status", "sallyport dashboard", "sallyport trace", "sallyport doctor", "sallyport audit", "sallyport handover", "sallyport alone"},
 	{"sallyport allowlist", "sallyport allowlist sync"},
 }
 
@@ -43,7 +43,8 @@ func flagTable(commands map[string]*cobra.Command, of []string) string {
 		inGroup := slices.ContainsFunc(groups, func(group []string) bool {
 			return slices.Contains(group, of[0]) && shared(commands, group, f.Name)
 		})
-		if f.Name == "help" || f.Hidden || inGroup != (len(of) > 1) {
+		ofGateway := strings.HasPrefix(f.Usage, "with --preflight: ") && f.Name != "vip" // the page has them for the gateway
+		if f.Name == "help" || f.Hidden || ofGateway || inGroup != (len(of) > 1) {
 			return
 		}
 		value := "`" + f.DefValue + "`"

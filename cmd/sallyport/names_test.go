@@ -22,11 +22,11 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --force-conflicts --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
-		--kube-version --overwrite --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
+		--kube-version --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
 		--prefix --previous --tail`),
-	"value": {"cloud.example", "cluster.local"}, // domain names
-	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.nodeName spec.podCIDRs status.items[].node`),
+	"value": {"cluster.local"}, // a domain name
+	"field": {"spec.podCIDRs"},
 }
 
 // manualFiles returns the pages in docs/ and in its directories.

@@ -6,7 +6,7 @@
 //
 // # The differential suite
 //
-// The tests TestTransparent… in e2e run each conversation directly and through Sallyport. docs/transparency.md lists
+// The tests TestTransparent… in e2e run each conversation directly and through Sallyport. docs/start/developers.md lists
 // the intended differences, and any other difference fails the test.
 //
 // `make test` runs a short fixed list of seeds, and `make test-all AREA=packets` runs 200. That area runs 25 seeds for

@@ -44,7 +44,7 @@ func TestTheTwoPages(t *testing.T) {
 
 func (w *world) dailyTasks(reader guide.Reader) {
 	reader.Env = []string{"CHART=charts/sallyport"}
-	do := func(task string) { w.must(reader.Read(w.ctx, w.excerpt("daily-tasks.md", task, ""))) }
+	do := func(task string) { w.must(reader.Read(w.ctx, w.excerpt("operations.md", task, ""))) }
 	w.step("a second team", func() {
 		pods := func() string { return w.kubectl("-n", "sallyport", "get", "pods", "-o=jsonpath={..containerID}") }
 		w.await(w.quiet)

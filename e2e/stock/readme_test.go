@@ -53,7 +53,7 @@ func (w *world) localize(text string) string {
 	cidr, err := lab.PartnerAddr.Prefix(24)
 	w.must(err)
 	return strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String(),
-		// An address from DHCPv6 is a /128, so no subnet shows the VIPs' interface. docs/ipv6.md says to name it.
+		// An address from DHCPv6 is a /128, so no subnet shows the VIPs' interface. docs/reference/compatibility.md says to name it.
 		lastVIP.String(), lab.Twin(lastVIP).String()+"@eth0").Replace(text)
 }
 

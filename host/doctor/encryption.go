@@ -7,5 +7,5 @@ func encryption(h Host) []Finding {
 		return nil
 	}
 	return finding(Info, cluster.KindInterface.Named(h.Kernel.BypassedWireGuard), "the CNI's WireGuard does not encrypt the tunnel to the gateways",
-		"rely on TLS between pod and partner, or follow docs/wireguard.md")
+		"rely on TLS between pod and partner, or follow docs/reference/security.md#wireguard")
 }

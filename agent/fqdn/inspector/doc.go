@@ -5,7 +5,7 @@
 // The agent inspects responses instead of proxying queries. A query therefore keeps its source address, its server and
 // its NetworkPolicy, and aliases and DNS over TCP need no special case.
 //
-// The agent changes a response in a few more ways, which docs/transparency.md lists:
+// The agent changes a response in a few more ways, which docs/start/developers.md lists:
 //
 //   - It removes the addresses of a family without a VIP. Connections to them are rejected, and some clients try no
 //     other address.

@@ -26,14 +26,14 @@ func splice(document, name, figures string) (string, error) {
 // details has, by section, texts that identify the rows which are printed but left out of the document. A text in a
 // table's heading leaves out the whole table.
 var details = map[string][]string{
-	"peers":      {"`SIGSTOP`", "`SIGTERM`", "keepalived 50 ms", "`--request-retry", "labs rebuilt"},
+	"peers":      {"`SIGSTOP`", "`SIGTERM`", "`kill -9`", "keepalived 50 ms", "`--request-retry", "labs rebuilt"},
 	"pauses":     {"3 more, both standbys", "3 more, the holder", "memory pressure"},
+	"handover":   {"nothing moved"},
 	"path":       {"large packet", "from a standby's node"},
-	"throughput": {"dual stack, IPv4", "from the holder's own node", "5,000 pods"},
-	"idle":       {"3,000 addresses"},
+	"throughput": {"plain routed forwarding", "dual stack, IPv4", "from the holder's own node", "5,000 pods"},
+	"idle":       {"3,000 addresses", "the same on the holder"},
 	"flows":      {"event overruns", "meanwhile", "short connections by packets", "CPU for 100000"},
-	"blocks":     {"without tenants", "routed VIP"},
-	"scale":      {"status writes", "applies for"},
+	"scale":      {"status writes", "applies for", "CPU until ready", "longest stall"},
 	"dense":      {"part of it", "resident after", "start of the process", "a pod that opts in"},
 }
 
