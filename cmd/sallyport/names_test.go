@@ -22,7 +22,7 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --force-conflicts --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
-		--kube-version --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
+		--kube-version --tag --take-ownership --type --all --zone --keep --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
 		--prefix --previous --tail`),
 	"value": {"cluster.local"}, // a domain name
