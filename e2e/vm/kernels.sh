@@ -1,5 +1,5 @@
 #!/bin/sh
-# The area kernels of e2e/checks/areas.yaml: each line below boots one virtual machine. docs/compatibility.md reports the results.
+# The area kernels of e2e/checks/areas.yaml: each line below boots one virtual machine. docs/reference/compatibility.md reports the results.
 status=0
 vm() {
 	echo "== Linux $1${3:+ without $3}: $2"

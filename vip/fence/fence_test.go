@@ -289,7 +289,7 @@ func TestFenceIsNeverOpenedForLongerThanAsked(t *testing.T) {
 
 // A holder sends 100 renewals a second for each VIP, and each walks a chain in up to three tables.
 func TestEveryRungIsInAShortChain(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		a := stations(t, addr, "a")["a"]
 		a.install(t)
 		for i := range a.fence.rungs {

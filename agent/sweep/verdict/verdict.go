@@ -1,5 +1,5 @@
 // Package verdict decides what a change of the plan does to a connection on the pod's node. It uses no clock and no I/O.
-// The table "What an edit does to open connections" in docs/egressroute.md has the same rules for users.
+// The table "What an edit does to open connections" in docs/reference/egressroute.md has the same rules for users.
 //
 // A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet
 // that it sees, so an answered connection outlasts most edits. Three kinds of connection would hang, because a holder

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/randfill"
 
-	"github.com/sallyport/sallyport/cluster/objects"
+	"github.com/sallyport/sallyport/host/source/objects"
 )
 
 // watched returns the object as a watch with these serializers delivers it.

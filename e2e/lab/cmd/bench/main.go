@@ -71,7 +71,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups", "vips", "blocks"}
+var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups", "vips", "blocks", "pairs"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
