@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -35,7 +36,7 @@ type List struct {
 	group    Group
 	listen   string
 	endpoint *endpoint.Endpoint
-	last     atomic.Pointer[learnt] // nil before the first view
+	last     atomic.Pointer[func() learnt] // nil before the first view
 }
 
 // learnt is the list of a plan, with the VIP that carries each of its addresses.
@@ -68,6 +69,12 @@ func (l *List) Handlers() map[string]http.Handler {
 
 // Learn takes in the next plan, and the view that it was built from.
 func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
+	l.last.Store(new(sync.OnceValue(func() learnt { return listOf(snap, plan) })))
+	l.endpoint.Changed()
+}
+
+// listOf takes time for each route and hostname together, so it runs only when a client asks.
+func listOf(snap cluster.Snapshot, plan cluster.Plan) learnt {
 	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
 	carriers := map[netip.Addr]netip.Addr{}
 	for _, route := range plan.Routes {
@@ -85,17 +92,17 @@ func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
 		}
 		list.Entries = append(list.Entries, entry)
 	}
-	l.last.Store(&learnt{list, carriers})
-	l.endpoint.Changed()
+	return learnt{list, carriers}
 }
 
 // current returns the list, or false before the first view. It leaves out the addresses that no gateway can hold,
 // because a partner would admit the host that has them.
 func (l *List) current() (allowlist.List, bool) {
-	last := l.last.Load()
-	if last == nil {
+	get := l.last.Load()
+	if get == nil {
 		return allowlist.List{}, false
 	}
+	last := (*get)()
 	list := last.list
 	list.Entries = slices.Clone(list.Entries)
 	unheld := func(addr netip.Addr) bool { return !l.group.CanBeHeld(last.carriers[addr]) }
