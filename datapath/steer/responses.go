@@ -3,6 +3,7 @@ package steer
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -81,39 +82,44 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRang
 		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
 		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
 	)
-	t.Chains = append(t.Chains, ownHosts(plan, pods)...)
+	addOwnHosts(t, plan, pods)
 }
 
-// mostOwnRules limits the rules of ownHosts. The remaining pods lose the responses about all routes' hosts.
+// mostOwnRules limits the rules of addOwnHosts. The remaining pods lose the responses about all routes' hosts.
 const mostOwnRules = 4096
 
-// ownHosts returns the chains in which a pod loses only the responses about the exact hosts of its own routes. Another
-// team's editor can add such hosts, but no wildcards.
-func ownHosts(plan cluster.Plan, pods []netip.Addr) (chains []nf.Chain) {
-	byPod, made, rules := nf.GotoByDestination{}, map[string]bool{}, 0
+// addOwnHosts adds the chains in which a pod loses only the responses about the exact hosts of its own routes. Another
+// team's editor can add such hosts, but no wildcards. A new pod usually changes only the set that has its chain's name.
+func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
+	podsOf, rules := map[string][]netip.Addr{}, 0
+	nameOf := map[string]string{} // by the pod's routes
+	hostsOf := map[string][]string{}
 	for _, p := range plan.Pods {
 		if !slices.Contains(pods, p.Addr) {
 			continue
 		}
-		var own cluster.Plan
-		for _, r := range p.Routes {
-			own.Routes = append(own.Routes, plan.Routes[r])
+		routes := fmt.Sprint(p.Routes)
+		if nameOf[routes] == "" {
+			var own cluster.Plan
+			for _, r := range p.Routes {
+				own.Routes = append(own.Routes, plan.Routes[r])
+			}
+			hosts := exactHosts(own.Hosts())
+			nameOf[routes] = fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
+			hostsOf[nameOf[routes]] = hosts
 		}
-		hosts := exactHosts(own.Hosts())
-		name := fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
-		if !made[name] && rules+len(hosts) <= mostOwnRules {
-			made[name], rules = true, rules+len(hosts)
-			chains = append(chains, nf.Chain{Name: name, Rules: dropResponses(hosts)})
-		}
-		if made[name] {
-			byPod[p.Addr] = name
+		podsOf[nameOf[routes]] = append(podsOf[nameOf[routes]], p.Addr)
+	}
+	var dispatch []nf.Rule
+	for _, name := range slices.Sorted(maps.Keys(podsOf)) {
+		if hosts := hostsOf[name]; rules+len(hosts) <= mostOwnRules {
+			rules += len(hosts)
+			t.Sets = append(t.Sets, nf.Set{Name: name, Addrs: podsOf[name]})
+			t.Chains = append(t.Chains, nf.Chain{Name: name, Rules: dropResponses(hosts)})
+			dispatch = append(dispatch, nf.Rule{Match: nf.Match{DstSet: name}, Action: nf.Goto{Chain: name}})
 		}
 	}
-	dispatch := []nf.Rule{{Action: nf.Goto{Chain: "dns-exact"}}}
-	if len(byPod) > 0 {
-		dispatch = slices.Insert(dispatch, 0, nf.Rule{Action: byPod})
-	}
-	return append(chains, nf.Chain{Name: "dns-by-pod", Rules: dispatch})
+	t.Chains = append(t.Chains, nf.Chain{Name: "dns-by-pod", Rules: append(dispatch, nf.Rule{Action: nf.Goto{Chain: "dns-exact"}})})
 }
 
 func isExact(host string) bool { return !strings.HasPrefix(host, "*") }

@@ -13,7 +13,8 @@ type flattenCache struct {
 	seed        maphash.Seed
 	before, now map[uint64]flatTargets
 	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
-	buffers map[string]elements
+	buffers   map[string]elements
+	questions map[questionRule][]line
 }
 
 type flatTargets struct {
@@ -22,7 +23,7 @@ type flatTargets struct {
 }
 
 func newFlattenCache() *flattenCache {
-	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}}
+	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}, questions: map[questionRule][]line{}}
 }
 
 // largeSet is the size from which a set's memory is kept. Smaller sets come and go with routes.

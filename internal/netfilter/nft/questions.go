@@ -1,0 +1,40 @@
+package nft
+
+import (
+	"reflect"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// A table has a rule for each hostname, and compiling thousands of them is most of an Apply.
+
+// questionRule identifies a rule that only drops the DNS messages with one question.
+type questionRule struct {
+	family   family
+	question netfilter.Question
+	counter  string
+}
+
+// mostQuestionRules limits the cache, which otherwise keeps the hostnames of deleted routes.
+const mostQuestionRules = 1 << 15
+
+// cachedLines is like lines, and compiles each questionRule only once.
+func (w *wanted) cachedLines(r netfilter.Rule) (lines []line, err error) {
+	if _, drops := r.Action.(netfilter.Drop); r.Match.Asks == nil || !drops || r.Why != "" || !onlyAsks(r.Match) {
+		return w.lines(r)
+	}
+	key, known := questionRule{w.family, *r.Match.Asks, r.Count}, w.cache.questions
+	if lines = known[key]; lines == nil {
+		if len(known) == mostQuestionRules {
+			clear(known)
+		}
+		lines, err = w.lines(r)
+		known[key] = lines
+	}
+	return lines, err
+}
+
+func onlyAsks(m netfilter.Match) bool {
+	m.Asks = nil
+	return reflect.ValueOf(&m).Elem().IsZero()
+}
