@@ -116,7 +116,7 @@ func TestAQuotaForThePriorityClass(t *testing.T) {
 func TestWhoInstallsByAPageHasANamespaceThatTakesThePods(t *testing.T) {
 	top, _ := filepath.Glob("../docs/*.md")
 	nested, _ := filepath.Glob("../docs/*/*.md")
-	pages := append(top, nested...)
+	pages := slices.Concat(top, nested)
 	if len(pages) < 30 {
 		t.Fatalf("the manual has only the pages %v", pages)
 	}

@@ -34,7 +34,7 @@ func manualFiles(t *testing.T) []string {
 	t.Helper()
 	top, _ := filepath.Glob("../../docs/*.md")
 	nested, _ := filepath.Glob("../../docs/*/*.md")
-	files := append(top, nested...)
+	files := slices.Concat(top, nested)
 	if len(files) < 30 {
 		t.Fatalf("the manual has only the pages %v", files)
 	}
