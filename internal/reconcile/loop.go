@@ -16,7 +16,7 @@ type Loop struct {
 	Do   func(context.Context) error
 	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Settle time.Duration
-	// Paced keeps constant requests from taking more than about a tenth of a CPU. One run then serves more of them.
+	// Paced keeps constant requests from taking more than about 7% of a CPU. One run then serves more of them.
 	Paced bool
 	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
@@ -44,8 +44,8 @@ type Loop struct {
 // The runs of a Paced loop begin paceFactor times their duration apart, and at most longestPace. The first paceBurst
 // requests after a quiet time do not wait.
 const (
-	paceFactor  = 10
-	longestPace = 200 * time.Millisecond
+	paceFactor  = 15
+	longestPace = 300 * time.Millisecond
 	paceBurst   = 10
 )
 

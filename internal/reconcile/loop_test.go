@@ -224,7 +224,7 @@ func TestTheSameErrorIsLoggedTwiceAMinute(t *testing.T) {
 	})
 }
 
-func TestConstantKicksTakeATenthOfTheTimeOfAPacedLoop(t *testing.T) {
+func TestConstantKicksTakeLittleOfTheTimeOfAPacedLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const run = 10 * time.Millisecond
 		l, runs := start(t, func(int) error {
@@ -240,8 +240,8 @@ func TestConstantKicksTakeATenthOfTheTimeOfAPacedLoop(t *testing.T) {
 		if got := (*runs)[paceBurst-1]; got != (paceBurst-1)*2*run+l.Settle {
 			t.Errorf("the last run of the burst is at %v", got)
 		}
-		if n := len(*runs); n < 100 || n > 102+paceBurst || (*runs)[n-1] < 499*2*run {
-			t.Errorf("%d runs in 10 s, the last at %v; want about 100, and one after the last kick", n, (*runs)[n-1])
+		if n := len(*runs); n < 66 || n > 69+paceBurst || (*runs)[n-1] < 499*2*run {
+			t.Errorf("%d runs in 10 s, the last at %v; want about 70, and one after the last kick", n, (*runs)[n-1])
 		}
 	})
 }

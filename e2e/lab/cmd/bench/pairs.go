@@ -137,7 +137,11 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(connections.add(sources, s["connections"]), s.churn(ctx, w, connections, settling)); err != nil {
+	settle := settling
+	if s["connections"] > 0 { // their burst overflows the listeners, which then dump the table once
+		settle += noticedWithin
+	}
+	if err := errors.Join(connections.add(sources, s["connections"]), s.churn(ctx, w, connections, settle)); err != nil {
 		return nil, err
 	}
 	before := used()
