@@ -171,3 +171,29 @@ func TestOldPodsMakeRoomInAnIndex(t *testing.T) {
 	x.refresh()
 	x.finds("the next old pod", bystander, false, largeTable, false)
 }
+
+func TestAWalkRemovesWhatTheIndexHasMissedUnnoticed(t *testing.T) {
+	x := newIndexed(t)
+	x.finds("a first pod", indexedPod, true, 2, false)
+	x.open(indexedPod, 1)
+	x.confirm()
+	x.finds("after a walk that found all listed", indexedPod, false, 1, false)
+
+	unheard := x.open(indexedPod, 2)
+	x.listener.drain(func(*Entry) {})
+	x.Ours = func(e *Entry) bool { return e.Original == unheard[0].Original }
+	x.finds("while events were suppressed", indexedPod, true, 1, false)
+	x.open(indexedPod, 1)
+	x.confirmAt = time.Time{}
+	x.confirm()
+	x.refresh()
+	x.finds("the successor's entry, and the one that is not ours", indexedPod, true, 2, true)
+}
+
+func TestAnIdleNodeHasNoIndex(t *testing.T) {
+	x := newIndexed(t)
+	x.Idle, x.wantedUntil = func() bool { return true }, time.Time{}
+	if x.refresh(); x.listener != nil {
+		t.Error("the node still listens to events")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/agent/leaks"
@@ -30,6 +31,7 @@ type suspects struct {
 	hidden    func() bool // see check.Conflicts.HidesLeaks
 	observers []func(*conntrack.Entry)
 	index     conntrack.Index
+	hasPods   atomic.Bool // the plan selects a pod
 
 	mu       sync.Mutex // guards openings
 	openings conntrack.Openings
@@ -41,16 +43,20 @@ type suspects struct {
 }
 
 func newSuspects(cfg Config) *suspects {
-	return &suspects{
-		markOf: cfg.MarkOf, hidden: cfg.Hidden, observers: cfg.Observers, index: conntrack.Index{PodOf: cfg.PodOf, Deaf: cfg.Hidden},
-		opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{},
+	s := &suspects{markOf: cfg.MarkOf, hidden: cfg.Hidden, observers: cfg.Observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+	s.index = conntrack.Index{
+		PodOf: cfg.PodOf, Deaf: cfg.Hidden,
+		Ours: func(e *conntrack.Entry) bool { return cfg.MarkOf(e) != 0 },
+		Idle: func() bool { return !s.hasPods.Load() },
 	}
+	return s
 }
 
 // listenTo subscribes to the new entries of the plan's pods.
 func (s *suspects) listenTo(plan cluster.Plan) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.hasPods.Store(len(plan.Pods) > 0)
 	return s.openings.Follow(leaks.Selected(plan))
 }
 
