@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// coveredNetworks returns the container networks of a plain host that lie inside a wider destination, such as docker0's
-// in 0.0.0.0/0.
+// coveredNetworks returns the container networks that lie inside a route's wider destination, such as docker0's subnet in
+// 0.0.0.0/0. It returns none unless the plan has hand-written Pods, as on a host without Kubernetes.
 func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 	if !slices.ContainsFunc(plan.Pods, handWritten) {
 		return nil, nil
@@ -22,7 +22,7 @@ func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 	return slices.DeleteFunc(networks, func(p netip.Prefix) bool { return !inWiderDestination(plan, p) }), err
 }
 
-// containerNetworks returns the subnets of the bridges that have only veths, and so lead to no partner.
+// containerNetworks returns the subnets of the bridges whose ports are all veths. No external host is behind such a bridge.
 func containerNetworks() (networks []netip.Prefix, err error) {
 	links, linksErr := listwatch.Whole(netlink.LinkList)
 	addrs, addrsErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })

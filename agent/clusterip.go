@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// describeClusterIPs explains the counter, which stays after the route is corrected. So this is only a note.
+// describeClusterIPs adds a note if the rules have rejected connections to a ClusterIP that a route lists as a destination. It
+// is not a problem, because the counter keeps its value after the route is corrected.
 func describeClusterIPs(s *status.Status, _ cluster.Plan) {
 	if s.Dropped[steer.ByClusterIP].Packets > 0 {
 		s.Notes = append(s.Notes, cluster.Problem{

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
 
-// describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.
+// describeContainers reports mismatches between the container networks of a host without Kubernetes and its hand-written Pods.
 func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
 		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, device)...)
@@ -20,9 +20,10 @@ func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	}
 }
 
+// handWritten reports whether a Pod was written by hand to describe containers: it has no UID, or stands for a subnet.
 func handWritten(p cluster.PlannedPod) bool { return p.UID == "" || p.Subnet.IsValid() }
 
-// traceContainer returns what keeps the replies from the container with the address.
+// traceContainer returns the problems that keep replies from reaching the container with the address.
 func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) []cluster.Problem {
 	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return p.Addr == addr && handWritten(p) })
 	if i < 0 {
@@ -31,7 +32,8 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 	return shieldedContainers(pods[i:i+1], device)
 }
 
-// shieldedContainers reports Docker's rule against direct routing. It drops at prerouting, where nothing is counted.
+// shieldedContainers returns a problem if Docker's rule against direct routing drops the replies to one of the pods. That rule
+// drops at prerouting, where no counter of Sallyport sees it.
 func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Problem {
 	shielded, err := nft.Shielded(device)
 	if err != nil {

@@ -22,8 +22,8 @@ func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	return out
 }
 
-// dialHolder returns nil if the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still allow
-// that port.
+// dialHolder connects to the holder's TCP port for agents at a VIP's tunnel address, and returns nil if the port is open. This
+// works behind a firewall that drops pings, because the firewall must allow that port.
 func (a *Agent) dialHolder(ctx context.Context, at netip.Addr) error {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())

@@ -9,15 +9,16 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// hairpins are the calls of this node's pods to a VIP, which the node DNATs itself.
+// hairpins tracks the connections from this node's pods to a VIP's callback. The node DNATs those itself, without a gateway.
 type hairpins struct {
 	node      string
 	podRanges []netip.Prefix
 	markOf    ctmark.Reader
-	allowed   []cluster.PlannedCallback // by the last view
+	allowed   []cluster.PlannedCallback // the callbacks that the last view allowed
 }
 
-// follow removes the conntrack entries of the calls that the view has ended, as a gateway does for other callers.
+// follow deletes the conntrack entries of the hairpin connections that the view no longer allows. A gateway does the same for
+// external clients.
 func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
 	before := h.allowed
 	now := cluster.WithFormerVIPs(before, h.of(snap, pods, plan))
@@ -33,6 +34,7 @@ func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluste
 	return nil
 }
 
+// of returns the callbacks that this node DNATs for its own pods, in both address families.
 func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
 	for _, v6 := range []bool{false, true} {
 		if family := plan.Of(v6); len(family.Callbacks) > 0 {
@@ -43,9 +45,9 @@ func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Pl
 	return all
 }
 
-// hairpinEnded reports whether an entry is a pod's call to a VIP that is no longer allowed, or a UDP flow whose endpoint
-// has left the Service. Such a flow ends even if there is no other endpoint: the agent does not see when a pod on
-// another node is gone, and its address is given to the next one.
+// hairpinEnded reports whether an entry is a pod's connection to a VIP that is no longer allowed, or a UDP flow whose endpoint
+// has left the Service. Such a flow ends even if there is no other endpoint: the agent does not see when a pod on another node
+// is gone, and the next pod may get its address.
 func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
 	at, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)

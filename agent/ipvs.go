@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// hasIPVS reports whether the kernel has loaded IPVS. That comes before the first Service, whose address causes an apply.
+// hasIPVS reports whether the kernel has loaded IPVS. No watch is needed: IPVS is loaded before its first Service, and adding
+// that Service's address to the node triggers an apply.
 func hasIPVS() bool {
 	_, err := os.Stat("/proc/net/ip_vs")
 	return err == nil

@@ -16,12 +16,13 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// This file collects the doctor's facts about the known faults in docs/start/developers.md. It leaves out what it cannot read.
+// This file detects known causes of packet loss for `sallyport doctor` (see docs/start/developers.md). It ignores read errors.
 
 // usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
 var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
 
-// tunnellingPods returns doctor.Kernel.Tunnelling.
+// tunnellingPods returns the pods that have a steered UDP flow to one of usualTunnelPorts, and so probably run a tunnel of
+// their own. See doctor.Kernel.Tunnelling.
 func tunnellingPods(markOf ctmark.Reader) (pods []netip.Addr) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if o := e.Original; markOf(e) != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
@@ -34,7 +35,8 @@ func tunnellingPods(markOf ctmark.Reader) (pods []netip.Addr) {
 
 var hasFragmented = regexp.MustCompile(`Ip6FragOKs\s+[1-9]`)
 
-// refragments returns doctor.Kernel.Refragments. The sysctl alone says little, because most clusters set it.
+// refragments reports whether this node has fragmented IPv6 datagrams for the tunnel while br_netfilter is on and a veth is on
+// a bridge. The sysctl alone says little, because most clusters set it. See doctor.Kernel.Refragments.
 func refragments(tunnelDevice string) bool {
 	filters, _ := sysctl.Int("net/bridge/bridge-nf-call-ip6tables")
 	counters, _ := os.ReadFile("/proc/net/dev_snmp6/" + tunnelDevice)

@@ -12,14 +12,15 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// nodeWatch is a source that may follow only some of the cluster's Nodes.
+// nodeWatch is a source of cluster state that may watch only some of the Nodes. HeardStranger tells it that packets have come
+// from an address of no known Node.
 type nodeWatch interface {
 	AlwaysWatchesAllNodes() bool
 	HeardStranger()
 }
 
-// watchSenders tells such a source of packets from a gateway whose Node it lacks. It polls, because the kernel announces
-// no change of a counter.
+// watchSenders calls HeardStranger when the rules drop packets from a gateway whose Node the source may not be watching. It
+// polls the drop counters, because the kernel sends no event for them.
 func (a *Agent) watchSenders(ctx context.Context) {
 	if a.nodeWatch == nil || a.nodeWatch.AlwaysWatchesAllNodes() {
 		return

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// OutsideGateway returns the HTTP address of an outside gateway, if possible in the family of --node-ip.
+// OutsideGateway returns the HTTP address of a gateway that runs outside the cluster, if possible in the family of --node-ip.
 func (a *Agent) OutsideGateway(name string) (netip.AddrPort, bool) {
 	for _, h := range a.cfg.Outside {
 		if h.Name == name {

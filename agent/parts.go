@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// part is all that one feature adds to an agent, apart from its steps in an apply. It is the agent's form of a gateway's
-// part.Part. Any field may be nil.
+// part is one feature of the agent: its background tasks, and what it adds to the status. Its steps in an apply are in
+// apply.go. The gateway's equivalent is part.Part. Any field may be nil.
 type part struct {
 	Tasks []task.Task
 	// Problems are asked for each status.

@@ -13,8 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 )
 
-// routingProblems reports the VIPs whose packets the kernel routes to another device than the tunnel, where they are
-// dropped.
+// routingProblems reports the VIPs whose packets the kernel routes to a device other than the tunnel, where they are dropped.
 func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyErr error) (problems []cluster.Problem) {
 	if applyErr != nil { // the failed apply is the cause, and is reported
 		return nil
@@ -37,8 +36,8 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 	return problems
 }
 
-// replyProblems reports the routes to whose destinations this node has no route of its own. The pods' packets need none,
-// but even a loose reverse-path filter drops the replies without one.
+// replyProblems reports the EgressRoutes to whose destinations this node has no kernel route. The pods' outbound packets need
+// none, but without one even a loose reverse-path filter drops the replies.
 func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (problems []cluster.Problem) {
 	for _, r := range plan.Routes {
 		i := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })
@@ -56,7 +55,7 @@ func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (probl
 	return problems
 }
 
-// destination returns a sample destination of a route that uses the way's VIP, or the zero Addr.
+// destination returns a sample destination of an EgressRoute that uses the policy route's VIP, or the zero Addr.
 func destination(routes []cluster.PlannedRoute, w tunnel.PolicyRoute) netip.Addr {
 	for _, r := range routes {
 		if !slices.Contains(r.VIPs, w.VIP) {

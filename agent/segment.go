@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// Segment configures a node's place on the gateways' segment, which it needs to reach cloud VIPs.
+// Segment configures how a node joins the gateways' segment, the VXLAN network through which it reaches cloud VIPs.
 type Segment struct {
 	Port uint16
 	// Join lists the gateways as ADDR[:PORT] or by host name. Peers finds more of them, and may be nil.
@@ -104,7 +104,7 @@ func (e *segmentEnd) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
 	e.loop.Kick()
 }
 
-// apply does nothing before there is a view: without the nodes, it would lock them out.
+// apply updates the segment's members. It waits for the first view, because an empty list of nodes would lock them all out.
 func (e *segmentEnd) apply(context.Context) error {
 	snap, known := e.view()
 	if !known {

@@ -15,14 +15,14 @@ import (
 
 const (
 	countStrangersEvery = 10 * time.Second
-	// lastingRounds is how many counts must find new drops before they are a problem.
+	// lastingRounds is how many readings of the counter must show new drops before those are a problem.
 	lastingRounds = 3
-	// quietRounds is how many counts in a row must find none to end it.
+	// quietRounds is how many readings in a row must show no new drop to clear the problem.
 	quietRounds = 6
 )
 
-// strangers notices that the node keeps dropping packets from addresses without a pod. The first packets of a new pod
-// are dropped too, but then the node's pods change.
+// strangers watches a drop counter to notice that the node keeps dropping packets from unknown source addresses. The first
+// packets of a new pod are dropped too, so a change of the known addresses restarts the count.
 type strangers struct {
 	mu      sync.Mutex
 	known   []netip.Addr
@@ -31,7 +31,7 @@ type strangers struct {
 	quiet   int // rounds since the last drop
 }
 
-// count takes the drop counter, and the addresses of the node's pods.
+// count records one reading of the drop counter, with the addresses of the node's pods at that time.
 func (s *strangers) count(dropped uint64, known []netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,8 +64,9 @@ func (s *strangers) problems(node string) []cluster.Problem {
 	}}
 }
 
-// strangersPart polls, because the kernel announces no change of a counter. It also reports a holder that this agent's list
-// of outside gateways lacks. The holder cannot know that itself.
+// strangersPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
+// --outside-gateways. That gateway cannot detect this itself. The counters are polled, because the kernel sends no event for
+// them.
 func (a *Agent) strangersPart() part {
 	var pods, gateways strangers
 	count := func(ctx context.Context) {

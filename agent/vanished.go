@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
-// vanishedRoutes keeps a cluster.Vanished from one apply to the next, and across restarts. Only the apply may use it.
+// vanishedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see cluster.Vanished).
+// It saves them in a file, to survive a restart. Only the goroutine that applies the view may use it.
 type vanishedRoutes struct {
 	cluster.Vanished
 	file    string

@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Software that chains itself to the node's CNI, as Cilium and Istio can, copies the first configuration. That is ours.
+// Software that chains itself to the node's CNI, as Cilium and Istio can, copies the first configuration file in the directory.
+// That file is Sallyport's, so their lists can contain our plugin. This file handles such copies.
 
 // listsIn yields the valid configuration lists of other software, also those that Cilium has renamed.
 func listsIn(dir string) iter.Seq2[string, chain] {
@@ -40,8 +41,9 @@ func (c chain) name() string {
 	return ""
 }
 
-// readSource returns the list that we copy. If Cilium has made that list from our copy, no change of the original would
-// ever reach either. So the result is then what Cilium would make of the original.
+// readSource returns the configuration list that we copy. Cilium may have made that list from our copy. The two would then only
+// copy each other, and miss every change of the CNI's original. In that case readSource returns the original list with Cilium's
+// plugins appended.
 func readSource(dir, source string) ([]byte, error) {
 	text, err := safefile.Read(filepath.Join(dir, source), mostList)
 	if list, is := listOfThickMultus(text); is {
@@ -59,7 +61,7 @@ func readSource(dir, source string) ([]byte, error) {
 	return text, err
 }
 
-// unchainCopies removes our plugin from the lists of other software, with which no pod would start once it is gone.
+// unchainCopies removes our plugin from the lists of other software. Without Sallyport, no pod would start with such a list.
 func unchainCopies(dir string) error {
 	var errs []error
 	for path, c := range listsIn(dir) {

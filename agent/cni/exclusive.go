@@ -8,14 +8,14 @@ import (
 	"slices"
 )
 
-// renamedSuffix is what Cilium appends to the name of our configuration, unless its cni.exclusive is false. That setting keeps
-// pods from starting without Cilium, which a copy of Cilium's own list cannot cause. So a directory takes the new name:
-// the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).
+// renamedSuffix is what Cilium appends to the name of our configuration to disable it, unless its cni.exclusive is false. That
+// setting exists to keep pods from starting without Cilium, and our copy of Cilium's own list still calls Cilium. So we create
+// a directory with the new name: the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).
 const renamedSuffix = ".cilium_bak"
 
 func isCilium(plugin json.RawMessage) bool { return typeOf(plugin) == "cilium-cni" }
 
-// keepFromRenaming creates that directory if the configuration list is Cilium's, and otherwise removes it.
+// keepFromRenaming creates the directory that blocks Cilium's rename if the list has Cilium's plugin, and otherwise removes it.
 func keepFromRenaming(file string, list []byte) error {
 	path := file + renamedSuffix
 	if c, _ := parse(list); !slices.ContainsFunc(c.plugins, isCilium) {

@@ -13,10 +13,11 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Mark is the path of a file that says that the node's rules have been put into the kernel since this boot.
+// Mark is the path of the marker file. The agent writes it once the node's rules are in the kernel, and the CNI plugin waits
+// for it. It contains the boot ID, so it is valid for one boot.
 type Mark string
 
-// RunDir is the folder of the mark. A boot usually empties it; in case it does not, the mark contains the boot ID.
+// RunDir is the directory of the marker file. A boot usually empties it, and the boot ID in the file covers the other cases.
 const RunDir = "/run/sallyport"
 
 func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }

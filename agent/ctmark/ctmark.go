@@ -1,4 +1,5 @@
-// Package ctmark tells the ct marks that the agent has set from those of other software, which may use the same bits.
+// Package ctmark distinguishes the ct marks that the agent's rules have set from those of other software, which may use the
+// same bits. It does so by the addresses of the conntrack entry.
 package ctmark
 
 import (
@@ -17,16 +18,17 @@ import (
 // Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.
 type Reader func(*conntrack.Entry) uint32
 
-// Marks keeps the steer.Marked of the node. A pod joins it before the rules can mark the pod's connections, and leaves it
-// after the sweep has deleted them. Only the apply changes it.
+// Marks keeps the node's steer.Marked: the pods whose connections can have the agent's ct mark. A pod is added before the rules
+// can mark its connections, and removed after package sweep has deleted them. Only the goroutine that applies the view changes
+// it.
 type Marks struct {
 	Layout tunnel.Marks
 
 	marked atomic.Pointer[steer.Marked] // nil before the first apply
-	called bool
+	called bool                         // see Called
 }
 
-// Get returns the connections that the agent can have marked.
+// Get returns the addresses and ct mark values of the connections that the agent can have marked.
 func (c *Marks) Get() steer.Marked {
 	if m := c.marked.Load(); m != nil {
 		return *m
@@ -102,12 +104,12 @@ func hasCallbacks(routes []cluster.Route) bool {
 	return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
 }
 
-// Begun reports whether the Marks have had a view.
+// Begun reports whether Inherit or Follow has been called.
 func (c *Marks) Begun() bool { return c.marked.Load() != nil }
 
-// Inherit takes the first view, and adds the connections that an earlier agent has marked with the inherited slots. No
-// view says which pods were once selected, so it looks for their connections. These have a VIP's mark, leave the cluster,
-// and are not masqueraded. After an error, the ct marks of all pods count.
+// Inherit initialises the Marks from the first view, and adds the connections that the previous agent has marked. inherited has
+// that agent's fwmark slots. No view says which pods were once selected, so Inherit looks for their conntrack entries: those
+// have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump fails, it trusts the ct marks of all pods.
 func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inherited tunnel.Marks) error {
 	var m steer.Marked
 	for _, slot := range inherited.Given {

@@ -37,15 +37,15 @@ type Config struct {
 	SegmentPort uint16
 }
 
-// Plane is the data plane of one node.
+// Plane tracks whether one node's CNI bypasses netfilter, and manages the BPF programs or blocking routes that deal with that.
 type Plane struct {
 	cfg   Config
-	Catch *cilium.Catch // nil without --bpf-dir
+	Catch *cilium.Catch // the BPF programs for Cilium; nil without --bpf-dir
 
 	// These belong to the apply that is running.
-	caught *steer.Caught
-	loaded bool
-	clear  bool // the kernel is known to have no block
+	caught *steer.Caught // the packets that the BPF programs must return to netfilter
+	loaded bool          // the BPF programs are loaded
+	clear  bool          // the kernel is known to have no blocking routes
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
@@ -70,8 +70,9 @@ func HasDevice(name string) bool {
 	return err == nil
 }
 
-// AddHomes adds the interfaces that pods' packets have come from, because Cilium has no kernel route for each pod. It
-// reports whether one of them is gone. Such a home is added this last time, for a tenancy that has not seen it yet.
+// AddHomes adds to n the interface of each pod address (its home), as the BPF programs have seen it. Cilium has no kernel route
+// for each pod that would show it. AddHomes reports whether one of those interfaces is gone. Such an interface is still added
+// this one time, in case cluster.Tenancy has not seen it yet.
 func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
 	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
@@ -92,7 +93,8 @@ func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
 	return gone
 }
 
-// Begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
+// Begin starts an apply. It returns the policy routes that the node can use: none if Cilium's fwmarks could match their ip
+// rules.
 func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
 	d.caught, d.loaded = steer.NewCaught(), d.Catch != nil && d.Catch.Load() == nil // apply reports the error
 	d.mu.Lock()
@@ -107,7 +109,8 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 
 func (d *Plane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
 
-// Adapt takes one address family's complete table, and what it was made from.
+// Adapt adjusts one address family's finished nftables table for Cilium, and records which packets the BPF programs must return
+// to netfilter. The other arguments are those from which the table was built.
 func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
 	if d.loaded {
 		d.caught.Add(t.IPv6, plan, h, hairpin, r)
@@ -131,8 +134,8 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
-// Apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
-// returns an error only if packets can get past them.
+// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs routes that
+// block the packets that would bypass the rules. It returns an error only if packets can still bypass them.
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var failed error
 	if d.Catch != nil {
@@ -159,8 +162,8 @@ func (d *Plane) FailsOpen() bool {
 	return d.ovnShared
 }
 
-// followsLinks reports whether a change of the devices needs an apply: Cilium has come or gone, or a device that was
-// set down may have lost the routes of the block.
+// followsLinks reports whether a change of the network devices needs an apply: Cilium has come or gone, or a device that was
+// set down may have lost the blocking routes.
 func (d *Plane) followsLinks() bool {
 	cilium := HasDevice(tunnel.CiliumHost)
 	d.mu.Lock()
@@ -168,6 +171,7 @@ func (d *Plane) followsLinks() bool {
 	return d.blocks || cilium != d.cilium
 }
 
+// block installs the prohibit routes for the families' steered traffic. With empty families it removes them.
 func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
 	none := families == apply.Families{}
 	if none && d.clear {

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// restoreAliases reads the previous agent's aliases. Without them, the first apply would remove their rules.
+// restoreAliases reads the aliases (see inspector.Aliases) that the previous agent has saved. Without them, the first apply
+// would remove their nftables rules.
 func (s *Service) restoreAliases() {
 	text, err := safefile.Read(s.cfg.AliasFile, savedview.Most)
 	if err == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// The pause between two scans of conntrack doubles from the first to the last.
+// The pause between two scans of conntrack starts at firstBypassScan, and doubles up to lastBypassScan.
 const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 
 // dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The sign is that
@@ -24,15 +24,15 @@ type dnsBypass struct {
 
 	mu     sync.Mutex
 	inside func() func(netip.Addr) bool // see cluster.Snapshot.Inside
-	pods   []netip.Addr                 // whose responses are inspected, sorted
-	sender netip.Addr                   // one of them that has opened such a connection
+	pods   []netip.Addr                 // the pods whose DNS responses are inspected, sorted
+	sender netip.Addr                   // one of them that has opened an unsteered external connection
 	hinted bool                         // such a connection was observed since the last scan
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
 var ovsDevices = [][2]string{{"antrea-gw0", "Antrea"}, {"ovn-k8s-mp0", "OVN-Kubernetes"}, {"ovn0", "Kube-OVN"}}
 
-// knownBypass returns a bypass that follows from the node's CNI, with its fix, or "".
+// knownBypass returns why the node's CNI is known to hide DNS responses from netfilter, with advice on fixing it, or "".
 func knownBypass() string {
 	for _, ovs := range ovsDevices {
 		if dataplane.HasDevice(ovs[0]) {
@@ -63,7 +63,8 @@ func (b *dnsBypass) observe(e *conntrack.Entry) {
 	}
 }
 
-// problems reports a pod that shows the sign. A pod that needs no lookup shows it too, until its first one.
+// problems returns a problem if a pod has connected to an external address and no DNS response has been seen. A pod that uses
+// literal addresses triggers it too, until its first lookup.
 func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()

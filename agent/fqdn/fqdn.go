@@ -34,7 +34,7 @@ import (
 type Config struct {
 	Node     string
 	Tunnel   tunnel.Config
-	Port     uint16          // the VIPs' port for the list of names, and the number of the NFQUEUE
+	Port     uint16          // the holders' TCP port for agents, and the number of the NFQUEUE
 	Resolver lookup.Resolver // the gateways' DNS servers
 	Store    store.Config
 	// AliasFile keeps the aliases over a restart.
@@ -47,7 +47,7 @@ type Config struct {
 	Unsteered func() []cluster.Problem
 }
 
-// Service has the FQDN destinations of one node.
+// Service keeps one node's copy of the hostnames' addresses, and runs its DNS inspector.
 type Service struct {
 	*store.Store
 	cfg       Config
@@ -56,8 +56,8 @@ type Service struct {
 	listening *reconcile.Loop
 	bypass    dnsBypass
 
-	needed       chan struct{} // closed when the first route has a host
-	hadLive      bool          // Into has had a live view
+	needed       chan struct{} // closed once a route has a hostname
+	hadLive      bool          // Into has seen a live view, not only the saved one
 	savedAliases []string
 
 	mu       sync.Mutex
@@ -83,8 +83,8 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Into gives a node's view its hosts' addresses, and the destinations that new hosts are about to replace. Only the apply
-// may call it.
+// Into adds the addresses of the routes' hostnames to a node's view, and keeps the destinations that new hostnames are about to
+// replace. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may call it.
 func (s *Service) Into(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLive {
 		s.Await(local.Routes)
@@ -106,8 +106,8 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 	return r
 }
 
-// Prepare sets up the queue, before the rules that need it are applied. A failure is a problem of the status, and keeps
-// nothing else from being applied: the rules then drop the responses for the routes' names.
+// Prepare sets up the NFQUEUE, before the rules that need it are applied. A failure is reported in the status, and does not
+// stop the apply: the rules then drop the DNS responses for the routes' hostnames.
 func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families apply.Families) {
 	hosts := len(plan.Hosts()) > 0
 	s.mu.Lock()
@@ -131,7 +131,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	}
 }
 
-// Learn records that a plan is in the kernel, with the names that were taken for it.
+// Learn records that a plan is now in the kernel, with the hostnames' addresses that Into has supplied for it.
 func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
 	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()

@@ -13,11 +13,13 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// helloHeadStart is how long a hello may take before the next VIP is greeted too. Its answer may make that needless.
+// helloHeadStart is how long Greet waits for one VIP's reply before it greets the next VIP. A reply lists all VIPs of that
+// holder, which then need no hello of their own.
 const helloHeadStart = 100 * time.Millisecond
 
-// Greet tells the holders what this node's rules have, until the context ends. They would otherwise ask by pings,
-// which the node's firewall may drop. A node that drops its pods' traffic says so too, because no holder could see that.
+// Greet periodically sends the holders a hello, which lists the VIPs and blocks in this node's rules, until the context ends.
+// The holders would otherwise find that out by pings, which the node's firewall may drop. A hello also reports the faults for
+// which the node drops its pods' traffic, because no holder can see those.
 func (r *Reporter) Greet(ctx context.Context) {
 	var mu sync.Mutex
 	due := map[netip.Addr]time.Time{}
@@ -77,6 +79,7 @@ func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
 	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
 }
 
+// stoppedVIPs returns, for each VIP that the node's pods use, the node's faults that drop the traffic to it.
 func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults {
 	vips := usedVIPs(plan)
 	if len(vips) == 0 {
@@ -103,7 +106,8 @@ func usedVIPs(plan cluster.Plan) (vips []netip.Addr) {
 	return vips
 }
 
-// probingVIPs returns the VIPs whose holders check the agents for a feature: those of blocks and callbacks.
+// probingVIPs returns the VIPs with blocks or callbacks. Their holders need to know whether an agent's rules are ready for
+// those.
 func probingVIPs(plan cluster.Plan) (vips []netip.Addr) {
 	for _, r := range plan.Routes {
 		if r.Sources != nil && r.Pods > 0 {

@@ -27,14 +27,16 @@ type Reporter struct {
 	Outages func() []cluster.Outage
 	Log     *slog.Logger
 
-	failedOver sync.Map // the VIPs that ReportLost has yet to take up
+	failedOver sync.Map // the VIPs whose failover ReportLost has yet to handle
 	tickets    sync.Map // by VIP
 }
 
-// Ticketed keeps the ticket that a VIP's holder has sent. A forged one costs only another try.
+// Ticketed stores the ticket that a VIP's holder has sent to this node's address. The agent presents it to prove that it owns
+// that address. A forged ticket only makes one request fail.
 func (r *Reporter) Ticketed(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
 
-// clientWithTicket returns a new client that may list and delete this node's connections, from its second try at the latest.
+// clientWithTicket returns a new client that presents the ticket, and so may list and delete this node's connections at the
+// holder. Its first request may fail, if the ticket has not arrived yet.
 func (r *Reporter) clientWithTicket(vip netip.Addr) *holderapi.Client {
 	holder := r.Client(vip)
 	holder.Ticket = func() []byte {
@@ -79,7 +81,8 @@ func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
 // tellEvery is how often the holders hear of the routes' problems, which they forget after holderapi.Silence.
 const tellEvery = holderapi.Silence / 10
 
-// TellProblems sends the problems of the troubled VIPs' routes, until the context ends.
+// TellProblems periodically sends the problems of routes to the holders of the VIPs that troubled returns, until the context
+// ends.
 func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
 	reconcile.Every(ctx, tellEvery, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, tellEvery)

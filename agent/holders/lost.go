@@ -35,14 +35,15 @@ const (
 // comparison is the state of the search for one VIP's lost connections.
 type comparison struct {
 	next, until time.Time
-	suspects    []holderapi.Connection // of the first round; nil before it
+	suspects    []holderapi.Connection // the connections that the first round found lost; nil before it
 }
 
 // FailedOver asks for a comparison with a VIP's new holder. It does not block.
 func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
 
-// ReportLost has the holders forget the lost connections, until the context ends. If the node may have booted, it compares
-// with the holders of all VIPs. prompt must make the holder learn the connections again.
+// ReportLost makes the holders delete their entries of lost connections, until the context ends. It compares after each
+// failover, and with the holders of all VIPs if booted is true. prompt must make the pods send a packet on the given
+// connections, so that the holder learns them again.
 func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
 	due := map[netip.Addr]*comparison{}
 	began := time.Now()
@@ -131,7 +132,8 @@ func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderap
 	return nil
 }
 
-// tracked returns those of the connections that are over or unknown on this node, and the promptable entries of the others.
+// tracked looks the connections up in this node's conntrack. lost are those that are closed or missing. open are the entries of
+// the others, if they may be prompted (conntrack.Entry.Promptable).
 func tracked(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil

@@ -26,16 +26,17 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// promptPause is the least time between two rounds of prompts, however many notices arrive.
+// promptPause is the minimum time between two rounds of prompts, however many failover notices arrive.
 const promptPause = 2 * time.Second
 
-// Prompter prompts the connections of one node.
+// Prompter makes the pods of one node send an ACK on their TCP connections after a failover.
 type Prompter struct {
-	// Wanted returns the plan and the ways of the last apply.
+	// Wanted returns the plan and the policy routes of the last apply.
 	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
 	// FailedOver is told of each VIP whose holder has failed. It must not block.
 	FailedOver func(vip netip.Addr)
-	// Ticketed gets the holders' tickets, which arrive on the socket of the notices. It must not block.
+	// Ticketed gets the tickets with which holders authenticate this node. They arrive on the same ICMP socket as the failover
+	// notices. It must not block.
 	Ticketed func(vip netip.Addr, ticket []byte)
 	// Applied is closed after the first apply.
 	Applied          <-chan struct{}
@@ -46,7 +47,8 @@ type Prompter struct {
 	stale sync.Map // see FoundStale
 }
 
-// Run prompts the pods' young connections whenever a holder reports a failover, until ctx ends.
+// Run listens for the holders' failover notices until ctx ends. After each, it prompts the connections that the new holder may
+// lack. The code calls those young.
 func (p *Prompter) Run(ctx context.Context) error {
 	var failedOver sync.Map // the marks of VIPs
 	rounds := reconcile.New("young connections", p.Log, func(ctx context.Context) error {

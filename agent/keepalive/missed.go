@@ -13,13 +13,15 @@ import (
 	"github.com/sallyport/sallyport/internal/atomicfile"
 )
 
-// A failover's notice may come while no agent runs. It is a ping, so conntrack remembers it for 30 seconds by default.
-// The modification time of a file tells the next agent whether that covers the whole gap.
+// A new holder announces a failover to the nodes by a ping (the notice), which may come while no agent runs. Conntrack
+// remembers a ping for 30 seconds by default, so the next agent can find it there. The modification time of a file tells that
+// agent whether it was down for longer.
 
-// aliveEvery is how often an agent renews that time, for the case that it crashes.
+// aliveEvery is how often an agent touches that file, so that its time is recent after a crash too.
 const aliveEvery = 10 * time.Second
 
-// reapedWithin is how long a new agent takes to remove a stale VIP. Until then that address swallows the pods' answers.
+// reapedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs would be
+// delivered to that local address and be lost.
 const reapedWithin = 500 * time.Millisecond
 
 // FoundStale records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because

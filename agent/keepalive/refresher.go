@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// mostRefreshed limits the memory and the conntrack lookups. With more connections, each pass dumps the table instead.
+// mostRefreshed is the maximum number of tracked connections, to limit memory and conntrack lookups. With more, each pass dumps
+// the table instead.
 const mostRefreshed = 32_768
 
 // TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to
@@ -30,7 +31,7 @@ type TimeoutRefresher struct {
 	mu         sync.Mutex
 	marks      []uint32 // nil before the first sweep
 	tuples     map[conntrack.Tuple]bool
-	incomplete bool
+	incomplete bool // tuples may lack connections, so the next pass dumps the table
 }
 
 // NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.

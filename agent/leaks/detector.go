@@ -32,7 +32,7 @@ type View struct {
 	Applied bool
 }
 
-// Detector is safe for concurrent use, but only one Search may run at a time.
+// Detector decides which unsteered connections are leaks. It is safe for concurrent use, but only one Search may run at a time.
 type Detector struct {
 	cfg Config
 
@@ -43,24 +43,24 @@ type Detector struct {
 	pods map[netip.Addr]*history
 	// lastUsed has the time at which each address was last seen with a pod, for closedFor.
 	lastUsed map[netip.Addr]time.Time
-	// resolvedBy is when a node that started bare has the addresses of the routes' hostnames.
+	// resolvedBy is the time by which a node that started without rules should have the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnames
-	unread     map[netip.Addr]int // with the number of the plan that made each address unread
+	unread     map[netip.Addr]int // see unread.go; the value is the number of the plan that changed the pod
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
-	wasInside    func(netip.Addr) bool            // the cluster's own addresses at the last search
+	wasInside    func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
 	hadNetworks  []netip.Prefix                   // View.Networks at the last search
 	searchedPlan int                              // hostnames.plans at the last search
 	known        map[uint64]verdict               // by Connection.ID
-	graceEnds    time.Time                        // the first end of a Grace; zero if none is running
+	graceEnds    time.Time                        // when the next Grace ends; zero if none is running
 	reports      map[podID]*Report
 	total        uint64
 }
 
 type podID struct{ namespace, name, uid string }
 
-// history is the past of one address of one pod.
+// history is what the detector remembers about one address of one pod.
 type history struct {
 	pod podID
 	// had are the routes that the pod has had during a search.
@@ -70,9 +70,9 @@ type history struct {
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
 	searched  bool
-	// gained are the hosts that the pod has gained since the last search.
+	// gained are the hostnames that were added to the pod's routes since the last search.
 	gained []string
-	// earlier has, for each host, the connections that the pod had when it gained that host.
+	// earlier has, for each hostname, the connections that the pod already had when its routes gained that hostname.
 	earlier map[string]connections
 }
 
@@ -102,7 +102,7 @@ func (d *Detector) Expect(plan cluster.Plan) {
 	d.next = plan
 }
 
-// Follow takes a view after the attempt to apply it.
+// Follow records a view, after the attempt to apply it.
 func (d *Detector) Follow(v View, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -150,7 +150,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 	d.next = v.Plan
 }
 
-// Due reports whether a search must not wait for its usual time: a Grace is over, or a pod has gained a host.
+// Due reports whether a search must run now: a Grace is over, or a pod's routes have gained a hostname.
 func (d *Detector) Due(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -168,7 +168,7 @@ func (d *Detector) precedesRules(route string, created time.Time) bool {
 	return precedes(created, d.cfg.Booted) || slices.ContainsFunc(d.cfg.Saved.Routes, func(r cluster.Route) bool { return r.Name == route })
 }
 
-// precedes counts equal times, because the API has whole seconds. The zero time is unknown.
+// precedes reports whether a is known and not after b. Equal times count, because the API has whole seconds.
 func precedes(a, b time.Time) bool { return !a.IsZero() && !b.Before(a) }
 
 // histories returns the history of each address. It continues those of before, and calls begin, if any, for the others.

@@ -9,15 +9,16 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A host may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod asks for
-// it. A connection that the pod had before it gained the host may be one to that name. So the search after the gain records
-// the pod's connections, and they are older than the route once the host has their address. A connection to another site
-// at that address looks the same, and is reset once.
+// A hostname may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod queries
+// it. A connection that was open before the pod's routes gained the hostname may go to that address, and then bypasses the VIP.
+// So the first search after the gain records all of the pod's unsteered connections. If the hostname later resolves to the
+// destination of one, that connection counts as older than the route, and is ended after a Grace. A connection to another site
+// at the same address looks the same, and is reset once.
 
 // connections is a set of Connection.IDs.
 type connections map[uint64]bool
 
-// gainedHosts returns the hosts that the routes of the pod with the address have now, and did not have before.
+// gainedHosts returns the hostnames that the pod's routes have in the plan now, and did not have in the plan before.
 func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
 	had := routesOf(before, addr)
 	for _, r := range routesOf(now, addr) {
@@ -34,20 +35,21 @@ func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
 	return gained
 }
 
-// Read takes each unsteered connection of the pods in Unread, whether it is a suspect or not.
+// Read records a connection if its pod has just gained a hostname. Call it for every unsteered connection of the pods that
+// Unread returns, even if no route matches the connection yet.
 func (s *Search) Read(c Connection) {
 	if g, gains := s.gains[c.Pod]; gains {
 		g.had[c.ID] = true
 	}
 }
 
-// gain has the hosts that a pod has gained before a search, and the connections that this search has read.
+// gain has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
 type gain struct {
 	hosts []string
 	had   connections
 }
 
-// gainsOf returns the gains that no search has recorded yet.
+// gainsOf returns an empty gain for each of the addresses whose pod has new hostnames that no search has handled yet.
 func gainsOf(pods map[netip.Addr]*history, unread []netip.Addr) map[netip.Addr]gain {
 	gains := map[netip.Addr]gain{}
 	for _, addr := range unread {
@@ -58,6 +60,7 @@ func gainsOf(pods map[netip.Addr]*history, unread []netip.Addr) map[netip.Addr]g
 	return gains
 }
 
+// recordGains stores the connections that Read has collected in each pod's history, under each new hostname.
 func (s *Search) recordGains() {
 	for addr, g := range s.gains {
 		h := s.past[addr]
@@ -71,8 +74,9 @@ func (s *Search) recordGains() {
 	}
 }
 
-// Unsettled reports whether a connection that is older than a hostname may still be open: a Grace is running, or a hostname
-// lacks its first addresses. The next agent must then not take the hosts' addresses for ones that were new to this agent.
+// Unsettled reports whether a connection that is older than a route's hostname may still be open: a Grace is running, or a
+// hostname still lacks its first addresses. If the agent restarts in that state, the next one must check the connections to all
+// addresses of the hostnames. Otherwise it would assume that they go to other sites, and spare them.
 func (d *Detector) Unsettled(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,14 +10,14 @@ import (
 // answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
 const answersWithin = 5 * time.Second
 
-// hostnames finds the new addresses of hostnames that a route already had. The agent holds a DNS response until its
-// addresses are steered. An earlier connection to a new address therefore went to another site, as on a CDN.
+// hostnames distinguishes a hostname's initial addresses from those that it gets later. The agent delays a DNS response until
+// its addresses are steered. A connection that predates a later address therefore went to another site, as on a CDN.
 type hostnames struct {
 	// resolvedBy is when each hostname has its initial addresses, which pods may have got before the route.
 	resolvedBy map[routeHost]time.Time
 	// learned has, for each current address, the number of the plan in which it was new, or 0 for an initial address.
 	learned map[hostAddr]int
-	plans   int
+	plans   int // counts the plans, and so numbers them
 }
 
 type routeHost struct{ route, host string }
@@ -27,7 +27,8 @@ type hostAddr struct {
 	addr netip.Addr
 }
 
-// inheritedHostnames takes the routes of the previous agent. Any of their addresses may have been new to that agent.
+// inheritedHostnames returns the state for the previous agent's routes. All their addresses count as later ones, because any of
+// them may have been so for that agent.
 func inheritedHostnames(routes []cluster.Route) hostnames {
 	h := hostnames{resolvedBy: map[routeHost]time.Time{}}
 	for _, r := range routes {
@@ -38,7 +39,7 @@ func inheritedHostnames(routes []cluster.Route) hostnames {
 	return h
 }
 
-// inheritedHosts returns the hosts of the previous agent, until the first plan.
+// inheritedHosts returns the hostnames of the previous agent. After the first plan it returns nil.
 func (h hostnames) inheritedHosts() map[string]bool {
 	if h.plans > 0 {
 		return nil

@@ -13,7 +13,7 @@ import (
 const (
 	// reportLasts is how long a leak is reported after its last connection, so that an alert's reader still finds it.
 	reportLasts = 10 * time.Minute
-	// mostReports limits the pods in the status and the metrics.
+	// mostReports is the maximum number of pods in the status and the metrics.
 	mostReports = 256
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A pod is unread from a change of its destinations until the next search. Any of its connections may have become a suspect.
-// If that search missed one, a later search would take it for a connection from a gap, and end it.
+// A pod is "unread" from a change of its destinations until the next search, which must read all of its conntrack entries. Any
+// of its connections may now match a route. If that search missed one, a later search would take it for a new leak, and end it.
 
 // Selected returns the addresses of a plan's selected pods.
 func Selected(plan cluster.Plan) []netip.Addr {
@@ -33,7 +33,7 @@ func (s *Search) MaySuspect(c Connection) bool {
 	return s.Suspects(c)
 }
 
-// withNewClaims returns the addresses for which a plan may claim connections that the plan before did not.
+// withNewClaims returns the pod addresses whose routes may match connections in the plan now that they did not match before.
 func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)

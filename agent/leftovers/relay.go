@@ -11,14 +11,14 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// relayUse is what the relay of routed VIPs was last seen to do.
+// relayUse records the traffic of the relay of routed VIPs at the last check.
 type relayUse struct {
 	sent map[netip.Addr]uint64 // packets, by VIP
 	last time.Time             // when it passed one to a holder
 }
 
-// relayNeeded reports whether the host has a relay of routed VIPs that was in use within RelayGrace. Packets for a VIP
-// whose holder does not answer are no use: they may be meant for the address's next owner.
+// relayNeeded reports whether the host has a relay of routed VIPs that was in use within RelayGrace. Packets for a VIP whose
+// holder does not answer ARP or NDP do not count: they may be meant for the address's next owner.
 func (r *Remover) relayNeeded(now time.Time) (bool, error) {
 	if tables, err := r.Fence.Tables(relay.RoutedRelayName); err != nil || len(tables) == 0 {
 		return false, err

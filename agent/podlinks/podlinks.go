@@ -1,5 +1,5 @@
-// Package podlinks maps each pod address to an interface of the node, and reports at once when that changes. The
-// interface is that of the address's host route (Calico, ptp), or the bridge port of its neighbour entry (bridge,
+// Package podlinks maps each pod address to an interface of the node (the address's home), and reports at once when that
+// changes. The interface is that of the address's host route (Calico, ptp), or the bridge port of its neighbour entry (bridge,
 // flannel). The package follows both over netlink.
 package podlinks
 
@@ -43,9 +43,9 @@ func New(changed func(), log *slog.Logger) *Watch {
 	}
 }
 
-// Follow replaces the addresses of interest, and returns what the network says of them now. It has the kernel resolve a
-// new address that is in a bridge's range but unknown to the bridge. It does not in the sparse subnets, whose unused
-// addresses would fill the kernel's neighbour table.
+// Follow replaces the set of watched addresses, and returns their current interfaces. It triggers ARP or NDP for a new address
+// that is in a bridge's subnet but unknown to the bridge. It skips that in the sparse subnets, whose unused addresses would
+// fill the kernel's neighbour table.
 //
 // A home that came and went since the last call is reported this one time, and changed is called again. Otherwise the
 // caller could not tell a pod that is gone from one that the network has never shown.
@@ -107,7 +107,7 @@ func (w *Watch) probe(silent []netip.Addr) {
 	}
 }
 
-// homeless returns the followed addresses that have no home.
+// homeless returns the watched addresses for which no interface is known.
 func (w *Watch) homeless() (addrs []netip.Addr) {
 	for a := range w.follow {
 		if _, known := w.behind[a]; !known {

@@ -13,20 +13,20 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// Watch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up some TCP
-// connections that it has last seen with and without a reply. It ignores errors, because other checks report an
-// unreadable table.
+// Watch finds the unanswered flows. To avoid dumping conntrack, it looks up a sample of each VIP's recent TCP connections, and
+// dumps only if the sample suggests trouble. It ignores errors, because other checks report an unreadable table.
 type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
 	latest   map[observation][]conntrack.Tuple
 	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
-	// doubtful means that the last dump has caused a note, or that a flow without ports has begun since.
+	// doubtful forces the next Check to dump: the last dump has found unanswered flows, or a flow without ports has begun
+	// since.
 	doubtful bool
 }
 
-// observation is the state in which a connection was observed.
+// observation is the key of a sample: the VIP's ct mark, and whether the connections had a reply when they were seen.
 type observation struct {
 	mark     uint32
 	answered bool
@@ -57,7 +57,7 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 	w.doubtful = w.doubtful || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
-// Check returns flows that cause the same notes as those of a dump.
+// Check is a cheaper Dump. It returns only the sampled flows if those show no trouble, and otherwise dumps.
 func (w *Watch) Check() *Flows {
 	w.mu.Lock()
 	tuples := slices.Collect(maps.Values(w.answered))

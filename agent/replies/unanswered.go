@@ -68,7 +68,7 @@ func (u *Flows) Answered(mark uint32) bool {
 	return answered
 }
 
-// noteworthy reports whether the flows cause a note.
+// noteworthy reports whether there are unanswered flows that the status must mention.
 func (u *Flows) noteworthy() bool {
 	for mark := range u.tried {
 		if u.Count(mark) > 0 {

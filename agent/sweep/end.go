@@ -12,9 +12,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// End gives the TCP connections for which resets is true the ct mark at which the node's rules answer with a reset. It
-// deletes the other entries. The node sends the reset, because a partner's firewall may silently drop a packet of an
-// unknown connection.
+// End terminates connections. An entry for which resets is true gets a special ct mark, which makes the node's rules answer its
+// next packet with a TCP reset. The other entries are deleted. The node sends the reset itself, because a partner's firewall
+// may silently drop a packet of an unknown connection.
 func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.Entry) bool, log *slog.Logger) error {
 	if len(entries) == 0 {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// FormerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first way for life, so that
-// way stays for as long as a connection uses it.
+// FormerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first VIP for life, so the VIP's
+// fwmark and routing table stay for as long as a connection uses them.
 type FormerVIPs struct {
 	current   map[string][]netip.Addr        // the VIPs of each route
 	had       map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
@@ -88,7 +88,7 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	return nil
 }
 
-// NewFormerVIPs recovers the previous agent's state from its plan, and from the VIPs to which the kernel has a way.
+// NewFormerVIPs recovers the previous agent's state from its plan, and from the VIPs whose fwmarks are reserved in the kernel.
 func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
 	f := &FormerVIPs{}
 	f.follow(saved)
@@ -100,7 +100,7 @@ func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
 	return f
 }
 
-// Needed returns the VIPs that need a way from this node: the current and the former VIPs of routes.
+// Needed returns the VIPs that need a policy route on this node: the current and the former VIPs of routes.
 func (f *FormerVIPs) Needed(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr, error) {
 	f.follow(plan)
 	if err := f.prune(marks, time.Now()); err != nil {

@@ -1,6 +1,6 @@
-// Package sweep makes a node's conntrack entries follow the plan. After each apply it reads the entries that the change
-// may concern, and does to each what package verdict decides. It also keeps the ways to former VIPs while they have
-// connections.
+// Package sweep deletes or resets the conntrack entries that a change of the plan has made stale. After each apply it reads the
+// entries that the change may concern, and does to each what package verdict decides. That pass is a sweep. The package also
+// keeps the policy routes of former VIPs while they have connections.
 //
 // A connection is ended only on evidence, and each kind of evidence has another possible cause:
 //
@@ -40,7 +40,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Scope says which entries a dump is to show to Stale, and deletes those for which Stale is true.
+// Scope selects the conntrack entries that a dump passes to Stale. The dump deletes those for which Stale returns true.
 type Scope struct {
 	Everything bool
 	Pods       []netip.Addr // whose entries may be stale, unless it is Everything
@@ -53,7 +53,7 @@ type Config struct {
 	Marks *ctmark.Marks
 	// Dump reads a scope. The leak search does that, because a stale entry may be the only evidence of a leak.
 	Dump func(Scope) error
-	// Prompt prompts connections as after a failover.
+	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive).
 	Prompt func(context.Context, []conntrack.Entry) error
 	// Lacking returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes minutes.
 	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
@@ -79,20 +79,20 @@ type Sweeper struct {
 	pods         []cluster.Pod                 // that change.Owners was built from
 	policyRoutes map[uint32]tunnel.PolicyRoute // of the last sweep
 	connects     []batch                       // unanswered TCP connections that are to be judged again, the oldest first
-	adopted      []batch                       // connections that are to be prompted or asked about, the oldest first
+	adopted      []batch                       // connections to prompt, or to look up at the holder, the oldest first
 	watched      watched
 	revokes      bool     // a namespace may have lost a permission since the last sweep
 	lost         sync.Map // the tuples of connections that a holder lacks
 }
 
-// batch has the connections that a later sweep takes up.
+// batch has connections that the first sweep after due must handle.
 type batch struct {
 	due    time.Time
 	tuples []conntrack.Tuple
 }
 
-// answerWithin is how long a TCP connect may still be answered after an edit has condemned it. Most such connects are
-// just waiting for their SYN-ACK. The time is shorter than that of the first retransmission.
+// answerWithin is how long a TCP connect may still be answered after an edit of its route has made it stale. Most such connects
+// are just waiting for their SYN-ACK. The time is shorter than that of the first retransmission.
 const answerWithin = 500 * time.Millisecond
 
 // New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
@@ -186,6 +186,7 @@ func (s *Sweeper) follow(v View) {
 	}
 }
 
+// isConnect reports whether the entry is a TCP connection attempt that has had no reply.
 func isConnect(e *conntrack.Entry) bool {
 	return e.Original.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0
 }
@@ -209,10 +210,12 @@ func (s *Sweeper) endConnects(v View) error {
 	return nil
 }
 
-// promptAgainAfter outlasts the second for which the fast path may still take a pod's answer past the rule that resets.
+// promptAgainAfter is the delay of a second prompt. For up to a second, the fast path may carry the pod's ACK to the first one
+// past the rule that resets.
 const promptAgainAfter = 2 * time.Second
 
-// reset leaves the reset to the partner if the node has no rules for a connection.
+// reset resets the connections. If the node has no rules for an entry's address family, it deletes the entry and leaves the
+// reset to the partner.
 func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 	if len(entries) == 0 {
 		return nil
@@ -228,12 +231,12 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 	return End(marks.Layout, entries, func(e *conntrack.Entry) bool { return e.Original.Src.Is4() || v.IPv6 }, s.cfg.Log)
 }
 
-// holderLag is how long after this node a holder may get a route. It would refuse the answer to an earlier prompt, and a
-// connection has too few prompts to spare one.
+// holderLag is how much later than this node a holder may learn of a route. Until then it would drop the ACK that a prompt
+// triggers, and a connection gets only a few prompts.
 const holderLag = 3 * time.Second
 
-// restore prompts the adopted connections whose time has come. It asks the holders about those that a prompt would harm
-// or cannot help.
+// restore handles the due batches of s.adopted. It prompts the connections that a current route allows. For those that a prompt
+// would harm or cannot help, it asks the holder whether it still has an entry.
 func (s *Sweeper) restore() error {
 	c := &s.change
 	for ; len(s.adopted) > 0 && !time.Now().Before(s.adopted[0].due); s.adopted = s.adopted[1:] {

@@ -19,8 +19,8 @@ const (
 	askAgainAfter = 3 * time.Second
 )
 
-// watched has the connections for which verdict.Outlives was true. Nothing tells a node when a holder loses their entries,
-// and the pod's own packets keep the node's entries alive.
+// watched has the connections that the current plan would not allow again (verdict.Outlives), and that hang if the holder loses
+// their entries. The node must poll for that: nothing tells it, and the pod's own packets keep the node's entries alive.
 type watched struct {
 	tuples map[conntrack.Tuple]bool
 	due    time.Time // zero without tuples

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// mostAliases are remembered, each for aliasKeptFor after its last use.
+	// mostAliases is the maximum number of aliases. Each is kept for aliasKeptFor after its last use.
 	mostAliases  = 256
 	aliasKeptFor = 24 * time.Hour
-	// aliasRest is how long an alias must be unused before another takes its place. Each new alias rewrites a chain.
+	// aliasRest is how long an alias must be unused before another may evict it. Each new alias rewrites an nftables chain.
 	aliasRest = time.Hour
 )
 
-// Aliases are the names outside the routes that pods have asked for, and that led to a route's host. The node's rules
-// hold their responses back while the agent is down.
+// Aliases are DNS names that no route lists, but that pods have queried and whose CNAME chain led to a route's hostname. The
+// node's rules drop their responses while the agent is down, as they do for the hostnames themselves.
 type Aliases struct {
-	grown func()
+	grown func() // called when an alias is added
 
 	mu   sync.Mutex
 	used map[string]time.Time
@@ -34,7 +34,7 @@ type Aliases struct {
 var plainName = regexp.MustCompile(`^[a-z0-9_.-]+$`)
 
 func (a *Aliases) add(name string, hosts []host) {
-	// The rules for a host cover it with a search domain appended, as CoreDNS's autopath answers it.
+	// The rules for a hostname also match it with a search domain appended, as CoreDNS's autopath answers it.
 	if !plainName.MatchString(name) || slices.ContainsFunc(hosts, func(h host) bool { return beginsWith(name, h.Host) }) {
 		return
 	}
@@ -56,7 +56,7 @@ func (a *Aliases) add(name string, hosts []host) {
 	}
 }
 
-// beginsWith reports whether the host matches the name, or the name's first labels.
+// beginsWith reports whether the hostname pattern host matches the name, or the name's first labels.
 func beginsWith(name, host string) bool {
 	for end := len(name); end > 0; end = strings.LastIndexByte(name[:end], '.') {
 		if cluster.HostTakes(host, name[:end]) {

@@ -20,7 +20,7 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 		_, some := bindingOf(rr)
 		hints = append(hints, some...)
 	}
-	// A query for another port than the usual one has labels such as _8443._https before the host (RFC 9460, 2.3).
+	// A query for a non-default port has labels such as _8443._https before the hostname (RFC 9460, 2.3).
 	host := chain[0]
 	for strings.HasPrefix(host, "_") {
 		_, host, _ = strings.Cut(host, ".")

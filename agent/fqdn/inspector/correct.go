@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
-// steered returns a test for the addresses that all the hosts steer, or block for want of a VIP of their family.
+// steered returns a function that reports whether an address is safe to give to the pod: the rules of all matched hostnames
+// steer it, or block it because the route has no VIP of its family.
 func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*dnscache.Name, len(matches))
@@ -31,12 +32,14 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	}
 }
 
-// usable reports whether a connection to the address has a VIP. A pod that is not known yet may have no route at all.
+// usable reports whether a matched route has a VIP of the address's family. It is always true for a pod that is not in the view
+// yet, which may have no route at all.
 func (c *inspection) usable(matches []match, addr netip.Addr) bool {
 	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
 }
 
-// correct replaces the set's addresses that are not steered by some that are, and removes those that have no VIP.
+// correct edits the set's A or AAAA records. It replaces addresses that are not steered with steered ones of the same hostname,
+// and removes those whose family has no VIP.
 func (c *inspection) correct(set *addressSet) {
 	steered, first := c.steered(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
@@ -117,8 +120,8 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 	}
 }
 
-// fill adds addresses to a truncated response that has none. It stays truncated, so a resolver that knows TCP ignores
-// them. musl before 1.2.4 does not, and would have no address at all.
+// fill adds addresses to a truncated response that has none. The TC bit stays, so a resolver that retries by TCP ignores them.
+// musl before 1.2.4 does not retry, and would have no address at all.
 func (c *inspection) fill(set *addressSet, addrs []netip.Addr) {
 	const ttl = 5
 	for _, addr := range addrs {

@@ -22,11 +22,12 @@ const (
 	disagreeFor = time.Minute
 )
 
-// Findings are what the responses have shown to be wrong. There is at most one of a kind for each host of a route.
+// Findings are the misconfigurations that DNS responses have revealed. There is at most one of a kind for each hostname of a
+// route.
 type Findings struct {
 	mu          sync.Mutex
-	unconfirmed map[hostKey]finding
-	tooDeep     map[hostKey]finding
+	unconfirmed map[hostKey]finding // a pod was given an address that the holder does not find
+	tooDeep     map[hostKey]finding // a name has more labels than a * wildcard matches
 }
 
 type hostKey struct{ route, host string }

@@ -13,7 +13,7 @@ type host struct {
 	route *cluster.Route
 }
 
-// view has the hosts of each pod, in the order of their routes' precedence.
+// view lists the FQDN destinations of each pod, in the order of their routes' precedence.
 type view struct {
 	all  []host
 	pods map[netip.Addr][]host // all known pods of the node
@@ -49,7 +49,8 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 	return v
 }
 
-// hostsOf returns the hosts of a pod's routes. A pod that is not known yet may have any route.
+// hostsOf returns the FQDN destinations of a pod's routes. For a pod that is not in the view yet, it returns those of all
+// routes.
 func (v *view) hostsOf(pod netip.Addr) (hosts []host, known bool) {
 	if hosts, known = v.pods[pod]; known {
 		return hosts, true
@@ -57,8 +58,8 @@ func (v *view) hostsOf(pod netip.Addr) (hosts []host, known bool) {
 	return v.all, false
 }
 
-// matchHosts returns each host that matches one of the names, with the first such name. Of hosts with the same ports it
-// returns only the first, whose route takes the connections.
+// matchHosts returns each FQDN destination that matches one of the names, with the first such name. Of destinations with the
+// same ports it returns only the first, because its route gets the connections.
 func matchHosts(hosts []host, candidates []string) (found []match) {
 	for _, h := range hosts {
 		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostTakes(h.Host, name) })
@@ -69,7 +70,7 @@ func matchHosts(hosts []host, candidates []string) (found []match) {
 	return found
 }
 
-// coveredByCIDR reports whether a CIDR of the host's route has the address, for the host's ports.
+// coveredByCIDR reports whether the same route also has a CIDR destination that covers the address and h's ports.
 func (h host) coveredByCIDR(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.route.Destinations, func(d cluster.Destination) bool {
 		return d.CIDR.Contains(addr) && (len(d.Ports) == 0 || slices.Equal(d.Ports, h.Ports)) &&

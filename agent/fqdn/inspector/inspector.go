@@ -19,11 +19,11 @@ import (
 const (
 	// holdTimeout is how long a response may wait for the holder. Resolvers give up after 5 s.
 	holdTimeout = 3 * time.Second
-	// MostHeld responses may wait at a time, and mostHeldForPod of them for any one pod.
+	// MostHeld is how many responses may wait for a holder at a time, and mostHeldForPod is the limit for any one pod.
 	MostHeld, mostHeldForPod = 2048, 256
 )
 
-// Names are the addresses that are steered.
+// Names gives access to the node's copy of the hostnames' addresses.
 type Names interface {
 	// Steered returns a name's record with the addresses that are steered by the VIP, or nil.
 	Steered(vip netip.Addr, name string) *dnscache.Name
@@ -111,13 +111,13 @@ type inspection struct {
 	known bool // the pod is in the view
 	from  source
 
-	failed     error // why the holder did not confirm a claim
-	late       bool  // the time for that was over
-	unanswered bool  // the result of a claim is unknown
-	unsafe     bool
+	failed     error // why the holder did not confirm the response's addresses
+	late       bool  // holdTimeout has expired
+	unanswered bool  // the holder's result for a lookup is unknown
+	unsafe     bool  // see Verdict.Unsafe
 }
 
-// match is a route's host, and the name that it matches.
+// match is a route's FQDN destination, and the DNS name that it matches.
 type match struct {
 	host
 	name string
@@ -125,7 +125,7 @@ type match struct {
 	chain []string
 }
 
-// addressSet is the address records of one name and type, with the hosts that they belong to.
+// addressSet is the address records of one name and type, with the FQDN destinations that they belong to.
 type addressSet struct {
 	owner   string
 	kind    uint16
@@ -133,8 +133,8 @@ type addressSet struct {
 	matches []match
 }
 
-// addressSets returns the sets that belong to a route's host. A response with only CNAME records has one without
-// addresses, and so has a response that was truncated before its first address.
+// addressSets returns the sets that belong to a route's hostname. A response with only CNAME records yields one set without
+// addresses, and so does a response that was truncated before its first address.
 func (c *inspection) addressSets() (sets []*addressSet) {
 	for rr := range c.records() {
 		addr, is := lookup.AddressOf(rr)
@@ -161,8 +161,8 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 	return slices.DeleteFunc(sets, func(s *addressSet) bool { return len(s.matches) == 0 })
 }
 
-// match returns the hosts that a CNAME chain belongs to: by one of its names, or else because a host's own chain leads
-// to one of them.
+// match returns the FQDN destinations that a CNAME chain belongs to: those that match one of its names, or else those whose own
+// CNAME chain leads to one of its names.
 func (c *inspection) match(chain []string) []match {
 	found := matchHosts(c.hosts, chain)
 	for i := range found {
@@ -183,13 +183,14 @@ func (c *inspection) match(chain []string) []match {
 	return found
 }
 
+// claimAt is what a response says about a hostname, with the VIP whose holder must confirm that by its own lookup.
 type claimAt struct {
 	vip netip.Addr
 	dnscache.Claim
 }
 
-// unconfirmed returns the claims that need the holder: those with something new, and those that remind the holder that
-// a name under a wildcard is still in use.
+// unconfirmed returns the lookups to ask of the holders: for addresses or CNAME targets that are new, and as a reminder that a
+// name under a wildcard is still in use.
 func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
 	now := time.Now()
 	for _, set := range sets {

@@ -100,7 +100,8 @@ func (l *Listener) Run(ctx context.Context, bound func()) error {
 // deliver passes a verdict to the kernel. A replacement is a whole IP packet.
 type deliver func(accept bool, replacement []byte)
 
-// receive takes the packets in the order of their arrival, and returns the work on each, which may block.
+// receive must get the packets in the order of their arrival. It returns a function that inspects the packet and gives its
+// verdict. That function may block.
 func (l *Listener) receive(raw []byte) func(context.Context, deliver) {
 	p, ok := parsePacket(raw)
 	if !ok { // the pod's kernel would drop it too

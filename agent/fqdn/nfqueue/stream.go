@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// mostStreamsOfPod are followed, each for streamIdle after its last segment. A stream buffers at most one message.
+	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream
+	// buffers at most one message.
 	mostStreamsOfPod = 128
 	streamIdle       = 2 * time.Minute
 	// maxPatches replaced messages of a stream are kept for retransmissions.

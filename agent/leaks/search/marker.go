@@ -2,7 +2,7 @@ package search
 
 import "os"
 
-// marker is an empty file that tells the next agent one fact.
+// marker is a flag that survives a restart of the agent. It is stored as the existence of an empty file.
 type marker struct {
 	file   string
 	exists bool
@@ -13,7 +13,7 @@ func newMarker(file string) marker {
 	return marker{file: file, exists: err == nil}
 }
 
-// set does not try again after an error.
+// set creates or removes the file. After an error, a call with the same value does not try again.
 func (m *marker) set(exists bool) error {
 	if m.file == "" || exists == m.exists {
 		return nil

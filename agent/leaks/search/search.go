@@ -28,12 +28,13 @@ import (
 const (
 	// searchEvery is below the 30 seconds for which conntrack keeps an unanswered UDP flow.
 	searchEvery = 20 * time.Second
-	// drainEvery lets the selected pods open about 50,000 connections a second before events are lost.
+	// drainEvery is how often the conntrack events are read. At this rate the selected pods can open about 50,000 connections a
+	// second before events are lost.
 	drainEvery = time.Second
 	// abandonedAfter is how long a TCP connection may be idle and still count as open. Conntrack keeps the entry of a
 	// connection whose ends have vanished for five days.
 	abandonedAfter = time.Hour
-	// unansweredFor is how long another flow than TCP counts as open after its last packet, until conntrack assures it.
+	// unansweredFor is how long a non-TCP flow without conntrack's ASSURED bit counts as open after its last packet.
 	unansweredFor = 5 * time.Second
 	// unacknowledgedTimeout is the default timeout of an established entry while data is in flight.
 	unacknowledgedTimeout = 5 * time.Minute
@@ -78,7 +79,7 @@ func New(cfg Config) *Searcher {
 	}
 }
 
-// Expect announces a plan before the kernel gets it.
+// Expect records the plan that is about to be applied, and subscribes to the new conntrack entries of its pods.
 func (l *Searcher) Expect(plan cluster.Plan) {
 	l.Detector.Expect(plan)
 	if err := l.suspects.listenTo(plan); err != nil {
@@ -95,7 +96,8 @@ func (l *Searcher) drain() {
 	l.suspects.drain(sync.OnceValue(l.Begin))
 }
 
-// Search searches once. The zero Scope deletes nothing.
+// Search looks for leaks once, and ends those that the detector condemns. The same pass deletes the stale entries of a sweep's
+// Scope. The zero Scope deletes nothing.
 func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
@@ -145,7 +147,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	return err
 }
 
-// bypassing returns the suspects that conntrack may lack beside Cilium.
+// bypassing returns the suspect connections that Cilium routes past netfilter, and that conntrack may therefore lack.
 func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
 	if l.catch == nil || search.Idle() {
 		return nil, nil
@@ -157,7 +159,8 @@ func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
 	})
 }
 
-// connectionPastNetfilter takes the time as the ID. Five seconds after the boot, it is above all IDs of conntrack.
+// connectionPastNetfilter converts a connection that has no conntrack entry. Its ID is its opening time in nanoseconds, which
+// exceeds every 32-bit conntrack ID from five seconds after the boot.
 func connectionPastNetfilter(b cilium.Bypassing) leaks.Connection {
 	return leaks.Connection{ID: b.Opened, Pod: b.Pod, Protocol: cluster.TCP, Dialled: b.To, To: b.To}
 }
@@ -202,7 +205,7 @@ func (l *Searcher) Describe(s *status.Status, _ cluster.Plan) {
 	}
 }
 
-// ProblemsOf leaves out the reports about earlier pods with the same names.
+// ProblemsOf returns the leaks of the pods as problems. It leaves out those of earlier pods with the same names.
 func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 	reports, _ := l.Reports()
 	for _, r := range reports {
@@ -213,7 +216,8 @@ func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 	return problems
 }
 
-// KeepIndex lets searches find a pod's entries without a walk, until the context ends.
+// KeepIndex maintains an index of conntrack entries by pod, so that searches need not walk the table. It runs until the context
+// ends.
 func (l *Searcher) KeepIndex(ctx context.Context) { l.suspects.index.Run(ctx) }
 
 // Run searches on a timer, because a leak may have a cause that the agent never hears of. It calls changed when the

@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// A suspect is a conntrack entry without a ct mark that a route of its pod may claim. Each search needs all of them. The
-// agent learns of new ones from events, and looks up the known ones by their tuples. It dumps a pod's entries only when the
-// pod's destinations have changed, or when it may have missed a suspect.
+// A suspect is a conntrack entry without the agent's ct mark that matches a route of its pod, and so may be a leak. Each search
+// needs all of them. The agent learns of new ones from conntrack events, and looks up the known ones by their tuples. It dumps
+// a pod's entries only when the pod's destinations have changed, or when it may have missed a suspect.
 
 const (
 	// mostSuspects limits the memory and the look-ups. With more, each search dumps.
@@ -60,7 +60,7 @@ func (s *suspects) listenTo(plan cluster.Plan) error {
 	return s.openings.Follow(leaks.Selected(plan))
 }
 
-// drain takes in the events. It asks for the search only if it needs one.
+// drain processes the pending conntrack events. It calls search only for an entry that needs it.
 func (s *suspects) drain(search func() *leaks.Search) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,7 +82,7 @@ func (s *suspects) observe(e *conntrack.Entry) {
 	}
 }
 
-// checkMarks asks for a dump if other software has taken the ct mark off a steered connection.
+// checkMarks looks up the sample of steered connections. If other software has cleared a ct mark, the next search dumps.
 func (s *suspects) checkMarks() {
 	sample := slices.Collect(maps.Keys(s.steered))
 	clear(s.steered)

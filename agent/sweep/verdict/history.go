@@ -30,7 +30,7 @@ type History struct {
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
 type routeHistory struct {
 	versions []version
-	created  time.Time // another time means that this agent has missed a deletion
+	created  time.Time // a different creation time means that this agent has missed a deletion
 	missing  bool
 	deleted  time.Time // when it last left the view, or returned; zero once that is swept
 }
@@ -42,7 +42,7 @@ func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
 	})
 }
 
-// Follow takes in the next plan, and reports whether the grace of a route has begun.
+// Follow records the next plan. It reports whether a DeletionGrace has begun, because a route was deleted or has returned.
 func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 	if d.had == nil {
 		d.had = map[netip.Addr][]string{}
@@ -85,7 +85,7 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 	return begun
 }
 
-// Due reports whether the connections of a pod of this node have to be judged.
+// Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that a sweep must run.
 func (d *History) Due() bool {
 	for _, names := range d.had {
 		if slices.ContainsFunc(names, d.graceIsOver) {

@@ -28,7 +28,7 @@ import (
 // Verdict is what the agent does to a conntrack entry.
 type Verdict string
 
-// The fates.
+// The verdicts.
 const (
 	Keep   Verdict = "keep"
 	Delete Verdict = "delete" // the next packet is classified again
@@ -40,7 +40,8 @@ const (
 // Change is the difference between the last sweep and now.
 type Change struct {
 	Before, After cluster.Plan
-	// Owners have the node's pod addresses now. Former are those that have lost an address, and nil in the first sweep.
+	// Owners maps each pod address of the node to its pod. Former has the pods that have lost an address, and is nil in the
+	// first sweep.
 	Owners, Former cluster.Owners
 	// PolicyRoutes are those of the current and the former VIPs, by their marks.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
@@ -52,7 +53,7 @@ type Change struct {
 	Permissions cluster.Permissions
 }
 
-// Of returns the fate of an entry of zone 0.
+// Of returns the verdict on an entry of conntrack zone 0.
 func Of(c *Change, e *conntrack.Entry) Verdict {
 	mark := c.MarkOf(e)
 	if mark == 0 {
@@ -102,8 +103,8 @@ func Outlives(c *Change, e *conntrack.Entry) bool {
 
 func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
 
-// IfLost returns the fate of a connection for which the holder has no entry. It may be Prompt although the
-// connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
+// IfLost returns the verdict on a connection for which the holder has no entry. It may be Prompt although the connection has
+// used up its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
 func IfLost(c *Change, e *conntrack.Entry) Verdict {
 	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
 	switch {
