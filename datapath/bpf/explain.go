@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Explain adds the cure to an error from loading or attaching programs. since is the oldest Linux version that can run
-// them, and options are the kernel build options that they need.
+// Explain wraps an error from loading or attaching programs with advice on fixing it. since is the oldest Linux version that
+// can run them, and options are the kernel build options that they need.
 func Explain(err error, since, options string) error {
 	var rejected *ebpf.VerifierError
 	switch {

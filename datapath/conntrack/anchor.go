@@ -10,7 +10,7 @@ import (
 // takes the VIP's place in this host's kernel, and nowhere else: every gateway has its own.
 type Anchors map[netip.Addr]netip.Addr
 
-// AnchorsOf returns the anchors of the ways that have one.
+// AnchorsOf returns the anchors of the policy routes that have one.
 func AnchorsOf(policyRoutes []tunnel.PolicyRoute) Anchors {
 	anchors := Anchors{}
 	for _, w := range policyRoutes {

@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The default socket buffer holds about 170 events, fewer than the milestones of one walk cause. So a burst of milestones waits
-// until other software has read the one before.
+// Inserting milestones (see milestones.go) causes conntrack events for all listeners on the host. The default socket buffer
+// holds about 170 events, fewer than the milestones of one walk cause. So each burst of milestones waits until other software
+// has read the events of the one before.
 
 const (
 	// With more than shortBacklog bytes queued, a burst would leave little room for other events.
@@ -22,7 +23,7 @@ const (
 // listenerPatience is how long one walk waits for listeners in total.
 var listenerPatience = 200 * time.Millisecond
 
-// awaitListeners waits while a listener lags, and returns what is left of the patience.
+// awaitListeners waits for at most patience while another program's listener lags, and returns the time that is left.
 func awaitListeners(patience time.Duration) time.Duration {
 	deadline := time.Now().Add(patience)
 	for time.Now().Before(deadline) && listenerLags() {
@@ -31,7 +32,8 @@ func awaitListeners(patience time.Duration) time.Duration {
 	return time.Until(deadline)
 }
 
-// listenerLags skips Sallyport's listeners. Their buffers are large, and an agent reads only once a second.
+// listenerLags reports whether a conntrack event socket of other software has a backlog. It skips Sallyport's listeners: their
+// buffers are large, and an agent reads only once a second.
 func listenerLags() bool {
 	sockets, _ := os.ReadFile("/proc/thread-self/net/netlink") // without the list, bursts are only paced
 	for line := range strings.Lines(string(sockets)) {
@@ -46,7 +48,8 @@ func listenerLags() bool {
 	return false
 }
 
-// isSallyport also looks at the groups, because one in eight of the ports that the kernel chooses is in ownRange.
+// isSallyport reports whether a netlink socket belongs to a Sallyport process. It also checks the multicast groups, because one
+// in eight of the ports that the kernel chooses is in ownRange.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
 	return isOwn(port) || (port&^(mostPIDs*ownPorts-1) == ownRange && (groups == beginnings.groups() || groups == Changes.groups()))

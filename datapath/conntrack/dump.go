@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// A dump consists of walks. In a walk, the kernel goes through the one hash table of all network namespaces. An entry that
-// it skips costs a tenth of one that it returns.
+// A dump consists of one or more walks. A walk is one netlink dump request, for which the kernel goes through the hash table
+// that all network namespaces share. An entry that it skips costs a tenth of one that it returns.
 
 // Mark selects the entries whose mark has Value under Mask. The zero Mark selects all.
 type Mark struct{ Value, Mask uint32 }
@@ -62,7 +62,7 @@ func deleteAll(entries []Entry) error {
 	return w.Delete(entries)
 }
 
-// selects needs sorted sources.
+// selects reports whether the filter matches an entry. f.Sources must be sorted.
 func (f Filter) selects(e *Entry) bool {
 	_, listed := slices.BinarySearchFunc(f.Sources, e.Original.Src, netip.Addr.Compare)
 	return e.Mark&f.Mark.Mask == f.Mark.Value && (f.Zone == 0 || e.Zone == f.Zone) && (listed || len(f.Sources) == 0)
@@ -72,7 +72,7 @@ func (f Filter) selects(e *Entry) bool {
 // collector waits for a long copy, heartbeats wait too.
 const chunkLen = 1024
 
-// collect is Dump for what pick makes of the entries.
+// collect is like Dump, but returns the values to which pick converts the entries.
 func collect[T any](f Filter, pick func(*Entry) (T, bool)) ([]T, error) {
 	var chunks [][]T
 	var chunk []T
@@ -101,8 +101,8 @@ var (
 	lastDumpEnded time.Time
 )
 
-// dumpRest separates two dumps. A failover of thirty VIPs needs sixty in a row, which would keep heartbeats from the CPU
-// for longer than a lease.
+// dumpRest is the minimum pause between two dumps. A failover of thirty VIPs needs sixty dumps in a row, which would keep
+// heartbeats from the CPU for longer than a lease.
 const dumpRest = 20 * time.Millisecond
 
 // each calls see for the selected entries.
@@ -133,11 +133,12 @@ type walk struct {
 	// (ctnetlink_filter_match_tuple).
 	source netip.Addr
 
-	milestones int
+	milestones int  // how many temporary entries to insert; see milestones.go
 	dense      bool // it returns so many entries that a large buffer is soon full
 }
 
-// run reuses one buffer, so that a table of some hundred thousand entries leaves no garbage.
+// run sends the request and calls see for each entry. It reuses one buffer, so that a table of some hundred thousand entries
+// leaves no garbage.
 func (w walk) run(see func(*Entry)) error {
 	sock, err := openSocket()
 	if err != nil {

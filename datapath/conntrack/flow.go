@@ -26,8 +26,7 @@ func (e *Entry) Over() bool { return e.TCPState == tcpTimeWait || e.TCPState == 
 // Open reports whether a TCP connection is established or half closed.
 func (e *Entry) Open() bool { return e.TCPState >= TCPEstablished && !e.Over() }
 
-// PickedUp reports whether conntrack has learned an outgoing TCP connection from a packet in its middle, and has seen no
-// reply since.
+// PickedUp reports whether conntrack has picked up an outgoing TCP connection mid-stream, and has seen no reply since.
 func (e *Entry) PickedUp() bool {
 	return e.TCPState == TCPEstablished && e.Status&SeenReply == 0 && !e.Callback()
 }
@@ -44,15 +43,15 @@ func (ev *Event) Probed() bool {
 	return ev.Kind == Updated && ev.Entry.Broken() && ev.Entry.Status&(SeenReply|Assured) == SeenReply
 }
 
-// Scope selects the entries of one VIP: those in Zone that match Mark, and that were translated to the VIP or came to
-// it. Its methods read and change no other entry.
+// Scope selects the entries of one VIP: those in Zone that match Mark, and that were SNATed to the VIP or arrived at it. Its
+// methods read and change no other entry.
 type Scope struct {
 	VIP  netip.Addr
 	Zone uint16
 	Mark Mark
 	// Anchor, if valid, stands for the VIP in this host's entries. Flows have the VIP, so that they suit every gateway.
 	Anchor netip.Addr
-	// Block has the further source addresses that the VIP carries.
+	// Block is the VIP's block of further egress IPs, if it has one.
 	Block netip.Prefix
 }
 
@@ -162,7 +161,8 @@ func (s Scope) Entry(f flows.Flow) Entry {
 	return e
 }
 
-// carries is false for a flow from a gateway with another block, if this host lacks the flow's address.
+// carries reports whether this host has the flow's SNAT address. It may not, if the flow comes from a gateway that is
+// configured with another block.
 func (s Scope) carries(f flows.Flow) bool { return !f.As.IsValid() || s.Block.Contains(f.As) }
 
 // Flows returns the scope's flows in this host's kernel.

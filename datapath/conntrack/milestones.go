@@ -31,11 +31,12 @@ const (
 	// milestones show that. A large buffer then saves a third of the CPU time.
 	denseFactor   = 16
 	densitySample = 16
-	// spareFactor times the milestones must be free in the table. In a full table, a new entry evicts another.
+	// Milestones are inserted only if the table has room for spareFactor times as many. In a full table, a new entry evicts
+	// another.
 	spareFactor = 8
 )
 
-// crowding is how full the host's table is.
+// crowding describes how full the host's conntrack table is.
 type crowding struct {
 	own, free int // entries of this network namespace
 	all       int // entries of all namespaces
@@ -43,7 +44,8 @@ type crowding struct {
 	realTime bool
 }
 
-// readCrowding takes a number that it cannot read as zero, which leads to a plain walk.
+// readCrowding reads the table's size from /proc and /sys. An unreadable number counts as zero, which leads to a walk without
+// filter and milestones.
 func readCrowding() crowding {
 	own, _ := sysctl.Int("net/netfilter/nf_conntrack_count")
 	most, _ := sysctl.Int("net/netfilter/nf_conntrack_max")
@@ -100,7 +102,8 @@ func (e *Entry) isMilestone() bool {
 	return e.Original.ICMPCode == milestoneCode && e.Original.Dst.IsLoopback()
 }
 
-// placeMilestones ignores errors, because a walk without milestones has the same result.
+// placeMilestones inserts the walk's milestones, and returns a function that deletes them. It ignores errors, because a walk
+// without milestones has the same result.
 func (w walk) placeMilestones() (remove func()) {
 	table, err := NewWriter()
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Openings receives the new entries of some sources in zone 0. The events wait in the kernel until Drain, and wake no
-// thread. It is not safe for concurrent use, and the zero value has no sources.
+// Openings receives the events of new conntrack entries from a set of source addresses in zone 0. The events wait in the kernel
+// until Drain, and wake no thread. It is not safe for concurrent use, and the zero value has no sources.
 type Openings struct {
 	listener *Listener // nil without sources
 	sources  []netip.Addr

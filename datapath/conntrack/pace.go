@@ -6,17 +6,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Events gather before they are read. A connection that begins and ends meanwhile is not replicated, which saves every
-// gateway most of the work of short connections. But a crash loses those that are gathering, so the time is long only
-// while busyBegins connections begin within busyWindow.
+// A listener lets events accumulate before it reads them. A connection that begins and ends meanwhile is not replicated, which
+// saves every gateway most of the work of short connections. But a crash loses the unread events. So the delay is busyMillis
+// only while at least busyBegins connections begin within busyWindow, and otherwise calmMillis.
 const (
 	calmMillis = 4
-	busyMillis = 45 // with the way to a standby, less than 50 ms
+	busyMillis = 45 // under 50 ms, including the transfer to a standby
 	busyBegins = 1000
 	busyWindow = time.Second
 )
 
-// Events do not gather while fewer than sparseEvents arrive within sparseWindow. The wait would be one more wake-up.
+// There is no delay while fewer than sparseEvents arrive within sparseWindow. It would only cost one more wake-up.
 const (
 	sparseEvents = 20
 	sparseWindow = 50 * time.Millisecond
@@ -43,7 +43,7 @@ func (p *pace) note(events []Event, now time.Time) {
 	}
 }
 
-// together returns for how many milliseconds events are to gather now.
+// together returns for how many milliseconds events should now accumulate before a read.
 func (p *pace) together(now time.Time) int64 {
 	if now.Sub(p.began[p.next]) < busyWindow {
 		return busyMillis

@@ -1,9 +1,9 @@
 package conntrack
 
-// A pod answers each prompt (package prompt) with the same ACK, and the partner does not reply. Every conntrack on the
-// path takes the third such ACK for a retransmission, and cuts the timeout from days to minutes
-// (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Refresh cannot reach. So a connection gets
-// at most two prompts until its partner has sent again.
+// A prompt is a packet that makes a pod send an ACK on an idle connection (package prompt). The pod answers each prompt with
+// the same ACK, and the partner does not reply. Every conntrack on the path takes the third such ACK for a retransmission, and
+// cuts the timeout from days to minutes (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Refresh
+// cannot reach. So a connection gets at most two prompts until its partner has sent again.
 //
 // The count is kept in the entry of the pod's node, and so outlives the agent. It takes two TCP flags that the kernel
 // defines only for another field (last_flags, include/uapi/linux/netfilter/nf_conntrack_tcp.h). Counting a prompt

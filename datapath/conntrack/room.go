@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// A standby's table may be smaller or fuller than the holder's. Its copies must leave room for the host's own connections.
+// errNoRoom means that replicated entries were left out. A standby's table may be smaller or fuller than the holder's, and must
+// keep room for the host's own connections.
 
 var errNoRoom = errors.New("the conntrack table is 90% full, and the rest is left to this host: raise net.netfilter.nf_conntrack_max")
 
@@ -20,7 +21,7 @@ func Size() (count, most int, err error) {
 	return count, most, errors.Join(countErr, maxErr)
 }
 
-// roomFor returns how many of n copies may be written.
+// roomFor returns how many of n replicated entries may be written without filling the table beyond 90%.
 func (w *Writer) roomFor(n int) int {
 	if n > w.room {
 		w.room = n + recountAfter

@@ -42,7 +42,8 @@ func fromAny(sources []netip.Addr) []bpf.Instruction {
 	return append(program, bpf.RetConstant{})
 }
 
-// mostMuted sources fit a socket filter with the smallest default of net.core.optmem_max.
+// mostMuted is how many sources fromNone may drop. That many fit a socket filter with the smallest default of
+// net.core.optmem_max.
 const mostMuted = 24
 
 // fromNone returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.

@@ -78,8 +78,8 @@ func (t Timeouts) Normal(e Entry) time.Duration {
 	return t.udp
 }
 
-// StandbyLast is the least timeout of an entry on a standby, which sees none of its packets. The holder reports the end
-// of the connection, so the timeout matters only when no holder is left.
+// StandbyLast is the minimum timeout of an entry on a standby, which sees none of its packets. The holder reports the end of
+// the connection, so the timeout matters only when no holder is left.
 const StandbyLast = 24 * time.Hour
 
 // Standby returns the entry's timeout on a standby: StandbyLast, or the normal timeout if that is longer.

@@ -190,7 +190,7 @@ func (e *Entry) wrap(doing string, err error) error {
 	return fmt.Errorf("%s conntrack entry %s in zone %d: %w", doing, e.Original, e.Zone, err)
 }
 
-// answers reads the refusals, and returns after the answer to the message numbered until.
+// answers reads the kernel's replies to the requests with the sequence numbers first to until, and calls refuse for each error.
 func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)) error {
 	for done := false; !done; {
 		err := w.sock.Receive(func(h netlink.Header, body []byte) error {

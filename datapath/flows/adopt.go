@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Position says how far a table has followed the holders' streams: it has everything from before Term, and the batches
-// of Term up to Seq.
+// Position says how much of the replication streams a conntrack table has received: everything from before the election term
+// Term, and the batches of Term up to Seq.
 type Position struct{ Term, Seq uint64 }
 
 // After reports whether p is later than q, so that a table at p has changes that one at q lacks.
@@ -33,7 +33,7 @@ const (
 	maxTouched = 1 << 16
 )
 
-// Raise begins a newer term of the same holder.
+// Raise moves the log to a later election term, in which the same gateway is still the holder.
 func (l *Log) Raise(term uint64, now time.Duration) {
 	if term <= l.Term {
 		return

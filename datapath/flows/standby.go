@@ -20,9 +20,9 @@ type Standby struct {
 type phase uint8
 
 const (
-	fresh phase = iota
-	reading
-	streaming
+	fresh     phase = iota // nothing received yet
+	reading                // receiving a snapshot
+	streaming              // receiving batches
 )
 
 // ErrStale means that the stream's term is over: another member has held the VIP since.

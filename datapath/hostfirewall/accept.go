@@ -20,13 +20,13 @@ import (
 	"github.com/sallyport/sallyport/internal/subprocess"
 )
 
-// Accepts are the rules that one of our programs adds to the host's own chains where their policy is DROP, as Docker
-// and ufw set it. They accept the packets that the program's table has let through. They come after all rules of other
-// programs, so a packet that those refuse, for a NetworkPolicy say, stays refused.
+// Accepts are the rules that an agent or gateway adds to the host's iptables chains whose policy is DROP, as Docker and ufw set
+// it. They accept the packets that Sallyport's own nftables table has let through. They come after all rules of other software,
+// so a packet that those drop, for a NetworkPolicy say, stays dropped.
 type Accepts struct {
 	Table  string // the owner of the rules: a host's agent and gateway each have their own
 	Tunnel tunnel.Config
-	Names  uint16   // the VIPs' port at which nodes ask for the list of names
+	Names  uint16   // the holder's TCP port for agents
 	Inlets []string // see netfilter.Table
 }
 
@@ -104,7 +104,7 @@ type change struct {
 	remove  []string // lines of the chain's listing
 }
 
-// keepAll replaces the rules that have the mark with the wanted ones, at the end of each chain.
+// keepAll replaces the rules whose iptables comment begins with mark by the wanted ones, at the end of each chain.
 func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
 	return compare(ctx, ipv6, mark, want, func(c change) error { return c.apply(ctx, mark) })
 }
@@ -208,7 +208,8 @@ func changes(drops bool, lines []string, mark string, want [][]string) (add [][]
 	return want, old
 }
 
-// comment has a checksum of our own wording of the rule, because iptables rewords the rules that it lists.
+// comment returns the iptables comment that identifies a rule. It has a checksum of the rule as we write it, because iptables
+// rewords the rules that it lists.
 func comment(mark string, rule []string) string {
 	return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
 }

@@ -99,6 +99,7 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 	return mark, zone
 }
 
+// mutesNew reports whether a rule suppresses conntrack's events of new connections.
 func mutesNew(rule []string) bool {
 	i := slices.Index(rule[:len(rule)-1], "--ctevents")
 	return i >= 0 && !slices.Contains(strings.Split(rule[i+1], ","), "new")

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Port is a UDP port whose packets a table of ours has admitted, and so left untracked.
+// Port is a UDP port that needs accept rules. Only its untracked packets match them, because Sallyport's own table marks the
+// allowed packets as untracked.
 type Port struct {
 	Table  string
 	IPv6   bool

@@ -8,10 +8,11 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// BlockProbe returns the name of a chain that an agent has only if it knows the block with the ID.
+// BlockProbe returns the name of a chain that an agent has only if it knows the block of egress IPs with this ID.
 func BlockProbe(id uint16) string { return fmt.Sprintf("block-probe-%x", id) }
 
-// AddBlockProbes lets the node answer a gateway's tunnelled ping if its sequence number is the ID of one of the blocks.
+// AddBlockProbes adds the rules by which a gateway tests whether this node knows a block of egress IPs. The node answers a
+// tunnelled ping if its sequence number is the ID of one of the blocks. See nodeprobe.LacksBlock.
 func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
 	find := func(name string) int {
 		return slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == name })

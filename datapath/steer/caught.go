@@ -11,7 +11,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The devices by which package cilium hands packets to netfilter. They are the two ends of a veth that carries nothing.
+// The inlets are the devices by which package cilium hands packets to netfilter: its BPF programs redirect packets to their
+// ingress. They are the two ends of a veth pair, across which no traffic is sent.
 const (
 	Inlet         = tunnel.HiddenPrefix + "in"
 	ResponseInlet = tunnel.HiddenPrefix + "dns"
@@ -23,7 +24,8 @@ const Proxied = "l7_proxied"
 // toProxy is the fwmark of packets that Cilium redirects to a proxy.
 var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagic}
 
-// Caught lists the packets that the agent's rules act on, for a CNI that would take them past netfilter.
+// Caught describes the packets that the agent's nftables rules act on. Beside a CNI that bypasses netfilter, BPF programs use
+// it to decide which packets to redirect there.
 type Caught struct {
 	Pods   map[netip.Addr]Sender
 	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
@@ -35,7 +37,7 @@ type Caught struct {
 	NoPods []netip.Addr
 }
 
-// Sender is a pod, or the pods of a range.
+// Sender says which packets of a pod, or of a pod CIDR, must go to netfilter.
 type Sender struct {
 	Class string // "": netfilter needs to see no destination
 	Named bool   // its DNS responses are inspected
@@ -49,7 +51,7 @@ func NewCaught() *Caught {
 // Add adds one address family's packets: those that Table, AddHairpin and Responses.Into act on.
 func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r Responses) {
 	const found = 1
-	// Calls to VIPs and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
+	// Hairpin connections and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
 	var ofVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {

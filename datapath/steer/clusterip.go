@@ -11,7 +11,8 @@ import (
 // outside the cluster and outside the pod's routes.
 const ByClusterIP = "held_cluster_ip"
 
-// RejectClusterIPs adds the rules that reject those packets. They follow the look-ups of Table and DropFromIPVS.
+// RejectClusterIPs adds the rules that reject the packets which ByClusterIP counts. A route cannot steer them, because routes
+// match after DNAT. The rules come after the route lookups of Table and DropFromIPVS.
 func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 	if len(c.Listed.Sources) == 0 {
 		return

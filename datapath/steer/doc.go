@@ -28,8 +28,8 @@
 //
 // # Hairpin
 //
-// When a pod calls a VIP, its own node DNATs the connection, as kube-proxy would. If the call went through the holder,
-// an endpoint on the caller's node would reply directly, from the wrong address.
+// When a pod connects to a VIP, its own node DNATs the connection, as kube-proxy would. If the connection went through the
+// holder, an endpoint on the client's node would reply directly, from the wrong address.
 //
 // # DNS responses
 //

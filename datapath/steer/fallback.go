@@ -10,9 +10,9 @@ import (
 // FallbackName is the name of the table that Fallback returns.
 const FallbackName = TableName + "_shut"
 
-// Fallback returns the table that fails closed while the kernel refuses t, which Table made. It only filters, so it
-// needs no NAT. It rejects the connections that t would steer, and drops those that t would hold back, unless an earlier
-// version of t still sends them into the tunnel device.
+// Fallback returns a simpler table that fails closed while the kernel rejects t, a result of Table. It only filters, so it
+// needs no NAT. It rejects the connections that t would steer, and drops those that t would drop as unknown or unselected,
+// unless an earlier version of t still sends them into the tunnel device.
 func Fallback(t nf.Table, device string) nf.Table {
 	out := nf.Table{Name: FallbackName, IPv6: t.IPv6}
 	forward := nf.Chain{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{

@@ -10,8 +10,8 @@ import (
 
 const hairpinSource = "hairpin-source"
 
-// AddHairpin adds the rules that DNAT the calls of this node's pods to a VIP to an endpoint of the port's Service. From
-// there on such a call is ordinary traffic between pods. The calls of pods that are not allowed go on to the holder,
+// AddHairpin adds the rules for connections from this node's pods to a VIP. They DNAT such a connection to an endpoint of the
+// port's Service, which makes it ordinary traffic between pods. Connections from pods that are not allowed go on to the holder,
 // which drops and counts them.
 func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 	if len(h.Callbacks) == 0 {

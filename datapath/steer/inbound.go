@@ -23,7 +23,8 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	if len(b.fromVIP) > 0 {
 		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.fromVIP})
 	}
-	// Before conntrack, a stranger's packet may still be a reply to a pod that was masqueraded to the tunnel's port.
+	// Unknown senders are dropped only at the input hook. Before conntrack, such a packet may still be a reply to a pod whose
+	// source port was masqueraded to the tunnel's port.
 	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: remotes}, Action: nf.Goto{Chain: "stranger"}},
 	}}

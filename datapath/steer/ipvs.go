@@ -13,9 +13,9 @@ const ByIPVS = "held_ipvs"
 
 const fromIPVS = "from-ipvs"
 
-// DropFromIPVS adds the rules that drop those packets. It uses the output hook, which a pod's packet passes after IPVS has
-// translated its destination (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Every tunnel packet passes that
-// hook too, so only a node with IPVS gets these rules.
+// DropFromIPVS adds the rules that drop the packets which ByIPVS counts. It uses the output hook, which a pod's packet passes
+// after IPVS has translated its destination (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Every tunnel packet
+// passes that hook too, so only a node with IPVS gets these rules.
 func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
 	const found = 1
 	t.Classifiers = append(t.Classifiers, cluster.LayeredClassifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))

@@ -9,27 +9,29 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Marked describes the connections to which the agent can have given a ct mark. Other software, such as Podman and mesh
-// VPNs, sets the same bits. So a ct mark counts only if it has one of the values, on a connection of one of the pods.
-// All lists are sorted.
+// Marked describes the connections to which the agent's rules can have given a ct mark. Other software, such as Podman and mesh
+// VPNs, sets the same bits. So a ct mark is trusted only if it is one of Values, and the connection is from a sender or to a
+// callee. All lists are sorted.
 type Marked struct {
-	// Values are the marks of current and former VIPs, and Ended.
+	// Values are the ct marks of current and former VIPs, and the mark of connections that are to be reset (see Ended).
 	Values []uint32
-	// Senders are the pods that are or were selected. A connection outlasts its pod's selection.
+	// Senders are the addresses of the pods that a route selects or has selected. A connection stays steered after its pod is
+	// deselected.
 	Senders []netip.Addr
-	// Callees and CalleeRanges have the pods that callbacks may reach. They are empty unless a route has had callbacks.
-	// They then have all of the node's pods, because the agent does not know the Services' endpoints.
+	// Callees and CalleeRanges are the pod addresses and CIDRs that can receive callbacks, which are inbound connections
+	// through a VIP. They are empty unless a route has had callbacks. They then cover all of the node's pods, because the agent
+	// does not know the Services' endpoints.
 	Callees      []netip.Addr
 	CalleeRanges []netip.Prefix
 }
 
-// The sets of a Marked.
+// The names of the nftables sets for Senders and Callees.
 const (
 	senders = "senders"
 	callees = "callees"
 )
 
-// With adds the connections that the rules of a plan mark.
+// With returns a copy of m that also has the plan's selected pods, the ct marks of the VIPs, and Ended.
 func (m Marked) With(marks tunnel.Marks, plan cluster.Plan, vips []tunnel.PolicyRoute) Marked {
 	m.Values = append(slices.Clone(m.Values), Ended(marks).Value)
 	for _, v := range vips {
@@ -55,13 +57,15 @@ func (m Marked) IsSender(addr netip.Addr) bool {
 	return is
 }
 
-// IsCallee reports whether the agent can have marked the connections to the address, unless the host has DNATed them.
-// A sender always counts, so that its replies on a forgotten callback cannot bypass the VIP.
+// IsCallee reports whether the agent can have marked inbound connections to the address. The caller must exclude those that
+// this host has DNATed. A sender always counts. It may still have an inbound connection from a callback that the agent no
+// longer knows of, and its replies must not bypass the VIP.
 func (m Marked) IsCallee(addr netip.Addr) bool {
 	_, is := slices.BinarySearchFunc(m.Callees, addr, netip.Addr.Compare)
 	return is || m.IsSender(addr) || slices.ContainsFunc(m.CalleeRanges, func(r netip.Prefix) bool { return r.Contains(addr) })
 }
 
+// sets returns the nftables sets of the senders and the callees of one address family.
 func (m Marked) sets(v6 bool) []nf.Set {
 	ofFamily := func(addrs []netip.Addr) []netip.Addr {
 		return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() != v6 })
@@ -69,7 +73,8 @@ func (m Marked) sets(v6 bool) []nf.Set {
 	return []nf.Set{{Name: senders, Addrs: ofFamily(m.Senders)}, {Name: callees, Addrs: ofFamily(m.Callees)}}
 }
 
-// calleeRules returns the rules that send the packets to a callee, and those from a callee, to a chain each.
+// calleeRules returns two lists of rules. The first sends packets to an address for which IsCallee is true to toChain. The
+// second sends packets from such an address to fromChain.
 func (m Marked) calleeRules(v6 bool, toChain, fromChain string) (to, from []nf.Rule) {
 	add := func(dst, src nf.Match) {
 		to = append(to, nf.Rule{Match: dst, Action: nf.Goto{Chain: toChain}})

@@ -7,7 +7,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// CloseNamesPort keeps pods from the port at which a holder tells nodes the hostnames of all routes of its VIP.
+// CloseNamesPort adds a rule that drops pods' packets to the holder's TCP port for agents. That port reveals the hostnames of
+// all routes of the VIP.
 func CloseNamesPort(t *nf.Table, port uint16) {
 	const vips = "vips"
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})

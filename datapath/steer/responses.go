@@ -31,14 +31,15 @@ const (
 // and passes otherwise, so that pods can resolve other names while the agent is down.
 type Responses struct {
 	Tunnel tunnel.Config
-	// Pods are the known pods whose responses are inspected. So are those of pods that the agent does not know yet.
+	// Pods are the known pods whose responses are inspected. Responses to pods that the agent does not know yet are inspected
+	// too.
 	Pods []netip.Addr
-	// Aliases are names outside the routes that have led to a route's name.
+	// Aliases are DNS names that no route lists, but whose CNAME chain has led to a route's hostname.
 	Aliases []string
 }
 
-// Queue returns the packets to queue. Other packets with the same fwmark go into the tunnel. The mark leaves
-// tunnel.CiliumMagic alone, by which Cilium recognises the responses of its DNS proxy.
+// Queue describes the packets that go to the NFQUEUE with this number. Other packets with the same fwmark go into the tunnel.
+// The mark leaves the bits of tunnel.CiliumMagic alone, by which Cilium recognises the responses of its DNS proxy.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
 	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Field()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
@@ -77,7 +78,7 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRang
 			{Match: nf.Match{Protocol: tcp}, Count: Uninspected, Action: nf.Drop{}, Why: "a rule cannot match names in DNS over TCP"},
 			{Action: nf.Goto{Chain: "dns-aliases"}},
 		}},
-		// The aliases have their own chain, because they change more often than the hosts.
+		// The aliases have their own chain, because they change more often than the hostnames.
 		nf.Chain{Name: "dns-aliases", Rules: append(dropResponses(r.Aliases), nf.Rule{Action: nf.Goto{Chain: "dns-hosts"}})},
 		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
 		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
@@ -85,11 +86,13 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRang
 	addOwnHosts(t, plan, pods)
 }
 
-// mostOwnRules limits the rules of addOwnHosts. The remaining pods lose the responses about all routes' hosts.
+// mostOwnRules limits the rules of addOwnHosts. For pods beyond it, uninspected responses about any route's hostnames are
+// dropped.
 const mostOwnRules = 4096
 
-// addOwnHosts adds the chains in which a pod loses only the responses about the exact hosts of its own routes. Another
-// team's editor can add such hosts, but no wildcards. A new pod usually changes only the set that has its chain's name.
+// addOwnHosts adds chains that drop a pod's uninspected responses only if they are about an exact hostname of its own routes.
+// That keeps one team's route from affecting the DNS of other teams' pods: a team's editor can add exact hostnames, but no
+// wildcards. Pods with the same hostnames share a chain, so a new pod usually changes only the set of that chain.
 func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 	podsOf, rules := map[string][]netip.Addr{}, 0
 	nameOf := map[string]string{} // by the pod's routes
@@ -128,8 +131,8 @@ func exactHosts(hosts []string) []string {
 	return slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !isExact(host) })
 }
 
-// dropResponses returns rules that drop the responses whose question has one of the hosts, with or without a search
-// domain after it. A wildcard takes one rule for each offset at which its domain can begin.
+// dropResponses returns rules that drop the DNS responses whose question is one of the hostnames, with or without a search
+// domain after it. A wildcard needs one rule for each offset at which its domain can begin.
 func dropResponses(hosts []string) (rules []nf.Rule) {
 	if cluster.WildcardRules(hosts) > cluster.MostWildcardRules {
 		return []nf.Rule{{Count: Uninspected, Action: nf.Drop{}, Why: "too many wildcards to tell their names from others"}}

@@ -12,8 +12,8 @@ import (
 // tcp is the number of the only protocol whose connections begin with a SYN.
 const tcp = 6
 
-// Retries describes the TCP connections that routes take, as a look-up in two steps: the class of the source, then the
-// longest prefix of the destination within that class.
+// Retries describes the TCP connections that routes match, for which package sockops shortens the retransmission timeouts. It
+// is a lookup in two steps: the class of the source, then the longest prefix of the destination within that class.
 type Retries struct {
 	Classes      map[netip.Addr]int
 	Destinations map[Destination][]nf.Ports // sorted, disjoint, never empty

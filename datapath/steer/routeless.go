@@ -13,9 +13,9 @@ import (
 const NoRoute = "held_no_route"
 
 const (
-	routeless = "routeless" // the set of those pods, and the chain for their packets
-	outside   = "outside"
-	inPool    = "masqueraded"
+	routeless = "routeless"   // the set of the pods that name an unusable route, and their chain
+	outside   = "outside"     // classifier: the addresses outside the cluster
+	inPool    = "masqueraded" // classifier and chain for the pod pool
 )
 
 // exempt returns the rules that keep DNS and the API server reachable.
@@ -29,8 +29,8 @@ func exempt(s cluster.Routeless) []nf.Rule {
 	return rules
 }
 
-// DropRouteless adds the rules that block routeless pods. They come after those of Table and DropFromIPVS, so that a
-// pod's usable routes and the exclusive routes still apply.
+// DropRouteless adds the rules that block the external traffic of routeless pods, which name a route that they cannot use. The
+// rules come after those of Table and DropFromIPVS, so that a pod's usable routes and the exclusive routes still apply.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return

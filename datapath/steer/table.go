@@ -9,8 +9,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Table returns the agent's rules for one address family's part of a plan. vips are the VIPs that this node has kernel
-// routes to. The node drops the packets of unknown pods in h. marked describes the connections of earlier plans.
+// Table returns the agent's nftables table for one address family's part of a plan. vips are the VIPs that this node has policy
+// routes for. h has the pod CIDRs in which packets from unknown pods are dropped. marked describes the connections that earlier
+// plans have marked.
 func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
 	b := newBuilder(cfg, v6, plan, vips, marked)
 	back := holdBackOf(plan, h)
@@ -69,7 +70,7 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 		vip := v.VIP.String()
 		b.marks[v.VIP], b.insides = v.Mark, append(b.insides, v.Inside)
 		b.toNew[v.Mark], b.toPinned[v.Mark], b.calledBy[v.Mark] = toVIP+vip, toVIP+"pinned-"+vip, "called-by-"+vip
-		if !v.OfNode { // that node may hold other VIPs, whose replies would be taken for this one's calls
+		if !v.OfNode { // that node may hold other VIPs, whose replies would pass for this one's callbacks
 			b.fromVIP[v.Inside] = atPortFrom + vip
 		}
 	}

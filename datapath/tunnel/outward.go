@@ -12,7 +12,8 @@ import (
 // OutwardTable returns the outward table of a VIP.
 func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
 
-// outwardPriority comes before all rules of an agent, which uses the same fwmarks.
+// outwardPriority returns the priority of the ip rules for the outward tables. It comes before all rules of an agent, which
+// uses the same fwmarks.
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
 
 // OutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
@@ -26,8 +27,8 @@ func (c Config) OutwardRoom() error {
 	return nil
 }
 
-// ErrorBit returns a bit outside the mask. A gateway's own ICMP error has it beside the VIP's fwmark for one route lookup.
-// Without it, the error would follow those of an agent into the tunnel.
+// ErrorBit returns the highest fwmark bit outside the mask. A gateway sets it, with the VIP's fwmark, on its own ICMP errors
+// for one route lookup. Without it, such an error would match the agent's ip rule and go into the tunnel.
 func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask) }
 
 // Outward returns a plan without routes for the outward tables of one address family. A packet that has no route in its

@@ -1,7 +1,7 @@
 package tunnel
 
-// The kernel walks through the ip rules for each packet that it routes, and each VIP has some. Most packets have no
-// mark: those of other pods, the host's own and the tunnel's.
+// The kernel walks through the ip rules for each packet that it routes, and each VIP has some. Most packets have no fwmark:
+// those of other pods, the host's own and the tunnel's. The shortcut is a goto rule that lets them skip the VIPs' rules.
 
 // fewVIPs is the number of VIPs up to which their rules cost no more than the shortcut past them.
 const fewVIPs = 2
@@ -21,7 +21,7 @@ func (c Config) Skips(priority int) bool {
 	return c.shortcutPriority() <= priority && priority <= c.RulePriority
 }
 
-// shortcut returns no rules where the priorities leave no room for them.
+// shortcut returns the goto rule and its target, or nil if the priorities leave no room for them.
 func (c Config) shortcut(ipv6 bool, table int) []Rule {
 	if c.shortcutPriority() < 1 || c.Skips(c.Unmarked()) {
 		return nil

@@ -14,10 +14,11 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf/tc"
 )
 
-// filters serve before Linux 6.6. Cilium's filters have the best priority, 1, and the handle 1.
+// filters attaches the programs as tc filters, before Linux 6.6. Cilium's filters have the first priority, 1, and the handle 1.
 var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 
-// hooksOf returns tcx where the kernel has it. Cilium attaches there at the tail, and tcx runs before tc filters.
+// hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. Cilium attaches at the
+// tail of tcx, and tcx runs before tc filters. twin loads a second copy of a program.
 func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
 	const loopback = 1 // its index in every network namespace
 	tcx := links{filepath.Join(dir, "links"), twin}
@@ -64,8 +65,8 @@ func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 		if earlier.Update(p.Program) == nil && isFirst() {
 			return nil
 		}
-		// tcx cannot move a link, and takes a program only once at a site. The earlier link may still be catching
-		// packets, so a twin of the program takes the first place before that link goes.
+		// tcx cannot reorder a link, and accepts a program only once at a hook. The earlier link may still be catching packets,
+		// so a second copy of the program is attached first, and only then is that link removed.
 		if head, err = h.twin(p.Program); err != nil {
 			return err
 		}

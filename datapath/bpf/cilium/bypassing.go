@@ -23,7 +23,7 @@ type Bypassing struct {
 	key flow
 }
 
-// Bypassing returns the connections that the programs keep from netfilter, and for which keep returns true.
+// Bypassing returns the connections that the programs let bypass netfilter, and for which keep returns true.
 func (c *Catch) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) {
 	c.mu.Lock()
 	kernel := c.kernel

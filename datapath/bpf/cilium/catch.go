@@ -36,11 +36,11 @@ const oldestKernel = "5.10"
 // checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
 const checkEvery = 2 * time.Second
 
-// Catch is the programs of one node.
+// Catch manages one node's BPF programs, which catch pods' packets and redirect them to netfilter.
 type Catch struct {
 	dir    string
 	tunnel tunnel.Config
-	other  uint16
+	other  uint16 // see otherPort of New
 	log    *slog.Logger
 
 	mu      sync.Mutex
@@ -50,11 +50,11 @@ type Catch struct {
 	caught  *steer.Caught
 	owners  cluster.Owners
 	host    devices
-	settled bool // the last look at the devices has left nothing to do
+	settled bool // the last sync of the devices has succeeded
 }
 
-// New starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port that netfilter keeps
-// pods from, like the tunnel's.
+// New returns a Catch, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
+// the tunnel's, whose packets must go to netfilter so that pods cannot reach it.
 func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catch {
 	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, other: otherPort, log: log}
 }
@@ -66,7 +66,8 @@ func (c *Catch) Load() error {
 	return c.load()
 }
 
-// Apply makes the programs catch these packets. An address whose owner has changed loses its connections.
+// Apply makes the programs redirect the packets that caught describes. If an address now belongs to another pod, its
+// connections are deleted from the BPF maps.
 func (c *Catch) Apply(caught *steer.Caught, owners cluster.Owners) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,7 +163,8 @@ func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
 	return loaded.DetachProgram(info.Name), nil
 }
 
-// keep reads the devices, and brings the inlets, the maps and the attachments in line with them.
+// keep lists the network devices, and brings the inlets (see inlet.go), the BPF maps and the attached programs in sync with
+// them.
 func (c *Catch) keep() error { return c.keepAt(true) }
 
 // keepAt is keep, and uses the last list of the devices and their addresses unless relist is set.
@@ -206,8 +208,9 @@ func (c *Catch) write() (err error) {
 	return err
 }
 
-// Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed
-// reports changes of the devices, and is closed when the context ends. Run calls failed when it cannot, and Apply then returns the error.
+// Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed reports
+// changes of the devices, and is closed when the context ends. If attaching starts to fail, Run calls failed, and the next
+// Apply returns the error.
 func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
 	var stale atomic.Bool // the devices have changed since Run listed them
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
@@ -245,7 +248,8 @@ func (c *Catch) Devices() []string {
 	return c.host.watched
 }
 
-// Homes returns the index of the interface from which each pod has sent. It is empty before the programs are loaded.
+// Homes returns, for each pod address, the index of the interface that its packets come from. It is empty before the programs
+// are loaded.
 func (c *Catch) Homes() map[netip.Addr]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,7 +268,8 @@ func (c *Catch) ForgetHome(pod netip.Addr) error {
 	return c.kernel.SallyHomes.Delete(address(pod.As16()))
 }
 
-// Remove takes the programs, their maps and the inlets out of the kernel. The inlet records where the programs are pinned.
+// Remove takes the programs, their maps and the inlet devices out of the kernel. Without bpfDir, it reads the directory of the
+// pins from the inlet's alias.
 func Remove(bpfDir string) error {
 	dir, err := pinnedAt()
 	if err != nil {

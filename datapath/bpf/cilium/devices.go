@@ -20,7 +20,7 @@ import (
 // ciliumPodPrefix begins the names of the devices that lead to Cilium's own pods.
 const ciliumPodPrefix = "lxc"
 
-// devices is what the node's devices need.
+// devices is the result of readDevices: which programs to attach where, and the node's addresses.
 type devices struct {
 	sites     tc.Plan
 	addrs     []netip.Addr // the node's own
@@ -28,8 +28,8 @@ type devices struct {
 	hasTunnel bool
 }
 
-// readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that
-// leads out of the node. The programs for DNS are attached only while a route has names.
+// readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that leads out
+// of the node. The programs for DNS are attached only if names is true, which means that a route has FQDN destinations.
 func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, error) {
 	links, err := listwatch.Whole(netlink.LinkList)
 	addrs, addrErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })

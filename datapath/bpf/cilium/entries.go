@@ -42,7 +42,7 @@ func (a address) slot() uint32 { return uint32(a[14]&0xf)<<8 | uint32(a[15]) }
 // bitsOf returns the length of a prefix after IPv4 is mapped into IPv6.
 func bitsOf(p netip.Prefix) uint32 { return uint32(128 - p.Addr().BitLen() + p.Bits()) }
 
-// class is the entries for a list of targets.
+// class has the BPF map entries for one list of destinations, which all pods with the same routes share.
 type class struct {
 	number  uint32
 	from    []nf.Target

@@ -13,10 +13,11 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// inlets has the layout of struct inlets.
+// inlets has the interface indexes of the two inlets, in the layout of struct inlets in the C code. An inlet is one end of a
+// veth pair. The programs redirect a packet to its ingress, so that the packet passes netfilter.
 type inlets struct{ Packets, Responses uint32 }
 
-// inletMAC is the destination that hand_in writes.
+// inletMAC is the inlets' MAC address. hand_in in the C code writes it as a packet's destination.
 var inletMAC = net.HardwareAddr{2, 0x53, 0x41, 0x4c, 0, 1}
 
 func isMissing(err error) bool { return errors.As(err, &netlink.LinkNotFoundError{}) }
@@ -72,7 +73,7 @@ func differs(device, setting string, want int) bool {
 	return err == nil && have != want
 }
 
-// pinnedAt returns the directory that the inlet names, or "" if there is no inlet.
+// pinnedAt returns the directory of the BPF pins, as recorded in the inlet's alias, or "" if there is no inlet.
 func pinnedAt() (string, error) {
 	l, err := netlink.LinkByName(steer.Inlet)
 	switch {

@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 )
 
-// mirror is a map that only the agent writes, with its entries. An update costs a system call for each changed entry.
+// mirror is a BPF map that only the agent writes, with a copy of its entries. An update therefore costs a system call only for
+// each changed entry.
 type mirror[K, V comparable] struct {
 	kernel *ebpf.Map
 	have   map[K]V
@@ -65,7 +66,7 @@ func (m *mirror[K, V]) trim(want map[K]V) error {
 	return nil
 }
 
-// tables keeps the maps equal to a steer.Caught.
+// tables keeps the BPF maps equal to a steer.Caught.
 type tables struct {
 	kernel  *catchMaps
 	pods    mirror[address, source]
@@ -94,8 +95,8 @@ func readTables(k *catchMaps) (*tables, error) {
 	return t, nil
 }
 
-// write adds entries before those that lead to them, and deletes them afterwards. Every packet is therefore judged by
-// the old or by the new state. own lists the node's addresses.
+// write updates the BPF maps. It adds an entry before the entries that refer to it, and deletes it after them, so every packet
+// sees either the old or the new state. own lists the node's addresses.
 func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr) error {
 	classes, changed := t.compile(c)
 	targets, ports := t.targets.have, t.ports.have
@@ -171,7 +172,7 @@ func (t *tables) numberOf(ports string) uint32 {
 	return t.sets[ports]
 }
 
-// forget deletes the connections of the pods that are not among the next ones, so that no pod inherits them.
+// forget deletes the connections of the pods that are not in next, so that a new pod with the same address inherits none.
 func (t *tables) forget(next map[address]source) error {
 	gone := map[address]bool{}
 	for a, s := range t.pods.have {

@@ -14,8 +14,8 @@ import (
 //go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types
 //go:generate bpf2go split split.c -- -mcpu=v2 -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu
 
-// A tunnel packet that is sent to the interface Device with the packet priority Priority comes in there again, in segments
-// with the same priority. Without the programs, only unmerged packets do.
+// A tunnel packet that is sent to the interface Device with Priority as its skb priority arrives at that interface's ingress,
+// split into segments with the same priority. Without the programs, only packets that GRO has not merged arrive.
 const (
 	Device      = "lo"
 	DeviceIndex = 1
@@ -49,7 +49,7 @@ func (f *Filters) Apply() error {
 		f.kernel = loaded
 	}
 	want := tc.Plan{ingress: {{Name: filterName, Program: f.kernel.SallyRestore}}, egress: {{Name: filterName, Program: f.kernel.SallyDisguise}}}
-	for _, s := range []tc.Site{ingress, egress} { // no packet is disguised that could not be restored
+	for _, s := range []tc.Site{ingress, egress} { // ingress first, so that every rewritten packet can be restored
 		if err := (tc.Plan{s: want[s]}).Attach(hooks); err != nil {
 			return fmt.Errorf("%w (tc filters need %s)", err, tc.BuildOptions)
 		}

@@ -21,7 +21,7 @@ func cgroup2Root(given string) (string, error) {
 	return "", fmt.Errorf("--cgroup %s: no cgroup v2 is mounted there; mount the node's cgroup v2 (usually /sys/fs/cgroup) into the agent's container, and give that directory", given)
 }
 
-// explain adds the cure to an error from loading or attaching the program.
+// explain wraps an error from loading or attaching the program with advice on fixing it.
 func explain(err error) error {
 	return bpf.Explain(err, "6.1", "CONFIG_BPF_SYSCALL and CONFIG_CGROUP_BPF")
 }

@@ -11,7 +11,7 @@ import (
 // portRanges is how many ranges of ports a destination has room for.
 const portRanges = 8
 
-// exceptions is the class under which the destinations of no class are stored.
+// exceptions is the class number under which the map stores the CIDRs that are excluded from all classes.
 const exceptions = 0x7fffffff
 
 // key is struct destination of retry.c, a longest-prefix match.
@@ -26,8 +26,8 @@ type value [portRanges]portRange
 
 type portRange struct{ First, Last uint16 }
 
-// apply makes the maps equal to want. While it runs, a new connection may still get the ordinary wait, or one that has
-// just lost its route the shorter wait.
+// apply makes the BPF maps equal to want. While it runs, a new connection may still get the kernel's default timeout, or the
+// shorter one although its pod has just lost the route.
 func (m retryMaps) apply(want steer.Retries) error {
 	classes := map[[16]byte]uint32{}
 	for addr, class := range want.Classes {

@@ -38,7 +38,7 @@ var bounds = []struct {
 	{"--request-retry", func(w Waits) time.Duration { return w.Request }, 20 * time.Millisecond, defaultMinRTO},
 }
 
-// Counts are the numbers of routes' connections since the program was attached.
+// Counts are the numbers of steered connections that the program has handled since it was attached.
 type Counts struct {
 	Sooner  uint64 // got the shorter SYN wait
 	Asking  uint64 // got the lower minimum RTO

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// The prompts leave in batches. The rate is limited, because the answers of all nodes meet at the holder.
+	// Prompts are sent in batches. The rate is limited, because the ACKs from all nodes arrive at one holder.
 	batchSize     = 10
 	mostPerSecond = 10_000
 )

@@ -1,6 +1,8 @@
-// Package nodeprobe finds out, from another host, whether a node steers its selected pods into the tunnel. It sends the
-// node a ping inside a tunnel packet, and so needs no process on the node. The agent's rules, which outlive the agent,
-// drop that ping. A node with only a gateway answers it. On a node with neither, the tunnel's port is closed.
+// Package nodeprobe lets a gateway test the state of a node's rules from the network, without any process on the node. It sends
+// an ICMP echo request inside a tunnel packet. The agent's rules, which outlive the agent, drop an ordinary probe, so silence
+// means that the node steers its pods. A node with only a gateway replies. On a node with neither, the tunnel's UDP port is
+// closed. The agent's rules do answer some special probes, and that shows which features they have. In all functions, from is
+// this host's address and node is the address of the node under test.
 package nodeprobe
 
 import (
@@ -26,14 +28,16 @@ const (
 	answerTimeout = 500 * time.Millisecond // a node that answers does so at once
 )
 
-// Unsteered reports whether the node's answer shows that it steers nothing of the addresses' family. A silent node
-// counts as steering, although the host's firewall may be the cause of the silence. It needs CAP_NET_RAW.
+// Unsteered reports whether the node lacks the agent's rules for the addresses' family: it replies to a tunnelled ping, or its
+// tunnel port is closed. A silent node counts as steering, although its firewall may be the cause of the silence. It needs
+// CAP_NET_RAW.
 func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
 	return probe(ctx, cfg, from, from, node)
 }
 
-// RefusesCallbacks reports whether the node cannot take callbacks: it answers ordinary pings but not a ping
-// through the tunnel with the VIP as the outer source. A partner's first packets arrive that way.
+// RefusesCallbacks reports whether the node cannot accept inbound connections through the VIP. Their first packets arrive in
+// tunnel packets with the VIP as the outer source, so it sends a ping that way. The result is true if the node does not reply
+// to that ping, but does reply to a plain one.
 func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	if heard, err := probe(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
@@ -41,7 +45,8 @@ func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node ne
 	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
-// Blocked reports whether the node answers an ordinary ping from a VIP, but not that ping inside a tunnel packet.
+// Blocked reports whether tunnel packets do not get through to the node: it replies to a plain ping from the VIP, but not to
+// the same ping inside a tunnel packet.
 func Blocked(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	if heard, err := AnswersVIP(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
@@ -49,13 +54,15 @@ func Blocked(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr)
 	return probe(ctx, tunnel.Config{}, from, vip, node)
 }
 
-// AnswersVIP reports whether the node answers a ping from the VIP inside a tunnel packet from this host's own address.
+// AnswersVIP sends a tunnelled ping with the VIP as the inner source and this host's address as the outer source. It reports
+// whether the node replies, or its tunnel port is closed. The agent's rules let that ping through if they know the VIP.
 func AnswersVIP(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	return probe(ctx, cfg, from, vip, node)
 }
 
-// LacksBlock reports whether the node's agent knows none of the blocks with the IDs: the node answers an ordinary ping, but
-// not a tunnelled one that has an ID as its sequence number.
+// LacksBlock reports whether the node's agent knows none of the blocks of egress IPs with these IDs. The agent's rules answer a
+// tunnelled ping whose sequence number is the ID of a known block. The result is true if the node replies to no such ping, but
+// does reply to a plain one.
 func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node netip.Addr) (bool, error) {
 	if heard, err := numberedProbe(ctx, cfg, from, from, node, ids...); heard || err != nil {
 		return false, err
@@ -63,12 +70,13 @@ func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node
 	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
-// probe pings the node through the tunnel, with outer as the outer source. It reports whether the node answered or its
-// tunnel port is closed. If cfg has no port, it sends an ordinary ping.
+// probe pings the node through the tunnel, with outer as the outer source and from as the inner one. It reports whether the
+// node has replied or its tunnel port is closed. With the zero cfg, it sends a plain ping without the tunnel.
 func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
 	return numberedProbe(ctx, cfg, outer, from, node, 0)
 }
 
+// numberedProbe is like probe, and sends one tunnelled ping for each of the ICMP sequence numbers.
 func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequences ...uint16) (bool, error) {
 	icmp, udp := "ip4:icmp", "udp4"
 	if node.Is6() {

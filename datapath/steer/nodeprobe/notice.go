@@ -17,9 +17,9 @@ import (
 	"github.com/sallyport/sallyport/internal/echo"
 )
 
-// A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so
-// it needs no port of its own. A ticket of package endpoint travels in the same way,
-// as the data of a ping with another ID.
+// A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so it
+// needs no port of its own. A ticket, the secret with which an agent proves its address to the holder (package holderapi),
+// travels in the same way, as the data of a ping with another ID.
 const (
 	NoticeID   = 0x5a11
 	ticketID   = 0x5a12

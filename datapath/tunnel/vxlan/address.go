@@ -33,11 +33,12 @@ func addressChanges(addrs []address, dev link) (reqs []request) {
 	return reqs
 }
 
-// endAlias begins the device's alias, in which the host's two programs tell each other the IPv4 tunnel end.
+// endAlias is the prefix of the device's alias (IFLA_IFALIAS). A host's agent and gateway record the local IPv4 tunnel address
+// there, so that each can read the other's.
 const endAlias = "tunnel end "
 
-// recordEnd returns the request that puts the tunnel end into the alias. It leaves another address of this host there,
-// which may be the other program's tunnel end.
+// recordEnd returns the request that writes the local tunnel address into the device's alias. If the alias has an address that
+// this host still has, it stays: the other process on this host may use that one.
 func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 	if slices.ContainsFunc(addrs, func(ad address) bool { return ad.index != dev.index && dev.alias == endAlias+ad.addr.String() }) {
 		return nil
@@ -45,7 +46,7 @@ func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 	return []request{setLink(dev.index, "set the alias of "+dev.name, attr(unix.IFLA_IFALIAS, []byte(endAlias+local.String())))}
 }
 
-// recordedEnd returns the IPv4 tunnel end that a program has applied, or the zero Addr.
+// recordedEnd returns the IPv4 tunnel address from the device's alias, or the zero Addr.
 func recordedEnd(dev link) netip.Addr {
 	end, _ := netip.ParseAddr(strings.TrimPrefix(dev.alias, endAlias))
 	return end

@@ -32,7 +32,7 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	return errors.Join(refused, a.applyDirect(ctx, p))
 }
 
-// Repair applies a family's plans of ApplyRoutes again of which Watch has reported a loss.
+// Repair applies again those plans of ApplyRoutes, in one address family, of which Watch has found a route or rule missing.
 func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +53,7 @@ func (a *Applier) applyDirect(ctx context.Context, p *directPlan) error {
 	return err
 }
 
-// resolve looks up the interfaces of a plan. It returns the plan without the routes that the kernel cannot have now.
+// resolve looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down.
 func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, end, error) {
 	at := end{devices: map[string]int{}}
 	names := []string{plan.Shares}
@@ -89,7 +89,7 @@ func (a *Applier) lister(plan tunnel.Plan, at end) routeLister {
 	}
 }
 
-// lacks returns the requests that would add what the kernel lacks of a plan.
+// lacks returns the requests that would add the plan's missing ip rules and routes.
 func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err error) {
 	plan.Shortcut = nil // packets arrive without it
 	rules, _, errRules := a.diffRules(plan)
@@ -97,7 +97,7 @@ func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err 
 	return rules, routes, errors.Join(errRules, err)
 }
 
-// damage marks the plans for which hit returns true, and reports whether there are any. The caller holds mu.
+// damage marks the plans for which hit returns true as needing Repair, and reports whether there are any. The caller holds mu.
 func (a *Applier) damage(hit func(tunnel.Plan) bool) (found bool) {
 	for _, p := range a.direct {
 		if hit(p.Plan) {

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// skipHarmlessRoutes makes the kernel keep two kinds of events from a socket: routes that are added without replacing one,
-// and routes that the netlink port own has changed. An apply of thousands of routes would overflow the socket, and lost
-// events must be taken for damage.
+// skipHarmlessRoutes attaches a socket filter that drops two kinds of route events: additions that replace no route, and
+// changes requested by the netlink port own. An apply of thousands of routes would otherwise overflow the socket, and lost
+// events force a repair.
 func skipHarmlessRoutes(fd int, own uint32) error {
 	const typeAt, flagsAt, portAt = 4, 6, 12 // in struct nlmsghdr
 	// A filter reads in network byte order, and the header is in the host's.

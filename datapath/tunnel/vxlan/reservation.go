@@ -11,9 +11,10 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Reserve reserves the slots of the plan that planned returns, and returns the marks with all slots that are then in
-// force on this host. A host's agent and gateway must agree on the slots, and a connection keeps the mark of its slot
-// for life. The kernel's list of rules decides which reservation was first.
+// Reserve reserves a fwmark slot for each VIP, by adding the reservation rules (see tunnel.Rule.To) of the plan that planned
+// returns. It returns the marks with all slots that are then reserved on this host. A host's agent and gateway must agree on
+// the slots, and a connection keeps the mark of its slot for life. The kernel's order of the ip rules decides which reservation
+// was first.
 //
 // Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless,
 // because each family has its own rules and routes. If the VIPs do not fit, the plan covers those that have a slot.
@@ -56,8 +57,8 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(
 	return marks, errors.New("the slots of VIPs keep changing while they are claimed")
 }
 
-// Reserved returns the marks with the slots that are in force, and the VIPs that the program with the plan's tables has
-// reserved slots for.
+// Reserved returns the marks with all slots that are reserved on this host. It also returns the VIPs whose reservation rules
+// point to the plan's tables, and so belong to the caller.
 func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 // strictFilter is the rp_filter that drops a packet if its answer would leave by another interface.
 const strictFilter = 1
 
-// Strictness says whether an interface drops such packets, and why.
+// Strictness says whether an interface has strict reverse-path filtering, and why.
 type Strictness int
 
 // The causes. On an interface without an IPv4 address, the loose filter acts as the strict one (__fib_validate_source,
@@ -49,7 +49,7 @@ func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
 	return err == nil && a.refuses(dev.index, from, to, mark)
 }
 
-// refuses has the kernel route a packet that arrives on the interface, and reports whether it rejects the source.
+// refuses asks the kernel to route a packet as if it arrived on the interface, and reports whether it rejects the source.
 func (a *Applier) refuses(index int, from, to netip.Addr, mark uint32) bool {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: unix.AF_INET, Dst_len: 32, Src_len: 32}}
 	_, err := a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_SRC, from.AsSlice()),
@@ -57,7 +57,7 @@ func (a *Applier) refuses(index int, from, to netip.Addr, mark uint32) bool {
 	return errors.Is(err, unix.EXDEV) || errors.Is(err, unix.EINVAL) // the latter from Linux 6.13 on
 }
 
-// StrictnessOf returns NotStrict if the interface cannot be read.
+// StrictnessOf returns the interface's Strictness, or NotStrict if the interface cannot be read.
 func (a *Applier) StrictnessOf(iface string) Strictness {
 	a.mu.Lock()
 	defer a.mu.Unlock()

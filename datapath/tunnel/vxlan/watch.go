@@ -134,7 +134,7 @@ func (w *watch) checkDevice() {
 	}
 }
 
-// lost names the object of ours that another program removed or replaced by this event, or returns "".
+// lost returns the name of the address, rule or route of ours that other software has removed or replaced in this event, or "".
 func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	if len(m.Data) < unix.SizeofIfAddrmsg {
 		return ""
