@@ -2,9 +2,9 @@ package snat
 
 import nf "github.com/sallyport/sallyport/internal/netfilter"
 
-// Abandoned counts the datagrams that a node sends to another VIP than that of their conntrack entry. The node has
-// forgotten the flow and has chosen again. Each dropped datagram refreshes the entry, so a sender with a fixed port would
-// never recover. nftables cannot delete an entry: the rules give it AbandonedMark, and the gateway deletes it.
+// Abandoned counts the UDP datagrams that a node sends to a different VIP than the one in their conntrack entry on the gateway.
+// The node has forgotten the flow and has chosen a VIP again. Each dropped datagram refreshes the entry, so a sender with a
+// fixed port would never recover. nftables cannot delete an entry: the rules give it AbandonedMark, and the gateway deletes it.
 const Abandoned = "abandoned"
 
 // AbandonedMark returns the ct mark of such an entry. It has the slot of replies, which no VIP has.

@@ -10,7 +10,7 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// blockRules are the parts of a table that exist only if a VIP carries a block.
+// blockRules are the parts of a table that exist only if a VIP has a block: a CIDR of further egress IPs that move with it.
 type blockRules struct {
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain

@@ -8,13 +8,13 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// RefusedCaller counts packets from unlisted callers to a VIP's port at which a Service answers.
+// RefusedCaller counts packets to a callback's port from a client (caller) that the route does not list.
 const RefusedCaller = "refused_caller"
 
 const (
 	callers = "callers" // classifier: which callers may connect to which port
-	ports   = "ports"   // classifier: the ports at which Services answer, for any caller
-	called  = "called"  // set of the pods that answer, and the spread over them
+	ports   = "ports"   // classifier: the callbacks' ports, for any caller
+	called  = "called"  // set of the endpoint pods, and the DNAT map to them
 	call    = "call"    // chain for new connections to one of those ports
 
 	localPods = "local-pods" // set of this node's pods
@@ -28,7 +28,7 @@ type callbacks struct {
 	counters    []string
 	chains      []nf.Chain
 
-	down    []nf.Rule // exempt packets that go down to a called pod from the rules for packets that come up
+	down    []nf.Rule // exempt packets to an endpoint pod from the rules for egress traffic
 	arrives []nf.Rule // for packets that arrive at a VIP
 	out     []nf.Rule // for packets that leave into the tunnel
 	hairpin []nf.Rule // leave the packets of this node's pods in the host's conntrack zone

@@ -9,8 +9,8 @@ import (
 // unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback.
 const unmatched = "unmatched"
 
-// closedRules keep such packets from the host's DNAT. Published ports and NodePorts match every local address, and
-// would take a packet past the input chain.
+// closedRules close a VIP's other ports: they keep unmatched packets from the host's DNAT rules. Published ports and NodePorts
+// match every local address, and would take a packet past the input chain.
 type closedRules struct {
 	restore, inner, forward []nf.Rule
 	chains                  []nf.Chain

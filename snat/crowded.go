@@ -18,12 +18,13 @@ type Crowded struct {
 	Percent uint8
 }
 
-// crowdedFrom is the share of the upper range from which a destination is crowded. It leaves room for the connections
-// that begin until the next count. A lower share would do harm: a pod that reuses its own port frees the VIP's port
-// early, and if that port was another one, the next pod to get it may meet the partner's TIME_WAIT.
+// crowdedFrom is the fraction of the upper range in use from which a destination is crowded. It leaves room for the connections
+// that begin before the ports are next counted. A lower fraction would do harm: a pod that reuses its own port frees the VIP's
+// port early, and if that port was another one, the next pod to get it may meet the partner's TIME_WAIT.
 const crowdedFrom = 0.5
 
-// halves returns the unprivileged ranges below and above the NodePorts, as indexes into pools.
+// halves returns the indexes in pools of the unprivileged port ranges below and above the NodePorts. both is false if one is
+// missing.
 func halves(pools []nf.Ports) (lower, upper int, both bool) {
 	lower, upper = len(pools)-2, len(pools)-1
 	return lower, upper, lower >= 0 && pools[lower].First >= 1024
@@ -54,8 +55,8 @@ func (c *PortCount) Crowded() []Crowded {
 	return all
 }
 
-// closedPerFree ports in TIME_WAIT weigh as much as a free one. They decide only between ranges that are almost full,
-// because kernels before 6.5 cannot reuse them.
+// closedPerFree is how many ports in TIME_WAIT weigh as much as a free one. They decide only between ranges that are almost
+// full, because kernels before 6.5 cannot reuse them.
 const closedPerFree = 32
 
 // weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next
@@ -84,8 +85,9 @@ func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (r
 	return rules
 }
 
-// mayRelieve is false for UDP and SCTP if the VIP has callbacks in that protocol. Their endpoints must keep their source
-// ports, and other pods must not get those ports (see reservePorts). A TCP client does not connect from its listening port.
+// mayRelieve reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP has
+// callbacks in that protocol. Their endpoints must keep their source ports, and other pods must not get those ports (see
+// reservePorts). A TCP client does not connect from its listening port.
 func mayRelieve(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
 	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol })
 }

@@ -19,8 +19,8 @@ const (
 // ExcessCounter returns the name of the counter that has one route's part of LimitBandwidth.
 func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 
-// Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the number of new
-// connections with which another pod could reach it.
+// Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the smallest number of new
+// connections with which another pod could reach its limit.
 func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	room = math.MaxInt
 	limited := map[uint16]Restriction{}

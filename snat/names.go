@@ -5,7 +5,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// nameRules let nodes ask a VIP for the addresses of partners' names, and report their new pods.
+// nameRules are the rules for the holder's TCP port for agents (Config.NamesPort). Agents use it to fetch the addresses of FQDN
+// destinations, and to report new pods.
 type nameRules struct {
 	outer, input, out []nf.Rule
 	chains            []nf.Chain

@@ -7,9 +7,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// OutsideChains returns the chains that only an outside gateway needs, because it lacks two things that a node has:
-//   - An agent, which drops what was tunnelled to the host's own address. The host would forward that for any sender.
-//   - The CNI's routes to the pods, by which ICMP errors such as "fragmentation needed" reach them.
+// OutsideChains returns the chains that only a gateway outside the cluster needs. Unlike a node, it has no agent to drop
+// packets that were tunnelled to the host's own address, so the host would forward those for any sender. It also lacks the
+// CNI's routes to the pods, by which ICMP errors such as "fragmentation needed" reach them.
 func OutsideChains(cfg Config, v6 bool) []nf.Chain {
 	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
 		return nil

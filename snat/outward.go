@@ -5,8 +5,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// outwardChains give a packet to a partner its VIP's fwmark, which selects the VIP's outward table. The packet has the
-// fwmark only while it is routed, because an agent on this host would take it for a steered packet.
+// outwardChains returns the chains that set the VIP's fwmark on a packet to a partner. The fwmark selects the VIP's own routing
+// table on a gateway with several networks (tunnel.Config.OutwardTable). The packet has the fwmark only while it is routed,
+// because an agent on this host would take it for a steered packet.
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}

@@ -11,9 +11,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// pools returns the ranges of source ports for translation, or nil to leave the choice to the kernel. A connection uses
-// the range on its own port's side of the NodePorts, and of 1024, because some servers demand a privileged source port
-// (RFC 1813, section 4.4).
+// pools returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges are split at the
+// NodePorts and at 1024. A connection is SNATed within the range of its original port, because some servers demand a privileged
+// source port (RFC 1813, section 4.4).
 func (c Config) pools() []nf.Ports {
 	if c.NodePorts == (nf.Ports{}) {
 		return nil
@@ -31,7 +31,7 @@ func (c Config) pools() []nf.Ports {
 	return pools
 }
 
-// kernelPools are about the ranges that the kernel keeps apart by itself.
+// kernelPools approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
 var kernelPools = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
 
 // poolsOf is like pools, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port would be
@@ -96,6 +96,7 @@ type PortCount struct {
 	used       map[poolKey]*tally
 }
 
+// tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that are not Port.Expiring.
 type tally struct{ all, timeWait, lasting int }
 
 // Port is the source port of a translated connection.

@@ -7,9 +7,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// reservePorts returns the SNAT rules that keep a Service's port of a VIP for the Service's own endpoints, and the set
-// of those endpoints. Any other pod that sends from that port number gets another one. Otherwise a partner that also
-// keeps its port, as in SIP, would have its calls taken for replies to that pod.
+// reservePorts returns the SNAT rules that reserve a callback's port on the VIP for the Service's own endpoints, and the set of
+// those endpoints. Any other pod that sends from that port number gets another one. Otherwise, if a partner also uses a fixed
+// port, as in SIP, its inbound packets would be taken for replies to that pod.
 func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule, sets []nf.SocketSet) {
 	own := nf.SocketSet{Name: "endpoints-" + vip.String()}
 	taken := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are

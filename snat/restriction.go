@@ -9,15 +9,16 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// RefusedShare counts the new connections that are rejected to keep a namespace within its share.
+// RefusedShare counts the new connections that are rejected to keep a namespace within its share of source ports or conntrack
+// entries.
 const RefusedShare = "refused_share"
 
 // Restriction rejects new connections: those of a pod on a Route, or else those of a namespace that need a Resource.
 type Restriction struct {
 	Route    string
 	Resource Resource
-	// PerSecond new connections still pass. A namespace that nears its share is paced, or it could take all the rest
-	// between two counts.
+	// PerSecond is how many new connections a second still pass. A namespace that nears its share is rate-limited (paced), or
+	// it could use up the rest before the gateway next counts the connections.
 	PerSecond int
 	// Pod is the restricted pod, or the one that holds the most in the restricted namespace.
 	Pod      Pod

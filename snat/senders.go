@@ -18,7 +18,8 @@ const (
 	relays    = "relays"
 )
 
-// refuseOtherNodes leaves other inner sources to the later rules, which count them by their own reasons.
+// refuseOtherNodes drops a tunnel packet whose inner source is a known pod, unless it comes from that pod's node or from a
+// relay. Later rules handle other inner sources, and have their own counters.
 var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet: innerPods, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{}}
 
 // sendersOf returns the sets of refuseOtherNodes. A node may send from any of its addresses, as --node-ip chooses.

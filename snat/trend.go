@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TrendOver is how far back a Trend looks: long enough that a burst is not taken for
-// growth, short enough to warn of a leak that has just begun.
+// TrendOver is how far back a Trend looks: long enough that a burst is not taken for growth, short enough to warn of a
+// connection leak that has just begun.
 const TrendOver = 10 * time.Minute
 
 // minSamples is the fewest samples from which a trend is computed.

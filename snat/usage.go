@@ -25,9 +25,10 @@ type Connection struct {
 	Closed   bool
 	// Connecting is a TCP connection without an answer. The pod may have given up on it.
 	Connecting bool
-	// Brief is a UDP flow that conntrack does not take for a stream, such as a DNS lookup. Its entry outlives its socket.
+	// Brief is a UDP flow that conntrack does not treat as a stream, such as a DNS lookup. Its entry outlives its socket.
 	Brief bool
-	// InLower says that the VIP's port is in Config.LowerRange. NeedsLower says that the pod's own port is, so no other range would do.
+	// InLower means that the port after SNAT is in Config.LowerRange. NeedsLower means that the pod's original port is in it
+	// too, so the connection could not have used another range.
 	InLower, NeedsLower bool
 }
 
