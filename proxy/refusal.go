@@ -2,7 +2,7 @@ package proxy
 
 import "fmt"
 
-// Refusal is why a client is not connected, in a sentence that names the cure.
+// Refusal is why a client is not connected. Its message includes advice on fixing that.
 type Refusal struct {
 	Reason  Reason
 	Message string

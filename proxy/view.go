@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// alwaysRefused are ranges that lead to the proxy's own host or to a cloud's metadata service. Only a proxy needs them;
-// routes for pods' packets do not.
+// alwaysRefused are CIDRs that lead to the proxy's own machine or to a cloud's metadata service. The proxy dials on behalf of
+// its clients, so it must refuse these even if the EgressRoute covers them.
 var alwaysRefused = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),           // this host (RFC 1122, 3.2.1.3)
 	netip.MustParsePrefix("::/96"),               // this host, and the deprecated IPv4-compatible addresses
@@ -21,11 +21,11 @@ var alwaysRefused = []netip.Prefix{
 	netip.MustParsePrefix("192.0.0.192/32"),      // Oracle Cloud
 	netip.MustParsePrefix("fd00:ec2::/32"),       // AWS
 	netip.MustParsePrefix("fd20:ce::254/128"),    // Google Cloud
-	netip.MustParsePrefix("255.255.255.255/32"),  // everybody on the segment
+	netip.MustParsePrefix("255.255.255.255/32"),  // limited broadcast
 }
 
-// Read returns what the route allows in a view, or an error that says why it allows nothing. namespace is that of the
-// proxy's pod, or "" if the proxy runs in none.
+// Read returns what the named EgressRoute allows the proxy's clients to reach, according to the cached cluster state. The error
+// says why it allows nothing. namespace is that of the proxy's pod, or "" if the proxy does not run in a pod.
 func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	i := slices.IndexFunc(view.Routes, func(r cluster.Route) bool { return r.Name == route })
 	if i < 0 {
@@ -34,7 +34,8 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	if namespace != "" && !admits(view.Routes[i].NamespaceSelector, view.Namespaces, namespace) {
 		return nil, fmt.Errorf("EgressRoute %s does not allow namespace %s, where its proxy runs: label the namespace to match the route's namespaceSelector", route, namespace)
 	}
-	// To find the ranges that no route may take, plan a route for all addresses and see what the plan excludes from it.
+	// To find the CIDRs that no route may match (nodes, pods, VIPs), build a plan with an extra route to all addresses, and
+	// read what the plan excludes.
 	everything := cluster.Route{Name: "everything ", VIPs: view.Routes[i].VIPs, Destinations: []cluster.Destination{
 		{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0)},
 	}}
@@ -63,8 +64,9 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	return allowed, nil
 }
 
-// excludedPods lets a live pod decide over an address that an ended or terminating pod has too. It also reports
-// whether an excluded pod is on a node and has no address yet.
+// excludedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended
+// and hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
+// reports whether an excluded pod is scheduled and has no address yet.
 func excludedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
 	permitted := map[string]bool{}
 	for _, n := range view.Namespaces {
@@ -89,6 +91,7 @@ func excludedPods(view cluster.Snapshot, selector cluster.Selector) (excluded ma
 	return excluded, starting
 }
 
+// knownAddrs returns a map that is true for the addresses of all nodes, and of all pods that have not ended.
 func knownAddrs(view cluster.Snapshot) map[netip.Addr]bool {
 	known := map[netip.Addr]bool{}
 	for i := range view.Nodes {
@@ -104,11 +107,11 @@ func knownAddrs(view cluster.Snapshot) map[netip.Addr]bool {
 	return known
 }
 
-// ErrPodsUnknown means that the proxy cannot tell the cluster's pods from partners, and so connects nobody.
+// ErrPodsUnknown means that the proxy cannot tell pod addresses from external ones, and so refuses all clients.
 var ErrPodsUnknown = errors.New("clients could reach into the cluster: give all pod CIDRs with --internal-cidr (cluster.podCIDRs in the chart)")
 
-// Guards returns an error unless Never covers the addresses of the proxy's own pod. If it does not, other pods are
-// reachable too: many CNIs do not take addresses from the Nodes' podCIDRs.
+// Guards checks that the proxy knows the cluster's pod CIDRs. It returns an error unless Never covers the addresses of the
+// proxy's own pod. If it does not, clients could reach other pods too: many CNIs do not allocate from the Nodes' podCIDRs.
 func (a *Allowed) Guards(pod []netip.Addr) error {
 	for _, addr := range pod {
 		if !a.never(addr.Unmap()) {
@@ -118,6 +121,7 @@ func (a *Allowed) Guards(pod []netip.Addr) error {
 	return nil
 }
 
+// admits reports whether a route's namespaceSelector is empty or matches the named namespace.
 func admits(selector cluster.Selector, namespaces []cluster.Namespace, name string) bool {
 	return selector.Empty() || slices.ContainsFunc(namespaces, func(n cluster.Namespace) bool {
 		return n.Name == name && selector.Matches(n.Labels)

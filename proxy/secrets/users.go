@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// mostPassword is how long a password may be; SOCKS5 takes 255 characters.
+// mostPassword is the maximum size of a password file, in bytes. SOCKS5 allows only 255.
 const mostPassword = 1 << 10
 
 // Keys of a Secret of type kubernetes.io/basic-auth.

@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// The kubelet reports a pod's address after the pod has started. A node's own clients can have an unlisted address of the
-// pods' range too, such as that of flannel's device. So a forward cannot refuse an unknown address, but it can wait.
+// A forward (a listener with a fixed target) identifies a client's pod by its source address. But the kubelet reports a pod's
+// address only after the pod has started. A forward cannot refuse all unknown addresses: a node's own processes can have an
+// unlisted address in the pod CIDR too, such as that of flannel's device. So it delays such a client until the view catches up.
 
 const (
 	// doubtFor is how long after an address's first connection its clients may wait.
@@ -21,12 +22,13 @@ const (
 	doubtedKeptFor = time.Hour
 )
 
-// doubted has the addresses that a forward has waited for.
+// doubted remembers the unknown client addresses that a forward has delayed.
 type doubted struct {
 	mu   sync.Mutex
 	seen map[netip.Addr]doubt
 }
 
+// doubt has the times at which an address was first and last checked.
 type doubt struct{ first, last time.Time }
 
 // until returns the end of the address's wait.
@@ -45,7 +47,8 @@ func (d *doubted) until(client netip.Addr) time.Time {
 	return seen.first.Add(doubtFor)
 }
 
-// forget drops the unused addresses and those of pods. The next pod with such an address must wait again.
+// forget drops the addresses that were not seen for doubtedKeptFor, and those that the view now knows. The next pod with such
+// an address must wait again.
 func (d *doubted) forget(allowed *proxy.Allowed) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -26,7 +26,7 @@ func (e *exclusions) note(namespace string) {
 	e.last[namespace] = time.Now()
 }
 
-// Problems names the namespaces whose pods a forward has lately refused, and would still refuse.
+// Problems reports the namespaces whose pods were recently refused at a forward, and would still be.
 func (s *Server) Problems() (problems []cluster.Problem) {
 	allowed, err := s.cfg.Allowed()
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// excludes returns why the client may not use a forward, or nil.
+// excludes returns why the client may not use a forward (a listener with a fixed target), or nil.
 func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
 	allowed, err := s.cfg.Allowed()
 	if err != nil { // reach reports it
@@ -19,7 +19,8 @@ func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
 	return refusal
 }
 
-// Recheck resets the forwards of the clients that Config.Allowed now excludes. A new pod can connect before the view has it.
+// Recheck resets the open tunnels of forwards whose clients Config.Allowed now excludes. That is needed because a new pod can
+// connect before the view has it.
 func (s *Server) Recheck() {
 	if allowed, err := s.cfg.Allowed(); err == nil {
 		s.doubted.forget(allowed)
@@ -39,6 +40,7 @@ func (t *tunnel) recheck() {
 	}
 }
 
+// carryForward is like carry, and registers the tunnel for Recheck meanwhile.
 func (t *tunnel) carryForward() {
 	t.server.forwards.Store(t, nil)
 	defer t.server.forwards.Delete(t)

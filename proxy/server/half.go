@@ -18,8 +18,8 @@ type half struct {
 	secure *tls.Conn // on top of socket; nil without TLS
 }
 
-// newHalf makes a reset the connection's default end. The kernel then also resets it if the proxy is killed, and the
-// peer does not take a truncated stream for a complete one.
+// newHalf sets SO_LINGER to 0, so that closing the connection resets it by default. The kernel then also resets it if the proxy
+// is killed, and the peer does not take a truncated stream for a complete one.
 func newHalf(conn *net.TCPConn) *half {
 	_ = conn.SetLinger(0)
 	raw, _ := conn.SyscallConn() // fails only for a nil connection

@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// buffers are borrowed only while data passes. Most tunnels are idle most of the time, and two buffers of its own would
-// be most of a tunnel's memory.
+// buffers is a pool from which a tunnel borrows only while data passes. Most tunnels are idle most of the time, and two buffers
+// of its own would be most of a tunnel's memory.
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// copyStream writes early, and then everything that a half sends. It returns nil at EOF.
+// copyStream writes the bytes in early, and then everything that it reads from the connection. It returns nil at EOF.
 func copyStream(to io.Writer, from *half, early []byte) error {
 	if len(early) > 0 {
 		if _, err := to.Write(early); err != nil {

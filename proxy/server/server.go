@@ -42,7 +42,7 @@ type Config struct {
 // Listener accepts the clients of a proxy.
 type Listener struct {
 	net.Listener
-	// To is the fixed target of all its clients; nil: each client names its own.
+	// To is the fixed target of all its clients, which makes the listener a "forward". If it is nil, each client names its own.
 	To *proxy.Target
 }
 
@@ -70,8 +70,8 @@ type Server struct {
 	cfg      Config
 	records  records
 	metrics  *metrics
-	greeted  *semaphore.Semaphore
-	guesses  *semaphore.Semaphore
+	greeted  *semaphore.Semaphore // limits the clients that have not sent their request yet
+	guesses  *semaphore.Semaphore // limits the concurrent password checks
 	clients  sync.WaitGroup
 	forwards sync.Map // the open tunnels of forwards
 	excluded exclusions

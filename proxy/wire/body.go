@@ -100,8 +100,8 @@ func (s stream) copy(n int64) error {
 // copyRest passes everything on, and returns io.EOF at a clean end.
 func (s stream) copyRest() error { return s.copy(math.MaxInt64) }
 
-// copyChunks passes a chunked body on (RFC 9112, 7.1). It writes the framing anew and without extensions, or with
-// decode not at all. It returns io.EOF if the input ends before the body.
+// copyChunks forwards a chunked body (RFC 9112, 7.1). It writes new chunk headers without extensions, or none if decode is
+// true. It returns io.EOF if the input ends before the body.
 func (s stream) copyChunks(decode bool) error {
 	var frame io.Writer = s.out
 	if decode {

@@ -17,7 +17,7 @@ import (
 // longestPrinted is how much of a peer's input a message quotes.
 const longestPrinted = 80
 
-// mostFields limits the fields of a head. A short field takes many times its size in memory.
+// mostFields is the maximum number of header fields. A short field takes many times its size in memory.
 const mostFields = 500
 
 // syntaxError means that a peer's HTTP message is invalid, as opposed to a failure of its connection.

@@ -12,12 +12,12 @@ import (
 // Admit checks a name and password, and returns nil if they are accepted. Both are "" if the client gave none.
 type Admit func(user, password string) *proxy.Refusal
 
-// Ask is the request of an admitted client. An Ask with only a Target stands for a client of a forwarded port, which
-// gets no answer.
+// Ask is the request of an authenticated client. An Ask with only a Target stands for a client of a listener with a fixed
+// target, which gets no protocol reply.
 type Ask struct {
 	User   string
 	Target proxy.Target
-	// Early is what the client sent behind its request, before the answer.
+	// Early is the data that the client sent after its request, without waiting for the reply.
 	Early []byte
 	// Exchange forwards a request for an http:// URL. It is nil for a tunnel, whose bytes pass unchanged.
 	Exchange *Exchange
@@ -34,7 +34,7 @@ func (a *Ask) Answer(refusal *proxy.Refusal) error {
 	return a.answer(a.client, refusal)
 }
 
-// mostRequestBytes limits the head of an HTTP request, and the trailers of a body. Browsers and libraries send a few hundred.
+// mostRequestBytes limits the head of an HTTP request, and the trailers of a body. Typical clients send a few hundred bytes.
 const mostRequestBytes = 16 << 10
 
 // client is a connection whose request is being read.
