@@ -9,14 +9,15 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Applied records the results of applying the view to the kernel.
+// Applied records the results of writing the cluster state (the view) to the kernel, for the status and the readiness check.
 type Applied struct {
 	observe func(took time.Duration, err error)
 	first   chan struct{}
 
 	mu   sync.Mutex
 	last status.Apply
-	// harm has the last run's error for each family that it concerns. finished is true if that run did all of its steps.
+	// harm has the last run's error for each address family that it affects. finished is true if that run did all of its
+	// steps.
 	harm     FamilyErrors
 	finished bool
 }
@@ -81,7 +82,7 @@ func (a *Applied) Finished() bool {
 	return a.finished
 }
 
-// Harm is Ready for the traffic of one address family.
+// Harm returns the last run's error that affects the traffic of one address family, or nil.
 func (a *Applied) Harm(v6 bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -52,11 +52,13 @@ type ApplyResult struct {
 	// Written and Rejected say, by family (true: IPv6), whether the kernel has accepted the wanted rules. Those rules
 	// drop the packets that cannot enter the tunnel, whatever else has failed.
 	Written, Rejected map[bool]bool
-	// Open is true if a family has neither its rules nor a substitute, so that selected pods may use the node's IP.
+	// Open is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
+	// then use the node's IP.
 	Open bool
 }
 
-// Stops reports whether the steps that rely on the rules must wait: they would serve no family, or let packets leak.
+// Stops reports whether the caller must skip the steps that rely on the rules: either packets could leak, or the kernel
+// rejected the rules of every family.
 func (c ApplyResult) Stops() bool { return c.Open || (len(c.Rejected) > 0 && len(c.Written) == 0) }
 
 // Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,

@@ -32,10 +32,10 @@ type Filter struct {
 	guard      *nft.Applier // keeps steer.Guard; nil if the table needs none
 	log        *slog.Logger
 	noFallback map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
-	wall       *firewall
+	wall       *firewall     // the accept rules in the host's firewall
 }
 
-// OpenFilter opens the packet filter. names is the VIPs' port for the list of names.
+// OpenFilter returns a Filter for the named table. names is the TCP port of the holders' API (--names-port).
 func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
 	applier, err := nft.New(log)
 	if err != nil {
@@ -52,8 +52,8 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 	}, nil
 }
 
-// Apply makes the kernel equal to the table. If the kernel rejects the table and its substitutes, routes installs
-// "prohibit" routes instead.
+// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs a fallback table
+// that fails closed or, failing that, "prohibit" routes by means of routes.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -82,10 +82,10 @@ func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
 	return f.guard.Remove(ctx, steer.GuardName, v6)
 }
 
-// rejection is the error of a table that the kernel has not taken.
+// rejection is the error for a table that the kernel has rejected.
 type rejection struct {
 	error
-	open bool // the table is the agent's, and nothing replaces it
+	open bool // the table is the agent's, and no fallback could be installed
 }
 
 func (r rejection) Unwrap() error { return r.error }
@@ -149,8 +149,8 @@ func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx)
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
 func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
 
-// SpareCounters says whether the host has no traffic whose drops could be counted. The counters' table, which every packet
-// of the host passes, is then not created.
+// SpareCounters sets whether the host has no traffic whose drops could be counted. The table of drop counters, which every
+// packet of the host passes, is then not created.
 func (f *Filter) SpareCounters(spare bool) {
 	if f.wall.spared.Swap(spare) && !spare {
 		f.wall.loop.Kick()
@@ -166,10 +166,11 @@ func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 	return f.wall.dropped(ctx, whole)
 }
 
-// Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
+// Problems returns the problems with the host's own firewall: the accept rules cannot be added, or the firewall drops
+// everything.
 func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
 
-// Count reads the counters around the host's firewall, sooner than Run would.
+// Count reads the packet counters before and after the host's firewall now, without waiting for Run.
 func (f *Filter) Count(ctx context.Context) { f.wall.count(ctx) }
 
 // Outages returns the outages that the host's firewall causes, also those of single routes among the given ones.

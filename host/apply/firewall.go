@@ -30,13 +30,14 @@ const firewallEvery = 5 * time.Second
 // this firewall drops.
 type firewall struct {
 	accepts hostfirewall.Accepts
-	port    hostfirewall.Port // the segment's, if any
+	port    hostfirewall.Port // the UDP port of the VXLAN segment for routed VIPs, if any
 	applier *nft.Applier
 	log     *slog.Logger
 	loop    *reconcile.Loop
 	spared  atomic.Bool // see Filter.SpareCounters
-	// hasCounted has the families in which the loop has needed the shared table. The loop then keeps that table for good:
-	// the host's other program may need it, and only its owner can change its form.
+	// hasCounted has the families in which the loop has needed the table of drop counters, which a host's agent and gateway
+	// share. The loop then keeps that table permanently: the other process may need it, and only its owner can change its
+	// form.
 	hasCounted map[bool]bool
 
 	mu     sync.Mutex
@@ -46,12 +47,13 @@ type firewall struct {
 	losses map[bool]*losses      // by family
 }
 
-// losses are those of one address family.
+// losses tracks the host firewall's drops in one address family, for each kind of packet.
 type losses struct {
 	of [len(lossHooks)]loss
-	// The counters of the program's table: now, and when a packet of a gateway's zone last passed.
+	// The counters of this process's own table: now, and when a packet in the gateway's conntrack zone last passed the
+	// firewall.
 	counts, whenPassed map[string]netfilter.Counts
-	// arrived is snat.Arrived when a tunnel packet last passed.
+	// arrived is the value of the counter snat.Arrived when a tunnel packet last passed the firewall.
 	arrived netfilter.Counts
 }
 
@@ -101,6 +103,7 @@ func setsConnMark(r netfilter.Rule) bool {
 	return is
 }
 
+// keep is the loop's run: it adds missing accept rules, keeps the table of drop counters, and reads the counters.
 func (w *firewall) keep(ctx context.Context) error {
 	w.mu.Lock()
 	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
@@ -189,12 +192,14 @@ func (w *firewall) problems() []cluster.Problem {
 	return problems
 }
 
-// fromNodes reports whether the dropped tunnel packets include those of nodes. An agent drops a stranger's packets itself.
+// fromNodes reports whether the dropped tunnel packets include some from the cluster's nodes. On an agent it is always true,
+// because the agent's own rules drop tunnel packets from unknown senders.
 func (w *firewall) fromNodes(l *losses) bool {
 	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
 }
 
-// harm returns the harm of a firewall that lets nothing through. It spares an address family whose packets still pass.
+// harm returns which traffic is affected by a firewall that drops everything: all of it, or only one address family if the
+// other's packets still pass.
 func (w *firewall) harm() cluster.Harm {
 	for ipv6, l := range w.losses {
 		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
@@ -320,7 +325,8 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	})
 }
 
-// blame returns the losses for which meant is true, with the chains that may have caused them. The caller holds w.mu.
+// blame returns the drops of the packet kinds for which meant is true, with the chains that may have caused them. The caller
+// holds w.mu.
 func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
 	for of, hook := range lossHooks {
 		var packets uint64

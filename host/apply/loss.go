@@ -8,12 +8,13 @@ import "time"
 type loss struct {
 	total, baseline uint64    // drops up to baseline are no longer reported
 	first, last     time.Time // times of the first and last reported drop
-	known           bool
-	passed          uint64 // packets that were not dropped
+	known           bool      // the counters have been read at least once
+	passed          uint64    // packets that were not dropped
 	lastPassed      time.Time
 	blockedSince    time.Time // the first drop at or after lastPassed
 	steadySince     time.Time // the first drop after a pause of steadyPause
-	// Digests of the host's rules: at the last review, and those that dropped the packets. 0 means unknown.
+	// Digests of the host's rules (nft.Digest): rules at the last review, and guilty when the packets were dropped. 0 means
+	// unknown.
 	rules, guilty uint64
 }
 
@@ -24,7 +25,7 @@ const lossGrace = 10 * time.Second
 // lasts reports whether the drops have continued for longer than a new pod waits for its own rules.
 func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
-// whole reports whether the drops last and no packet gets through.
+// whole reports whether packets have been dropped for lossGrace, and none has passed in that time.
 func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
 
 // lossReportedFor is how long drops are reported after the last one.
@@ -63,7 +64,8 @@ const outageGrace = 3 * time.Second
 // stopped reports whether packets were dropped for outageGrace, and none has passed since.
 func (l *loss) stopped() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
 
-// The SYNs of one denied connection come without a longer pause for 7 s (net.ipv4.tcp_syn_linear_timeouts).
+// Drops are steady if they continue for steadyFor without a gap longer than steadyPause. One denied connection cannot cause
+// that: its SYNs come without a longer gap for only 7 s (net.ipv4.tcp_syn_linear_timeouts).
 const (
 	steadyPause = 2500 * time.Millisecond
 	steadyFor   = 8500 * time.Millisecond
@@ -74,13 +76,15 @@ func (l *loss) steady(now time.Time) bool {
 	return l.blocked() && now.Sub(l.last) <= steadyPause && min(l.last.Sub(l.steadySince), l.last.Sub(l.blockedSince)) >= steadyFor
 }
 
-// outageLasts is how long an outage outlasts its last drop. The digest of the rules misses a repair in a set.
+// outageLasts is how long after the last drop an outage counts as stale. A timeout is needed because the digest of the rules
+// misses a repair that only changes a set.
 const outageLasts = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.
 func (l *loss) blocked() bool { return l.total != l.baseline && l.last.After(l.lastPassed) }
 
-// needsReview is false without drops, and while a firewall keeps dropping only some packets.
+// needsReview reports whether the caller should compute the rules' digest and call review. It is false without drops, and
+// while a firewall keeps dropping only some packets.
 func (l *loss) needsReview(now time.Time) bool {
 	return l.total != l.baseline && (l.guilty == 0 || l.blocked() || !l.last.Equal(now))
 }

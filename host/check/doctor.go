@@ -27,7 +27,7 @@ func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter
 	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	for _, n := range s.Notes {
-		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // an agent's have checks of their own
+		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // other checks cover an agent's notes of this kind
 			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
 			out.Problems = append(out.Problems, n)
 		}

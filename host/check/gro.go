@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// MergesUDP returns doctor.Kernel.MergesUDP. It leaves out what it cannot read.
+// MergesUDP returns, by interface, the enabled ethtool features with which GRO merges forwarded UDP packets. It leaves out
+// what it cannot read.
 func MergesUDP() map[string][]string {
 	family, err := generic.GenlFamilyGet(unix.ETHTOOL_GENL_NAME)
 	if err != nil {

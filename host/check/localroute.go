@@ -26,7 +26,9 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 	}
 	for _, v := range vips {
 		for _, r := range routes {
-			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol // a slow claim leaves its early route
+			// Adding the VIP causes two local routes: the kernel's, and for IPv6 an early one with Sallyport's protocol
+			// number. The early one remains if the kernel's is slow to appear.
+			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol // not other software's
 			if !v.Cloud || ofClaim || !r.Dst.Contains(v.Addr) {
 				continue
 			}

@@ -209,7 +209,7 @@ func (p *preflight) checkRouted(v vip.VIP) {
 	}
 }
 
-// checkSegment checks the interfaces of a resolved VIP, and that no other host answers for it.
+// checkSegment checks the interfaces of a layer 2 VIP, and that no other host answers ARP or NDP for it.
 func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP) error {
 	interfaceAddrs, err := h.InterfaceAddrs(v)
 	if err != nil {

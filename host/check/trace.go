@@ -25,7 +25,7 @@ import (
 type Kernel struct {
 	Filter *apply.Filter
 	Tunnel *vxlan.Applier
-	Zone   uint16 // of connection tracking
+	Zone   uint16 // of conntrack
 
 	Want apply.Wanted // what the kernel should have
 }
@@ -46,8 +46,8 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 // sampleSize is how many of a pod's connections a trace examines.
 const sampleSize = 5
 
-// Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about,
-// and looks up the route to the address way for a packet with the mark.
+// Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about. It
+// also looks up the kernel route to the address way, for a packet with the fwmark mark.
 func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, way netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
@@ -98,8 +98,8 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 // answerWithin is how long a connection may wait for its first reply before it counts as unanswered.
 const answerWithin = time.Second
 
-// settled returns the entries of dump, without those that are too young to have an answer. An entry does not have its
-// age, so that takes a second dump.
+// settled returns the entries of dump, without those that are too new to have had a reply. A conntrack entry has no age, so
+// if any lacks a reply, settled waits and dumps again.
 func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
 	entries, err := dump()
 	waiting := map[conntrack.Tuple]bool{}
@@ -116,7 +116,7 @@ func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]con
 	return slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return e.Status&conntrack.SeenReply == 0 && !waiting[e.Original] }), err
 }
 
-// mostContacted bounds the answer for a pod that crawls the internet.
+// mostContacted limits the destinations that a trace lists, for a pod that crawls the internet.
 const mostContacted = 1000
 
 func unansweredFirst(answered map[netip.Addr]bool) []netip.Addr {

@@ -1,5 +1,6 @@
-// Package dnscache caches the addresses of FQDN destinations. An address stays for a day after DNS last returned it or
-// a connection last used it, because applications cache addresses for longer than DNS allows. The package is pure.
+// Package dnscache caches the addresses of FQDN destinations. The holder of a route's VIP resolves the hostnames, and agents
+// and standby gateways copy its cache. An address stays for a day after DNS last returned it or a connection last used it,
+// because applications cache addresses for longer than DNS allows. The package does no I/O and reads no clock.
 package dnscache
 
 import (
@@ -15,30 +16,31 @@ import (
 const (
 	// keptFor is how long an address is steered after DNS last returned it.
 	keptFor = 24 * time.Hour
-	// gatewayGrace is how much longer a gateway admits the address, so that no node steers to one that is refused.
+	// gatewayGrace is how much longer than the nodes a gateway keeps an address, so that no node steers to one that the
+	// gateway rejects.
 	gatewayGrace = time.Hour
 	// MostAddresses limits the addresses of one name. Beyond it the oldest are dropped.
 	MostAddresses = 1000
-	// MostOfWildcard limits the names under one wildcard. Beyond it the least recently asked for is dropped.
+	// MostOfWildcard limits the hostnames cached for one wildcard. Beyond it the least recently queried is dropped.
 	MostOfWildcard = 1000
 	// shortestRefresh and longestRefresh bound the time until a name is resolved again, whatever its TTL.
 	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
 	// troubleAfter is how long DNS must fail for a name with addresses before that is reported.
 	troubleAfter = 15 * time.Second
-	// touchEvery is the least time between two records of an address's use, or of a DNS query for a name. Each such
-	// record is sent to all nodes.
+	// touchEvery is the minimum interval between updates of an address's last use, or of a hostname's last query. Each update
+	// is sent to all nodes.
 	touchEvery = time.Hour
 )
 
 // mostOfWildcard is lower in tests, which then reach it in a few steps.
 var mostOfWildcard = MostOfWildcard
 
-// Cache has the names of one VIP. The zero value is empty.
+// Cache maps the hostnames of one VIP's routes to their addresses. The zero value is empty.
 type Cache struct {
 	Names map[string]*Name `json:"names"`
 }
 
-// Name is what is known about one host name.
+// Name is the cache entry of one hostname.
 type Name struct {
 	Addresses []Address `json:"addresses,omitempty"` // sorted
 	// TTL is the TTL of the last answer, in seconds.
@@ -46,19 +48,20 @@ type Name struct {
 	// Trouble is why DNS has been giving no addresses, and Since is when that began.
 	Trouble string    `json:"trouble,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
-	// Wanted is when a pod last asked for a name under a wildcard. It is zero for a name that a route spells out.
+	// Wanted is when a pod last queried a hostname that matches a wildcard. It is zero for a hostname that a route lists
+	// literally.
 	Wanted time.Time `json:"wanted,omitzero"`
 
-	// Targets are the names that CNAME records have led to, sorted. Pods that learn one may ask for it.
+	// Targets are the hostname's CNAME targets, sorted. A pod that learns one may query it directly.
 	Targets []Target `json:"targets,omitempty"`
 
 	inUse      time.Time    // when a connection last used one of the addresses
 	dropped    bool         // the holder's last cache lacks the name
 	next       time.Time    // when DNS is asked again
-	restsUntil [3]time.Time // by Family; see LookedUp
+	restsUntil [3]time.Time // by Family: claims cause no new lookup before this time; see LookedUp
 }
 
-// Address of a name.
+// Address is one cached address of a hostname.
 type Address struct {
 	Addr  netip.Addr `json:"address"`
 	Since time.Time  `json:"since"`
@@ -94,8 +97,8 @@ func (b *Cache) Want(hosts []string) (changed bool) {
 			changed = true
 		}
 	}
-	// A follower keeps all of the holder's names. It also keeps the last that the holder has dropped, because pods may
-	// have cached their addresses.
+	// An agent or standby keeps all of the holder's hostnames. It also keeps those that the holder dropped most recently,
+	// because pods may have cached their addresses.
 	for _, wildcard := range wild {
 		under := b.under(wildcard)
 		dropped := slices.DeleteFunc(slices.Clone(under), func(name string) bool { return !b.Names[name].dropped })
@@ -132,7 +135,7 @@ func (b *Cache) trim(names []string, keep int) (changed bool) {
 	return true
 }
 
-// Ask records that a pod asked for a name. It reports whether other hosts must learn of the query.
+// Ask records that a pod queried a hostname. It reports whether the entry changed, and so must be sent to the other nodes.
 func (b *Cache) Ask(name string, now time.Time) (news bool) {
 	n := b.Names[name]
 	if news = n != nil && n.Unasked(now); news {
@@ -172,7 +175,7 @@ func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
 	return due, next
 }
 
-// Found records a DNS answer. It reports whether anything changed that other hosts must learn.
+// Found records a DNS answer. It reports whether anything changed that must be sent to the other nodes.
 func (b *Cache) Found(name string, answer Answer, now time.Time) (changed bool) {
 	addrs, ttl := answer.Addrs, answer.TTL
 	n := b.Names[name]
@@ -254,8 +257,8 @@ func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	return changed
 }
 
-// Forget drops the addresses that were not seen for a day, and the names under wildcards that no pod asked for in that
-// time. A gateway sets admits, and keeps both longer than the nodes do.
+// Forget drops the addresses that were not seen for a day, and the wildcard matches that no pod queried in that time. admits
+// is true on a gateway, which keeps both for gatewayGrace longer than the nodes do.
 func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 	kept := keptFor
 	if admits {
@@ -275,8 +278,8 @@ func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 	return changed
 }
 
-// Follow merges the holder's cache into b, and reports whether any name changed. An address that the holder
-// lacks stays for a day, because an earlier holder may have given it to pods.
+// Follow merges the holder's cache, told, into b, and reports whether any entry changed. An address that the holder lacks
+// stays for a day, because an earlier holder may have given it to pods.
 func (b *Cache) Follow(told Cache, now time.Time) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
@@ -334,7 +337,7 @@ func (b Cache) Clone() Cache {
 	return c
 }
 
-// Sanitize removes entries that no gateway would write. It is for a cache that comes from a file or from another host.
+// Sanitize removes entries that no gateway would write. It is for a cache that comes from a file or from another machine.
 func (b *Cache) Sanitize() {
 	for name, n := range b.Names {
 		if n == nil {
@@ -346,7 +349,7 @@ func (b *Cache) Sanitize() {
 	}
 }
 
-// Shift moves the cache's times from another host's clock to this one's.
+// Shift adds an offset to all times in the cache, to convert them from another machine's clock to this one's.
 func (b *Cache) Shift(by time.Duration) {
 	move := func(t *time.Time) {
 		if !t.IsZero() {

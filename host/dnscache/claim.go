@@ -46,7 +46,8 @@ type LookupError string
 
 func (e LookupError) Error() string { return string(e) }
 
-// hasNoAddress marks a LookupError in a record's Trouble. Stored lists of names have these words.
+// hasNoAddress is the text by which Err recognises a LookupError in Name.Trouble. Saved caches contain it, so it must not
+// change.
 const hasNoAddress = " has no address for "
 
 // NoAddress returns the error for a server's NXDOMAIN or empty answer.
@@ -66,13 +67,13 @@ func (n *Name) Err() error {
 	return errors.New(n.Trouble)
 }
 
-// Claim is what a DNS response for a pod says about a name. A pod can choose its DNS server, so a claim adds nothing to
-// a cache. It only makes the holder look the name up.
+// Claim is the unverified content of a DNS response on its way to a pod. A pod can choose its DNS server, so a claim adds
+// nothing to a cache. It only makes the holder resolve the hostname itself.
 type Claim struct {
 	Name    string
 	Addrs   []netip.Addr // of one family
 	Targets []string     // of the CNAME records that follow the name
-	// Via is the target of Name that the response is about, if it does not have Name itself.
+	// Via is set if the pod queried a CNAME target of Name instead of Name itself. It is that target.
 	Via string
 }
 
@@ -84,7 +85,7 @@ func (c Claim) Family() Family {
 	return FamilyOf(c.Addrs[0])
 }
 
-// Confirms reports whether the name's record has all that is claimed. n may be nil.
+// Confirms reports whether the cache entry has all addresses and CNAME targets of the claim. n may be nil.
 func (n *Name) Confirms(c Claim, now time.Time) bool {
 	return n != nil && len(n.Addresses) > 0 && n.HasTargets(c.Targets) &&
 		!slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.Offers(a, now) })
@@ -125,16 +126,16 @@ func (n *Name) Current(f Family) []netip.Addr {
 	return slices.DeleteFunc(current, func(a netip.Addr) bool { return !f.Has(a) })
 }
 
-// NeedsLookup reports whether the holder should look a name up for a claim. It should not while the name rests, if it
-// has other addresses to offer.
+// NeedsLookup reports whether the holder should resolve a hostname to verify a claim. It should not if the cache confirms the
+// claim already, or during the backoff that LookedUp sets, provided the hostname has other addresses to offer.
 func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
 	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.restsUntil[f]))
 }
 
-// LookedUp records that the lookup for a claim is over. If it has not confirmed the claim, the name rests. It rests
-// longer if DNS answered: the name then probably has other addresses in every answer, and each lookup would make a pod
-// wait for a change on every node.
+// LookedUp records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims back
+// off. The backoff is longer if DNS answered: the hostname then probably has other addresses in every answer, and each lookup
+// would make a pod wait for a change on every node.
 func (b *Cache) LookedUp(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.restsUntil[c.Family()] = now.Add(shortestRefresh); answered {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Entry is a name with its host and VIP, as the status shows it.
+// Entry is a cache entry with its hostname and VIP, as the status shows it.
 type Entry struct {
 	Host string     `json:"host"`
 	VIP  netip.Addr `json:"vip"` // of the routes that have it
@@ -45,8 +45,8 @@ func (n Name) Split() (current, before []netip.Addr) {
 	return current, before
 }
 
-// Problems returns a problem for each host of a route that does not resolve or has too many addresses or names. Names
-// that only a wildcard matches are left out: they may come and go.
+// Problems returns a problem for each hostname of a route that does not resolve or has too many addresses, and for each
+// wildcard with too many matches. Hostnames that only a wildcard matches are left out: they may come and go.
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, r := range routes {
 		for _, host := range r.Hosts {

@@ -12,9 +12,9 @@ import (
 // MostEvicted limits a node's evicted addresses. Beyond it those that would expire first are dropped.
 const MostEvicted = 10_000
 
-// Evicted has the addresses that left a node's caches early, to keep them within MostAddresses and MostOfWildcard. Pods may
-// have cached them, and no gateway admits them. The node therefore rejects connections to them, so that the client resolves
-// the name again. An Evicted is never changed.
+// Evicted lists the addresses that were dropped from a node's caches early, because of MostAddresses or MostOfWildcard. Pods
+// may have cached them, and no gateway allows them. The node therefore rejects connections to them, so that the client
+// resolves the hostname again. An Evicted is immutable.
 type Evicted []Eviction
 
 // Eviction is one address of a name, with the time until which it would have been steered.
@@ -24,7 +24,8 @@ type Eviction struct {
 	Until time.Time  `json:"until"`
 }
 
-// Next returns the evicted addresses after the caches have changed from before to after. hosts are those of all routes.
+// Next returns the evicted addresses after the caches have changed from before to after. hosts are the hostnames and
+// wildcards of all routes.
 func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now time.Time) Evicted {
 	var fresh Evicted
 	for vip, cache := range before {

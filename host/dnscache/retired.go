@@ -15,19 +15,19 @@ const (
 	mostRetired = 10_000
 )
 
-// Retired has the names that no route has any more. Their addresses are not steered. If a route returns, as after
-// kubectl replace --force, its pods still use addresses that no lookup of the holder would find again: those under a
-// wildcard, and those that a CDN gave out earlier. A Retired is never changed.
+// Retired keeps the cache entries of hostnames that no route has any more. Their addresses are not steered. If a route
+// returns, as after kubectl replace --force, its pods still use addresses that no lookup by the holder would find again:
+// those of wildcard matches, and those that a CDN gave out earlier. A Retired is immutable.
 type Retired map[string]RetiredName
 
-// RetiredName is a name's record from when its last route went.
+// RetiredName is a hostname's cache entry at the time when its last route was removed.
 type RetiredName struct {
 	Name Name      `json:"name"`
 	At   time.Time `json:"at"`
 }
 
-// Next returns the retired names after the caches have changed from before to after. A gateway sets admits, and keeps
-// the names longer than the nodes do.
+// Next returns the retired hostnames after the caches have changed from before to after. admits is true on a gateway, which
+// keeps them longer than the nodes do.
 func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, admits bool) Retired {
 	next := Retired{}
 	for name, old := range r {
@@ -67,7 +67,7 @@ func (n RetiredName) expired(now time.Time, admits bool) bool {
 	return now.Sub(n.At) > kept
 }
 
-// Recall adds the retired names to the cache. Want then removes those that match no host.
+// Recall puts the retired entries back into the cache. Want then removes those that no route's hostname or wildcard matches.
 func (b *Cache) Recall(r Retired, now time.Time, admits bool) {
 	recalled := Cache{Names: map[string]*Name{}}
 	for name, old := range r {

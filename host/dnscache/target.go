@@ -9,8 +9,8 @@ import (
 // mostTargets limits the CNAME targets of one name. Beyond it the oldest are dropped.
 const mostTargets = 64
 
-// Target is a name that a host's CNAME chain has, or had within the last day. A caching resolver in a pod asks for the
-// target alone, for as long as it caches the CNAME record.
+// Target is a name that is in a hostname's CNAME chain, or was within the last day. A caching resolver in a pod queries only
+// the target, for as long as it caches the CNAME record.
 type Target struct {
 	Name string `json:"name"`
 	// Last is when DNS last returned the target. It is zero while DNS returns it.

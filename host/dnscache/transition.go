@@ -14,21 +14,21 @@ import (
 // default, and the time for which a JVM caches.
 const cachedFor = 30 * time.Second
 
-// Transitions keep the destinations that an edit of a route has replaced by hosts. Pods still connect to addresses
-// that they resolved before the edit, and those would leave with the node's IP until the hosts are known to have them.
-// The key is the route's name.
+// Transitions temporarily keep the destinations that an edit of a route has replaced by hostnames. Pods still connect to
+// addresses that they resolved before the edit. Those connections would use the node's IP until the hostnames are known to
+// have these addresses. The key is the route's name.
 type Transitions map[string]Transition
 
-// Transition is one route's change to new hosts.
+// Transition is one route's change from the Replaced destinations to the new hostnames in Hosts.
 type Transition struct {
 	Replaced []cluster.Destination `json:"replaced"`
 	Hosts    []string              `json:"hosts"`
-	// Until is when the replaced destinations go. It is zero until all hosts have been resolved.
+	// Until is when the replaced destinations are removed. It is zero until all new hostnames have been resolved.
 	Until time.Time `json:"until,omitzero"`
 }
 
-// Next returns the transitions after the routes have changed from before to now. A transition begins with an edit that
-// removes a destination and adds a host, and ends cachedFor after its last host was resolved.
+// Next returns the transitions after the routes have changed from before to routes. A transition begins with an edit that
+// removes a destination and adds a hostname. It ends cachedFor after its last hostname was resolved.
 func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r cluster.Route, host string) bool, now time.Time) Transitions {
 	earlier := make(map[string][]cluster.Destination, len(before))
 	for _, r := range before {
@@ -104,7 +104,7 @@ func missing(all, from []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(from, s) })
 }
 
-// removed returns the destinations whose CIDR or host is not among those of now.
+// removed returns the destinations of before whose CIDR or hostname is not in now.
 func removed(before, now []cluster.Destination) []cluster.Destination {
 	return slices.DeleteFunc(slices.Clone(before), func(d cluster.Destination) bool {
 		return slices.ContainsFunc(now, func(e cluster.Destination) bool { return e.CIDR == d.CIDR && e.Host == d.Host })

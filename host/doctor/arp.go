@@ -25,6 +25,7 @@ func isARP(p cluster.Problem) bool {
 	return p.Object.Kind == cluster.KindSysctl && strings.HasSuffix(p.Object.Name, arpIgnore)
 }
 
+// arpCure is the advice for a wrong arp_ignore.
 const arpCure = "set arp_ignore to 0, or to 1 as kube-proxy's strict ARP does, both for the interface and in net.ipv4.conf.all"
 
 // Mute returns the message for a value of arp_ignore that keeps a gateway from answering for the VIP.

@@ -46,6 +46,7 @@ var Checks = []Check{
 	{Name: "api-load", All: apiLoad},
 }
 
+// finding returns a list of one Finding. found says what is wrong, and cure how to fix it.
 func finding(s Severity, object cluster.Object, found, cure string) []Finding {
 	return []Finding{{Severity: s, Object: object, Found: found, Cure: cure}}
 }
@@ -71,7 +72,8 @@ func live(h Host) []Finding {
 	return finding(Warning, cluster.Object{Name: h.Program}, "uses its saved cluster state, because --source is unavailable", "check the API server or the --source directory")
 }
 
-// ownProblems turns the problems that the program reports itself into findings. Their messages already name the cure.
+// ownProblems turns the problems that the agent or gateway reports itself into findings. Their messages already include the
+// fix.
 func ownProblems(h Host) []Finding {
 	var out []Finding
 	obstacles := Obstacles(h)
@@ -90,8 +92,8 @@ func ownProblems(h Host) []Finding {
 	return out
 }
 
-// onlyWarnings can occur on a healthy system. A limit drops by intention, and a node that filters pings can seem to lack
-// a feature.
+// onlyWarnings are the reasons that can occur on a healthy system. A rate limit drops on purpose, and a node that filters
+// pings can seem to lack a feature.
 var onlyWarnings = []cluster.Reason{cluster.OverLimit, cluster.Outdated, cluster.Unreached}
 
 // severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide one. The
@@ -108,7 +110,7 @@ func holders(hosts []Host) []Finding {
 	type tally struct {
 		held             []string
 		voters, replicas int
-		barred           []string // "node: reason" for each gateway that does not stand for the VIP
+		barred           []string // "node: reason" for each gateway that is not eligible for the VIP
 		elsewhere        bool     // the named holder was not asked, or did not answer
 		nodes            string   // as an excluded gateway describes them
 		own              bool     // a gateway has answered that node= does not exclude
@@ -290,8 +292,8 @@ func unanswered(p Path) []Finding {
 			"the network must allow the tunnel's UDP port (4793 by default) in both directions, because a firewall does not see the way back as a reply")
 }
 
-// Narrow returns a finding and its cure if small packets pass but those of the tunnel's size do not. It returns empty
-// strings if the tunnel's size passes, or if no size is known to pass.
+// Narrow returns a description and a fix if the path MTU is too small: small packets pass, but those of the tunnel's size do
+// not. It returns empty strings if the tunnel's size passes, or if no size is known to pass.
 func (p Path) Narrow() (found, cure string) {
 	if p.Error != "" || p.Largest == 0 || p.Largest >= p.Size {
 		return "", ""
@@ -303,7 +305,7 @@ func (p Path) Narrow() (found, cure string) {
 // IPVS is the interface that has the addresses of Services in kube-proxy's mode ipvs.
 const IPVS = "kube-ipvs0"
 
-// PastIPVS is the cure for kube-proxy's mode ipvs, which translates a Service's address only after our rules have run.
+// PastIPVS is the advice for kube-proxy's mode ipvs, which DNATs a Service's address only after Sallyport's rules have run.
 const PastIPVS = "let pods connect to the partner's own address, or run kube-proxy in nftables or iptables mode"
 
 func byIPVS() []Finding {
@@ -343,7 +345,7 @@ func firewall(h Host) []Finding {
 	return because(cluster.Misconfigured, out)
 }
 
-// String returns what the firewall dropped, and the cure.
+// String returns what the firewall dropped, and how to fix that.
 func (d Dropped) String() string {
 	found, cure := d.describe()
 	return found + ": " + cure

@@ -1,6 +1,6 @@
-// Package doctor judges the facts that agents and gateways collect on their hosts. It finds the settings, other
-// programs and limits that keep, or may keep, Sallyport from working, and gives a fix for each. The checks are a list
-// of small functions of those facts. The package is pure.
+// Package doctor evaluates the facts that agents and gateways collect on their hosts. It finds the settings, other software
+// and limits that keep, or may keep, Sallyport from working, and gives a fix for each. The checks are a list of small
+// functions of those facts. The package does no I/O.
 //
 // The command status begins with the findings of these checks, so that status and doctor cannot disagree.
 //

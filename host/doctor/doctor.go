@@ -26,12 +26,12 @@ type Finding struct {
 	Severity Severity       `json:"severity"`
 	Where    string         `json:"where,omitempty"` // node, "" for all
 	Object   cluster.Object `json:"object,omitzero"`
-	Found    string         `json:"found"`
-	Cure     string         `json:"cure,omitempty"`
+	Found    string         `json:"found"`            // what is wrong
+	Cure     string         `json:"cure,omitempty"`   // how to fix it
 	Reason   cluster.Reason `json:"reason,omitempty"` // if a status has the finding as a problem or a note
 }
 
-// Host is what one program reports about its host.
+// Host is what one agent or gateway reports about the machine that it runs on.
 type Host struct {
 	Program   string            `json:"program"`
 	Name      string            `json:"name,omitempty"` // a gateway's
@@ -85,7 +85,7 @@ type Kernel struct {
 	Unanswered []Portless `json:"unanswered,omitempty"`
 	// Neighbours has a gateway's neighbour tables.
 	Neighbours []Neighbours `json:"neighbours,omitempty"`
-	// Earlier lists other programs' chains that translate sources before ours do.
+	// Earlier lists other software's chains that can SNAT a connection before Sallyport's chain does.
 	Earlier []string `json:"earlier,omitempty"`
 	// MergesUDP has, for a gateway's interfaces, the features by which GRO merges forwarded UDP.
 	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
@@ -112,7 +112,7 @@ type Dropped struct {
 	Tunnelled bool `json:"tunnelled,omitempty"`
 	// MayBePolicy is true if a NetworkPolicy that denies a pod on purpose would cause the same drops.
 	MayBePolicy bool `json:"mayBePolicy,omitempty"`
-	// Questions is true for pods' DNS queries for partners' names, which the node's agent answers.
+	// Questions is true for pods' DNS queries for FQDN destinations, which the node's agent answers.
 	Questions bool     `json:"questions,omitempty"`
 	Device    string   `json:"device"`
 	Port      uint16   `json:"port"`
@@ -134,7 +134,7 @@ type Path struct {
 	Unanswered int `json:"unanswered,omitempty"`
 }
 
-// Silent is a program that did not answer.
+// Silent is an agent or gateway that did not respond.
 type Silent struct {
 	Program string `json:"program"`
 	Where   string `json:"where"`

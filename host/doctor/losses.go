@@ -19,6 +19,7 @@ func mergedUDP(h Host) (out []Finding) {
 	return out
 }
 
+// podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP.
 func podTunnels(hosts []Host) (out []Finding) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {

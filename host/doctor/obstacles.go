@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Obstacles returns the findings that keep packets from arriving on a host as problems of the program there, so that
-// its status says the same as the doctor.
+// Obstacles runs the checks for settings that break traffic on a host, and returns their findings as problems. The status of
+// the host's agent or gateway then says the same as doctor.
 func Obstacles(h Host) []cluster.Problem {
 	var problems []cluster.Problem
 	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
@@ -24,7 +24,7 @@ func Obstacles(h Host) []cluster.Problem {
 	return problems
 }
 
-// Narrows returns an agent's problem for each path that passes small packets but none of the tunnel's size.
+// Narrows returns a problem for each path whose MTU is too small for the tunnel.
 func Narrows(paths []Path) (problems []cluster.Problem) {
 	for _, p := range paths {
 		if found, cure := p.Narrow(); found != "" {
@@ -69,7 +69,7 @@ func fwmarkReflect(h Host) []Finding {
 	return because(cluster.Misconfigured, out)
 }
 
-// masquerade finds other programs' chains that translate sources before ours do.
+// masquerade finds other software's chains that SNAT before Sallyport's chain does.
 func masquerade(h Host) []Finding {
 	var out []Finding
 	for _, chain := range h.Kernel.Earlier {

@@ -47,7 +47,7 @@ func neighbours(h Host) (out []Finding) {
 
 var wholeCluster = cluster.Object{Name: "cluster"}
 
-// size compares with the table in docs/reference/sizing.md.
+// size warns if the cluster exceeds the supported sizes of docs/reference/sizing.md.
 func size(hosts []Host) (out []Finding) {
 	check := func(what string, supported int, of func(Size) int) {
 		most := 0
@@ -73,7 +73,8 @@ const (
 	nodeReportSeconds = 300
 )
 
-// apiLoad takes one agent for all, because doctor may have asked only a few.
+// apiLoad warns if agents watch all Nodes of a large cluster. One such agent is enough, because doctor may have queried only
+// a few.
 func apiLoad(hosts []Host) []Finding {
 	for _, h := range hosts {
 		if n := h.Size.Nodes; h.Size.WatchesAllNodes && n > manyNodes {

@@ -20,7 +20,8 @@ func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, let f
 	return table.Loosen(original, zone)
 }
 
-// Correct applies a report of the BPF programs to the connection's conntrack entry.
+// Correct updates the conntrack entry of a connection that the BPF programs report as out of date. After an RST it lets the
+// entry expire. Otherwise it makes conntrack accept an RST with any sequence number.
 func Correct(s tcx.Stale, zone uint16) error {
 	tuple := conntrack.Tuple{Src: s.Src.Addr(), SrcPort: s.Src.Port(), Dst: s.Dst.Addr(), DstPort: s.Dst.Port(), Protocol: unix.IPPROTO_TCP}
 	if s.Reset {

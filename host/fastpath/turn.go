@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/host/fastpath/tcx"
 )
 
-// Turn keeps the traffic between a gateway and the pods of its own node off lo, if the kernel supports that. A failure
-// is only logged: the packets still arrive, more slowly.
+// Turn keeps a tcx.Turn attached, if the kernel supports that. That BPF program lets the tunnel traffic between a gateway and
+// the pods of its own node bypass lo. A failure is only logged: the packets still arrive, more slowly.
 type Turn struct {
 	device string
 	mask   uint32

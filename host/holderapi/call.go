@@ -13,21 +13,24 @@ import (
 	"time"
 )
 
-// A call is a request and an answer in JSON. Both ends ignore unknown fields, so a later release can add facts.
+// This file has the helpers for calls whose request and response are JSON. Both ends ignore unknown fields, so a later
+// release can add fields.
 
 // maxBodyBytes limits the request of a call.
 const maxBodyBytes = 32 << 10
 
-// Nodes answers the agents' calls. from is the caller's address, and each method rejects one that is no node's.
+// Nodes is the gateway's implementation of the agents' calls. from is the caller's address. Each method rejects an address
+// that does not belong to a node.
 type Nodes interface {
+	// Greeted handles an agent's periodic Hello.
 	Greeted(from netip.Addr, hello Hello) (Welcome, error)
 	// Connections returns the open connections of the node's pods through the VIPs that are held here.
 	Connections(from netip.Addr) ([]Connection, error)
-	// Lacking returns those of the connections of the node's pods that have no entry here.
+	// Lacking returns those of the listed connections that have no conntrack entry on this gateway.
 	Lacking(from netip.Addr, open []Connection) ([]Connection, error)
-	// Forget deletes connections of the node's pods.
+	// Forget deletes the conntrack entries of the listed connections of the node's pods.
 	Forget(from netip.Addr, lost []Connection) error
-	// SendTicket pings the node from a VIP's tunnel end.
+	// SendTicket sends the node a ping that carries the ticket (see ticket.go), from the VIP's tunnel endpoint inside.
 	SendTicket(inside, node netip.Addr, ticket []byte) error
 }
 
@@ -57,7 +60,7 @@ func (c *Client) call(ctx context.Context, method, path string, question, result
 	return json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(result)
 }
 
-// readBody reports whether it has decoded the request. If not, it has answered with the reason.
+// readBody decodes the JSON request, and reports whether that worked. If not, it has sent an error response.
 func readBody(w http.ResponseWriter, r *http.Request, into any) bool {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout))
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes)).Decode(into)
@@ -70,6 +73,7 @@ func readBody(w http.ResponseWriter, r *http.Request, into any) bool {
 	return err == nil
 }
 
+// answer responds with result as JSON, or with status 409 if err is not nil.
 func answer(w http.ResponseWriter, result any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)

@@ -14,21 +14,22 @@ import (
 // changesHeader says that the client still has the cache of its If-None-Match, and accepts the changes since then.
 const changesHeader = "Sallyport-Changes"
 
-// editions encodes each name once for each of its changes, however many nodes follow the cache.
+// editions caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
 type editions struct {
 	mu    sync.Mutex
 	byVIP map[netip.Addr]*edition
 }
 
-// edition is a VIP's cache, and how it came about from the version first on. Versions count up from the start time of their
-// process in nanoseconds, so another holder's version does not lie between first and last.
+// edition is one VIP's encoded DNS cache. It can produce the changes since any version from first to last. Versions count up
+// from the start time of their process in nanoseconds, so another holder's version does not lie between first and last.
 type edition struct {
 	first, last uint64
 	records     map[string]record
-	whole       []byte            // the members of all names; nil until a client needs them
+	whole       []byte            // all hostnames as JSON object members; nil until a client needs them
 	changes     map[uint64][]byte // the members that have changed since a version
 }
 
+// record is one hostname of an edition, with its encoding and the version in which it last changed.
 type record struct {
 	name    *dnscache.Name // nil: removed
 	member  []byte         // of a JSON object
@@ -42,8 +43,8 @@ const (
 	mostCached = 16
 )
 
-// encode returns the parts of a JSON list for a client that has the version known, or 0. It also returns the list's version,
-// which may be newer than the cache's.
+// encode returns the response body (a JSON list), in parts to be written in order. known is the version that the client has,
+// or 0. encode also returns the body's version, which may be newer than the cache's.
 func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known uint64) ([][]byte, uint64) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -69,6 +70,7 @@ func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known
 	return [][]byte{head, e.whole, []byte("}}\n")}, e.last
 }
 
+// follow updates the edition to a newer version of the cache.
 func (e *edition) follow(cache dnscache.Cache, version uint64) {
 	set := func(name string, n *dnscache.Name) {
 		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // the store has saved the same

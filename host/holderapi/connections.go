@@ -10,7 +10,7 @@ import (
 const (
 	connectionsPath = "/agent/connections"
 	lackingPath     = connectionsPath + "/lacking"
-	// atOnce IPv6 connections fit into maxBodyBytes.
+	// atOnce is the number of connections per request. That many IPv6 connections fit into maxBodyBytes.
 	atOnce = 200
 )
 
@@ -33,7 +33,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 	return list.Connections, err
 }
 
-// Forget makes the holder delete connections that this node has lost.
+// Forget makes the holder delete its conntrack entries for connections that this node no longer has.
 func (c *Client) Forget(ctx context.Context, lost []Connection) error {
 	for some := range slices.Chunk(lost, atOnce) {
 		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{some}, &struct{}{}); err != nil {
@@ -43,7 +43,7 @@ func (c *Client) Forget(ctx context.Context, lost []Connection) error {
 	return nil
 }
 
-// Lacking returns those of the connections for which the holder has no entry.
+// Lacking returns those of the connections for which the holder has no conntrack entry.
 func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Connection, err error) {
 	for some := range slices.Chunk(open, atOnce) {
 		var list connectionList

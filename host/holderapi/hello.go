@@ -16,7 +16,8 @@ const (
 	helloAtLeastEvery = time.Minute
 )
 
-// Hello tells a holder what the agent's rules have. The request's source address says which node that is.
+// Hello is an agent's periodic message to a holder. It lists the VIPs, and their blocks of egress IPs, that the agent has
+// rules for. The request's source address identifies the node.
 type Hello struct {
 	VIPs   []netip.Addr   `json:"vips"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`

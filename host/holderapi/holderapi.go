@@ -1,6 +1,7 @@
-// Package holderapi is the HTTP API of a VIP's holder, with its server and its client. It serves the addresses of FQDN
-// destinations to standbys and agents, and receives the agents' hellos and reports. It listens at the VIP itself,
-// because a host that cannot reach the VIP has no use for the API.
+// Package holderapi is the HTTP API of the gateway that holds a VIP, with its server and its client. Agents and standby
+// gateways long-poll it for the holder's DNS cache: the addresses of the routes' FQDN destinations. Agents also use it to
+// report their state, their problems and new pods. It listens at the VIP itself, because a machine that cannot reach the VIP
+// has no use for the API.
 package holderapi
 
 import (
@@ -27,57 +28,59 @@ const (
 	path = "/names"
 	// pollTimeout is how long a request waits for a change.
 	pollTimeout = 10 * time.Second
-	// Silence is the longest gap between two requests of an agent that still follows the names.
+	// Silence is the longest gap between two polls of an agent that still counts as polling.
 	Silence = 3 * pollTimeout
-	// mostWaiting requests may wait at a time, and mostOfOneHost from any one host: its agent, its gateway, and
-	// the agent's claims.
+	// mostWaiting limits the concurrent requests in total, and mostOfOneHost those from one source address. One machine sends
+	// the polls of its agent and its gateway, and the agent's Confirm calls.
 	mostWaiting, mostOfOneHost = 8192, 512
-	// readTimeout is how long a client may take to read an answer.
+	// readTimeout is how long a client may take to send a request or to read a response.
 	readTimeout = 30 * time.Second
-	// mostBytes limits an answer. It has room for a thousand names with a thousand addresses each.
+	// mostBytes limits a response. It has room for a thousand hostnames with a thousand addresses each.
 	mostBytes = 128 << 20
-	// maxHeaderBytes limits a request, which has a claim or a report.
+	// maxHeaderBytes limits a request's URL and headers, which carry the arguments of Confirm and an agent's problems.
 	maxHeaderBytes = 32 << 10
 )
 
-// list is the body of an answer.
+// list is the response to a poll: the holder's DNS cache.
 type list struct {
 	Now time.Time `json:"now"` // by the holder's clock, like the cache's times
-	// Partial means that the cache has only the names that changed. A removed name is null.
+	// Partial means that the cache has only the hostnames that changed. A removed hostname is null.
 	Partial bool `json:"partial"`
 	dnscache.Cache
 }
 
-// Server serves the names whose addresses are in the kernel.
+// Server is the holder's side of the API. The gateway supplies its data through the function fields.
 type Server struct {
-	// InForce returns the VIP's cache, its version, and a channel that is closed when the version changes.
+	// InForce returns the VIP's DNS cache as it is applied in nftables, its version, and a channel that is closed when the
+	// version changes.
 	InForce func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
-	// Confirm looks a name up for a claim, and returns the name's record once that is in effect. It returns an error if
-	// no route of the VIP has the name.
+	// Confirm verifies a claim, which is a DNS answer that a node has seen, by resolving the hostname itself. It returns the
+	// hostname's cache entry once that is applied. It returns an error if no route of the VIP has the hostname.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
-	// Heard is called each time an agent asks for the cache. It may be nil.
+	// Heard receives an agent's problems, each time the agent polls or reports them. It may be nil.
 	Heard func(vip, agent netip.Addr, report Report)
-	// HasNames reports whether this endpoint serves a VIP's cache now. It may be nil, which means always.
+	// HasNames reports whether this server currently serves the VIP's DNS cache. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
 	// Relay returns a new client for the holder that has a VIP's cache, if the node cannot reach that holder itself.
 	// Otherwise it returns nil. It may be nil.
 	Relay func(vip, node netip.Addr) *Client
-	// Unreached reports whether a node lacks this endpoint's address family. It may be nil.
+	// Unreached reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
 	Unreached func(node netip.Addr) bool
 	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
 	Standbys func() []string
-	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
+	// Arrived handles a node's report of a new pod, and returns once the gateway allows the pod's traffic. from is the node's
+	// address.
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
-	Nodes   Nodes
+	Nodes   Nodes // handles the agents' hellos and their calls about connections
 	Log     *slog.Logger
 
-	waiting  *semaphore.Semaphore
-	editions editions
-	copies   sync.Map // by VIP
+	waiting  *semaphore.Semaphore // limits concurrent requests
+	editions editions             // the encoded DNS caches
+	copies   sync.Map             // by VIP: a *copies, the cache versions that the standbys have
 }
 
-// Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
-// has that address.
+// Run serves the API for a VIP until the context ends. It listens on at, an address that moves with the VIP, even before this
+// machine has that address.
 func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) error {
 	listener, err := freebind.Listen(ctx, at)
 	if err != nil {
@@ -113,7 +116,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	return nil
 }
 
-// limited bounds the requests that wait at a time.
+// limited wraps a handler so that it responds with 503 beyond mostWaiting or mostOfOneHost concurrent requests.
 func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _ := netip.ParseAddrPort(r.RemoteAddr)
@@ -128,6 +131,8 @@ func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from
 	}
 }
 
+// serve handles a GET of a VIP's DNS cache. It waits up to pollTimeout for a version other than the client's ETag. A request
+// with the parameter "name" is a Confirm call instead.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
 	if s.refuses(w, vip) {
 		return
@@ -172,7 +177,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
-		if s.refuses(w, vip) { // a stand-in has stepped down
+		if s.refuses(w, vip) { // this gateway served the cache for a VIP without a holder, and no longer does
 			return
 		}
 	}
@@ -180,7 +185,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 
 func tagOf(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 16)) }
 
-// refuses answers with an error if this endpoint does not serve the VIP's cache.
+// refuses reports whether this server does not serve the VIP's cache. If so, it has sent an error response.
 func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
 	if s.HasNames == nil || s.HasNames(vip) {
 		return false
@@ -189,7 +194,7 @@ func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
 	return true
 }
 
-// confirm answers a claim with the name's record.
+// confirm handles Client.Confirm: it responds with the hostname's cache entry.
 func (s *Server) confirm(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
 	query := r.URL.Query()
 	claim := dnscache.Claim{Name: query.Get("name"), Targets: query["target"], Via: query.Get("via")}

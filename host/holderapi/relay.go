@@ -8,13 +8,14 @@ import (
 	"net/url"
 )
 
-// A node can lack the address family of the VIP whose holder resolves a route's names. Its agent then looks for a
-// stand-in, and the holder of the route's VIP of the other family relays its requests.
+// A node can lack the address family of the VIP whose holder resolves a route's hostnames. Its agent then asks the holder of
+// the route's VIP of the other family (see standin.go), which proxies the requests to the first holder.
 
-// nodeHeader has the address of the node for which a gateway asks.
+// nodeHeader carries the address of the node whose request a gateway proxies.
 const nodeHeader = "Sallyport-Node"
 
-// serveOrRelay answers a request for the names of another VIP than the endpoint's.
+// serveOrRelay handles a request for the DNS cache of a VIP other than the server's own. It proxies the request if
+// Server.Relay returns a client.
 func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 	vip, _ := netip.ParseAddr(r.PathValue("vip")) // HasNames refuses the zero Addr
 	var holder *Client
@@ -40,7 +41,8 @@ func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip
 	proxy.ServeHTTP(w, r)
 }
 
-// relayed takes a relayed request for the node's own. No client can speak for a node that could ask by itself.
+// relayed treats a proxied request as coming from the node in nodeHeader. It trusts the header only for a node that cannot
+// reach this server itself, so no client can impersonate any other node.
 func (s *Server) relayed(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if node, err := netip.ParseAddr(r.Header.Get(nodeHeader)); err == nil && s.Unreached != nil && s.Unreached(node) {

@@ -16,7 +16,7 @@ const (
 	maxReported = 4
 )
 
-// Report is what an agent tells the holder each time it asks for the names.
+// Report is what an agent sends to the holder with each poll of the DNS cache.
 type Report struct {
 	Problems []cluster.Problem
 }
@@ -36,7 +36,7 @@ func reportOf(r *http.Request) Report {
 	return Report{Problems: problems[:min(len(problems), maxReported)]}
 }
 
-// Tell reports an agent's problems with the VIP's routes, whether or not those have names.
+// Tell reports an agent's problems with the VIP's routes, whether or not those have FQDN destinations.
 func (c *Client) Tell(ctx context.Context, problems []cluster.Problem) error {
 	response, err := c.do(ctx, http.MethodPut, c.base+problemsPath, http.Header{reportHeader: {encodeReport(problems)}})
 	if err != nil {

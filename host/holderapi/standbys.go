@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Agents get a version of a cache only after the standbys have it. Otherwise a pod could be given an address that the next
-// holder refuses. A standby acknowledges a version by asking for the next one.
+// Agents get a version of the DNS cache only after the standby gateways have it. Otherwise a pod could be given an address
+// that the next holder would drop. A standby acknowledges a version by polling for the next one.
 
 const (
 	// standbyHeader has a standby's name in the election.
@@ -22,10 +22,10 @@ const (
 // copies tracks which version of one VIP's cache each standby has.
 type copies struct {
 	standbys func() []string
-	news     chan struct{}
+	news     chan struct{} // signalled when a standby acknowledges a version
 
-	turn     sync.Mutex // one agent's request waits for all
-	released uint64
+	turn     sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
+	released uint64     // the highest version that agents may get
 
 	mu     sync.Mutex
 	has    map[string]uint64

@@ -9,17 +9,19 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// The holder of a route's first VIP resolves the names for the whole pool. While that VIP has no holder, the holder of
-// another VIP of the pool stands in. The gateways decide which one, and only that one answers for the first VIP.
+// The holder of a route's first VIP resolves the hostnames for all of the route's VIPs (its pool). While that VIP has no
+// holder, the holder of another VIP of the pool does so: the stand-in. The gateways decide which one, and only that one
+// serves the first VIP's DNS cache.
 
 const (
-	// failuresOfAMove is how many requests may fail because the VIP is moving.
+	// failuresOfAMove is how many polls in a row may fail, as they do while the VIP moves, before the client looks for a
+	// stand-in.
 	failuresOfAMove = 2
 	// standInTimeout limits the search for a stand-in, during which the VIP's own holder is not asked.
 	standInTimeout = 2 * time.Second
 )
 
-// For makes the client ask for the names of another VIP than the one that it connects to.
+// For makes the client poll the DNS cache of vip, instead of that of the VIP that it connects to.
 func (c *Client) For(vip netip.Addr) *Client {
 	c.path = path + "/" + vip.String()
 	return c

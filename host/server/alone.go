@@ -21,6 +21,6 @@ func serveAlone(p aloneProgram) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(answer) // the client went away
+		_ = json.NewEncoder(w).Encode(answer) // fails only if the client went away
 	}
 }

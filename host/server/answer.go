@@ -67,6 +67,6 @@ func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerF
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
-		_, _ = w.Write(made.(*answer).body)                                              // the client went away
+		_, _ = w.Write(made.(*answer).body)                                              // fails only if the client went away
 	}
 }

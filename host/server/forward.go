@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// The API server cannot forward a port to an outside gateway. The tools ask an agent instead, which forwards the request
-// with its own token.
+// The API server cannot forward a port to a gateway outside the cluster. The CLI sends its request to an agent instead, which
+// forwards it with its own token.
 
 // forwardingProgram knows the HTTP addresses of the outside gateways.
 type forwardingProgram interface {

@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// guard protects the endpoints that name pods, nodes and problems. It admits clients on this host, and remote clients
-// that present the token. Its value is the path of the token file, or "" if there is none.
+// guard protects the endpoints that reveal pods, nodes and problems. It allows clients on this host, and remote clients that
+// present the token. Its value is the path of the token file, or "" if there is none.
 type guard string
 
 // minTokenLength keeps a token from being guessed.
@@ -128,8 +128,8 @@ func localProgramOnly(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// refuseRebinding refuses a client on this host that uses a foreign host name. It admits remote clients, because the
-// endpoints behind it name no pod.
+// refuseRebinding rejects a local client whose Host header has a foreign hostname (DNS rebinding). It allows remote clients,
+// because the endpoints that it wraps reveal no pod names.
 func refuseRebinding(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if fromThisHost(r) && !byAddress(r.Host) {
@@ -160,7 +160,7 @@ func byAddress(hostPort string) bool {
 	return err == nil && strings.EqualFold(name, own)
 }
 
-// data serves only the requests that admit accepts.
+// data wraps an endpoint that has sensitive data, and serves only the requests that admit accepts.
 func (g guard) data(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch err := g.admit(r); {

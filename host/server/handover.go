@@ -38,7 +38,7 @@ func serveHandover(p handoverProgram) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(done) // the client went away
+		_ = json.NewEncoder(w).Encode(done) // fails only if the client went away
 	}
 }
 

@@ -49,6 +49,6 @@ func serveTrace(p Program) http.HandlerFunc {
 		}
 		vip, _ := netip.ParseAddr(query.Get("vip")) // if it is missing, the program's own view picks the VIP
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(p.Trace(r.Context(), q, vip)) // the client went away
+		_ = json.NewEncoder(w).Encode(p.Trace(r.Context(), q, vip)) // fails only if the client went away
 	}
 }

@@ -2,7 +2,7 @@ package status
 
 import "net/netip"
 
-// Alone is a gateway's answer to the request to run without a quorum.
+// Alone is a gateway's response to the request to run without a quorum.
 type Alone struct {
 	Gateway  string   `json:"gateway"`
 	Voters   []string `json:"voters"` // that it reaches, itself included
@@ -11,7 +11,7 @@ type Alone struct {
 	Alone bool `json:"alone"`
 }
 
-// Handover is the result of a requested hand-over.
+// Handover is the result of a requested handover.
 type Handover struct {
 	VIP  netip.Addr `json:"vip"`
 	From string     `json:"from"`

@@ -8,11 +8,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Cloud is what one gateway's mover knows about a VIP.
+// Cloud is the state of a cloud VIP according to one gateway's mover: the command that tells the cloud's API where to deliver
+// the VIP.
 type Cloud struct {
-	State  vip.CloudState `json:"state"`
-	Since  time.Time      `json:"since"`
-	Anchor netip.Addr     `json:"anchor,omitzero"`
+	State vip.CloudState `json:"state"`
+	Since time.Time      `json:"since"`
+	// Anchor is the private address of this host that the cloud maps the VIP to, if any.
+	Anchor netip.Addr `json:"anchor,omitzero"`
 	// Checked is when the cloud last answered a check.
 	Checked time.Time `json:"checked,omitzero"`
 	// Error is the output of the mover's last run, if that failed.

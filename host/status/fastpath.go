@@ -1,7 +1,7 @@
 package status
 
 // FastPath counts the traffic that has bypassed netfilter on this node since the program started. Neither the node's
-// connection tracking nor an agent's own counters see that traffic; a gateway adds it to its routes' counters.
+// conntrack nor an agent's own counters see that traffic; a gateway adds it to its routes' counters.
 type FastPath struct {
 	On         bool   `json:"on"`
 	Flows      int    `json:"flows"`      // connections on the fast path now
@@ -15,7 +15,7 @@ type FastPath struct {
 	Aside []Aside `json:"aside,omitempty"`
 }
 
-// Aside says where the fast path is not used, and why.
+// Aside names an interface, or a kind of traffic, that does not use the fast path, and the reason.
 type Aside struct {
 	Where string `json:"where"`
 	Why   string `json:"why"`

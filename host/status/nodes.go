@@ -16,7 +16,7 @@ type Nodes struct {
 	Preferred []string          `json:"preferred,omitempty"`
 }
 
-// String returns "" for nil.
+// String describes the VIP's placement, or returns "" for nil.
 func (n *Nodes) String() string {
 	if n == nil {
 		return ""

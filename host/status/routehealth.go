@@ -20,7 +20,7 @@ const (
 	PartnerFailing = "failing"
 )
 
-// FailingPartner is the cidr or host of a route's destination that has stopped answering an egress IP.
+// FailingPartner is a route's destination (a CIDR or a hostname) that has stopped answering connections from an egress IP.
 type FailingPartner struct {
 	Destination string     `json:"destination"`
 	Source      netip.Addr `json:"source"`

@@ -39,11 +39,11 @@ type Status struct {
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
-	// KeptOut counts an agent's drops for exclusive routes by namespace. It covers only the namespaces with the most
-	// pods on the node.
+	// KeptOut counts the packets that an agent dropped because of exclusive routes, by namespace. It covers only the
+	// namespaces with the most pods on the node.
 	KeptOut  map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems []cluster.Problem           `json:"problems"`
-	// Names are the partners' host names that routes use, with their addresses.
+	// Names are the hostnames of the routes' FQDN destinations, with their addresses.
 	Names []dnscache.Entry `json:"names,omitempty"`
 	// Notes are like Problems, but may be intended.
 	Notes []cluster.Problem `json:"notes,omitempty"`
@@ -52,7 +52,7 @@ type Status struct {
 	WrongSourceConnections uint64        `json:"wrongSourceConnections,omitempty"`
 	// SYNRetry of an agent; nil: it is off, or not possible.
 	SYNRetry *Retry `json:"synRetry,omitempty"`
-	// RequestRetry of an agent, likewise.
+	// RequestRetry of an agent; nil: it is off, or not possible.
 	RequestRetry *Retry `json:"requestRetry,omitempty"`
 	// FastPath of an agent or a gateway; nil: it is off.
 	FastPath *FastPath `json:"fastPath,omitempty"`
@@ -81,8 +81,8 @@ type Route struct {
 	// PodsByVIP counts the pods that use each VIP. It is set only if the route has a pool.
 	PodsByVIP map[netip.Addr]int `json:"podsByVIP,omitempty"`
 	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this replica
-	// Connections counts the route's connections in this kernel. Fullest is the one of their destinations that uses the
-	// most of the VIP's source ports, or nil. A gateway counts both every few seconds.
+	// Connections counts the route's conntrack entries on this gateway. Fullest is the destination that uses the most of the
+	// VIP's source ports, or nil. A gateway counts both periodically, as for VIP.Connections.
 	Connections int    `json:"connections"`
 	Fullest     *Ports `json:"fullest,omitempty"`
 	RouteHealth

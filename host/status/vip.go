@@ -8,14 +8,14 @@ import (
 // VIP is a VIP as one gateway replica sees it. An agent knows only the address.
 type VIP struct {
 	Addr      netip.Addr `json:"vip"`
-	Inside    netip.Addr `json:"inside,omitzero"`
+	Inside    netip.Addr `json:"inside,omitzero"` // the address that nodes tunnel to, if via= gives one
 	Interface string     `json:"interface,omitempty"`
 	Holder    string     `json:"holder"` // "" when none is known
 	Held      bool       `json:"held"`   // by this replica
 	// Since is when it became known that Holder holds the VIP, or that nobody does.
 	Since    time.Time `json:"since,omitzero"`
 	Term     uint64    `json:"term"`
-	Voters   []string  `json:"voters"` // heard within the last lease, this replica included
+	Voters   []string  `json:"voters"` // gateways heard from within the last lease, this one included
 	Replicas int       `json:"replicas"`
 	// LeaseSeconds is what is left of this replica's own lease.
 	LeaseSeconds float64 `json:"leaseSeconds"`
@@ -28,7 +28,7 @@ type VIP struct {
 	Failover *Failover `json:"failover,omitempty"`
 	// DuplicateOwners is how often another host was seen to claim the VIP.
 	DuplicateOwners uint64 `json:"duplicateOwners"`
-	// Barred says why this replica does not stand for the VIP, "" when it does.
+	// Barred says why this replica is not eligible to hold the VIP. It is "" if it is eligible.
 	Barred string `json:"barred,omitempty"`
 	// Nodes is nil unless the VIP has node= or prefer=. Excluded is true if node= bars this replica, which is no fault.
 	Nodes    *Nodes `json:"nodes,omitempty"`
@@ -41,7 +41,7 @@ type VIP struct {
 	Ports       []PortUse `json:"ports,omitempty"`
 	// Replication of the VIP's connections; nil: there is none.
 	Replication *Replication `json:"replication,omitempty"`
-	// Cloud is nil unless the VIP has a mover.
+	// Cloud is nil unless the VIP is moved through a cloud's API.
 	Cloud *Cloud `json:"cloud,omitempty"`
 	// Relay counts the detours of a routed VIP's packets; nil: it is not routed.
 	Relay *Relay `json:"relay,omitempty"`
@@ -49,7 +49,7 @@ type VIP struct {
 	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
 	Routes []string `json:"routes,omitempty"`
 	Free   bool     `json:"free,omitempty"`
-	// Block has the further egress IPs that the VIP carries. Routes name BlockUsed of them.
+	// Block is a CIDR of further egress IPs that move with the VIP. BlockUsed is how many of them routes use.
 	Block     netip.Prefix `json:"block,omitzero"`
 	BlockUsed int          `json:"blockUsed,omitempty"`
 

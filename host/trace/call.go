@@ -9,10 +9,10 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// CallSteps are the names of the steps of a call from outside, in their order.
+// CallSteps are the names of the steps for an inbound connection to a VIP (a "call"), in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
 
-// Caller parses the address that a call comes from.
+// Caller parses the source address of an inbound connection.
 func Caller(text string) (netip.Addr, error) {
 	from, err := netip.ParseAddr(text)
 	if err != nil || from.Zone() != "" {
@@ -21,7 +21,8 @@ func Caller(text string) (netip.Addr, error) {
 	return from.Unmap(), nil
 }
 
-// hairpin walks from a pod that calls a VIP to the pod that answers. Such a call does not pass the holder.
+// hairpin checks a pod's connection to a VIP, up to the Service's pod that serves it. The node DNATs such a connection
+// itself, so it does not pass the holder.
 func (w *walk) hairpin() {
 	a := w.Agent
 	said, known := w.knowsCallbacks()
@@ -37,7 +38,8 @@ func (w *walk) hairpin() {
 	w.readErrors(a.Common)
 }
 
-// knowsCallbacks returns the holder's answer about a call, or else any gateway's.
+// knowsCallbacks returns the holder's facts about an inbound connection, or else any gateway's. If there are none, it adds a
+// step that says so and returns false.
 func (w *walk) knowsCallbacks() (said Gateway, known bool) {
 	w.silentGateways()
 	if len(w.Gateways) == 0 {
@@ -54,7 +56,7 @@ func (w *walk) knowsCallbacks() (said Gateway, known bool) {
 	return said, true
 }
 
-// call walks from the caller to the pod that answers.
+// call checks an inbound connection, from the external client to the Service's pod that serves it.
 func (w *walk) call() {
 	to := w.Question.Packet
 	if said, known := w.knowsCallbacks(); !known || !w.serviceAnswers(said, w.Question.From) {
@@ -71,7 +73,8 @@ func (w *walk) call() {
 	w.readErrors(holder.Common)
 }
 
-// serviceAnswers reports whether a Service answers the caller, according to the gateway's view.
+// serviceAnswers checks that a route and a Service allow the client from, and that the Service has a ready pod, according to
+// the gateway's view. It reports whether all of that holds.
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	call, to := g.Call, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")

@@ -44,7 +44,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		w.lostInTunnel(h, unanswered)
 	}
 	w.where = h.Node
-	// A connection that the partner resets leaves no conntrack entry, so only the holder's verdict can show it.
+	// A connection that the partner resets leaves no conntrack entry, so only the holder's problems with the route can show
+	// it.
 	if len(h.RouteProblems) > 0 {
 		w.add(Note, firstFew(h.RouteProblems), "a route without problems", "follow the advice in the message; --probe opens a new connection")
 	}

@@ -11,10 +11,11 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Facts are the answers that a trace has collected.
+// Facts are the responses that a trace has collected from the API server, the agent and the gateways.
 type Facts struct {
 	Question Question
-	// Dialled is the Service address that the pod's node translates to the Question's packet; zero: none.
+	// Dialled is the Service address that the pod connected to, if its node DNATs that to the Question's destination.
+	// Otherwise it is zero.
 	Dialled cluster.Packet
 	// API is the pod as the API server has it; nil where there is none.
 	API *Pod
@@ -23,7 +24,8 @@ type Facts struct {
 	Gateways []Gateway
 	// Silent lists the programs that were asked and did not answer.
 	Silent []Silent
-	// Probe called the destination, and Echo the service at --echo-url. Each is nil unless the user asked for it.
+	// Probe is the result of a real connection to the destination, and Echo that of one to --echo-url. Each is nil unless the
+	// user asked for it.
 	Probe *Probe
 	Echo  *Echo
 }
@@ -43,13 +45,13 @@ type Annotation struct {
 	Given bool
 }
 
-// Silent is a program that did not answer.
+// Silent is an agent or gateway that did not respond.
 type Silent struct{ Program, Where, Why string }
 
-// Common is the part of the answer that agents and gateways share.
+// Common is the part of the response to GET /trace that agents and gateways share.
 type Common struct {
 	Node  string `json:"node"`
-	Live  bool   `json:"live"`  // its view is the source's own
+	Live  bool   `json:"live"`  // its view comes from the source, not from the saved file
 	Apply string `json:"apply"` // why the last view is not in the kernel, "" when it is
 	// View is what should happen to the packet according to the program's view.
 	View cluster.Explanation `json:"view"`
@@ -83,7 +85,7 @@ func (c *Common) Refuse(own []cluster.Problem) {
 	}
 }
 
-// Connection as connection tracking has it.
+// Connection as conntrack has it.
 type Connection struct {
 	From     netip.AddrPort `json:"from"`
 	As       netip.AddrPort `json:"as"` // after translation
@@ -98,7 +100,8 @@ type Agent struct {
 	Mark   uint32     `json:"mark"`
 	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
 	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
-	// Caught lists the devices at which BPF programs hand pods' packets to netfilter.
+	// Caught lists the devices at which Sallyport's BPF programs divert pods' packets to netfilter, which they would
+	// otherwise bypass.
 	Caught []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
@@ -118,14 +121,14 @@ type Gateway struct {
 	// VIPs are all that it is configured to hold.
 	VIPs   []netip.Addr   `json:"vips,omitempty"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
-	// Call is what should happen to a call from outside according to the gateway's view; nil: the question was not
-	// about a call, or the gateway has no view.
+	// Call is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
+	// traced, or if the gateway has no view.
 	Call   *cluster.Call `json:"call,omitempty"`
 	Held   bool          `json:"held"`
 	Holder string        `json:"holder"`
 	Voters []string      `json:"voters"`
 	Quorum int           `json:"quorum"`
-	Barred string        `json:"barred,omitempty"`
+	Barred string        `json:"barred,omitempty"` // why it is not eligible to hold the VIP
 	Inside netip.Addr    `json:"inside,omitzero"`
 	// Nodes describes the VIP's node= and prefer=. Excluded is true if node= bars this gateway.
 	Nodes    string `json:"nodes,omitempty"`

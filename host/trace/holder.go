@@ -89,7 +89,8 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	return h, true
 }
 
-// notAVIP adds the step for an address of a block that a caller or an agent takes for a VIP.
+// notAVIP adds the step for an address that a client or an agent uses as a VIP, but that is only in a VIP's block of egress
+// IPs.
 func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
 	vip := blocks.VIP(addr)
 	found := fmt.Sprintf("%s is in the block %s of VIP %s", addr, blocks[vip], vip)
@@ -131,7 +132,7 @@ func (w *walk) mtu() {
 	}
 }
 
-// whyNoHolder explains why the VIP has no holder, mainly from the answer of the gateway that hears the most voters.
+// whyNoHolder explains why the VIP has no holder, mainly from the response of the gateway that reaches the most voters.
 func (w *walk) whyNoHolder(known []Gateway) string {
 	best := slices.MaxFunc(known, func(a, b Gateway) int { return len(a.Voters) - len(b.Voters) })
 	for _, g := range known {
@@ -160,6 +161,8 @@ func (w *walk) impairments(h Gateway) {
 	}
 }
 
+// holder checks the packet's path through the holder h: admission, SNAT, the route to the partner, and the reply's route into
+// the tunnel.
 func (w *walk) holder(h Gateway, vip netip.Addr) {
 	a := w.Agent
 	w.at("gateway", h.Node).applied(h.Common)

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// overruled adds a step if a route of the pod lists the hostname, but another route wins its address with another VIP.
-// That happens without any edit when two partners share an address of a CDN.
+// overruled adds a step if one of the pod's routes lists the hostname, but its address matches another route with precedence
+// and a different VIP. That happens without any edit when two partners share an address of a CDN.
 func (w *walk) overruled() {
 	view, name := w.Agent.View, w.Question.Host
 	listing := slices.DeleteFunc(slices.Clone(view.Chances), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
@@ -20,7 +20,8 @@ func (w *walk) overruled() {
 		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }
 
-// unknownAddress returns the cure if one of the routes lists the hostname but lacks the address that the probe dialled, and otherwise "".
+// unknownAddress returns advice if one of the routes lists the hostname but lacks the address that the probe dialled, and
+// otherwise "".
 func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
 	name := w.Question.Host
 	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.Lists(name) && c.LacksAddress() }) {

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
+// repairCure is the advice for a rule or route that is missing from the kernel.
 const repairCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
 
 // node checks the pod's node: sets, rules, mark, routing table and tunnel.
@@ -61,7 +62,7 @@ func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	w.lacking(rules, inRules, "all of Sallyport's rules are present")
 }
 
-// lacking adds a step that is wrong if the kernel is missing anything.
+// lacking adds the step name. It is wrong if missing lists anything, and otherwise passes with the text ok.
 func (w *walk) lacking(name string, missing []string, ok string) {
 	w.name = name
 	if len(missing) == 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// probe judges the pod's real connections: that to the destination, and then that to the echo service.
+// probe evaluates the pod's real test connections: that to the destination, and then that to the echo service.
 func (w *walk) probe() {
 	p := w.Probe
 	if p == nil {
@@ -41,6 +41,7 @@ func (w *walk) probe() {
 	}
 }
 
+// failed adds the step for a probe that could not connect.
 func (w *walk) failed(p Probe, vip netip.Addr) {
 	found := "the pod's connection failed: " + p.Error
 	allowed := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
@@ -57,7 +58,8 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 	}
 }
 
-// echo judges the echo service. It is not the partner, so its own faults are only notes.
+// echo evaluates the request to the echo service, which reports its client's address. That service is not the partner, so its
+// own faults are only notes.
 func (w *walk) echo(e Echo, vip netip.Addr) {
 	const other = "give --echo-url a service that answers with its client's address"
 	if e.Shows(e.EgressIP) {
@@ -88,7 +90,7 @@ func (w *walk) echo(e Echo, vip netip.Addr) {
 	}
 }
 
-// source judges the source address that a server saw.
+// source compares the source address that a server saw with the VIP.
 func (w *walk) source(server string, seen, vip netip.Addr) {
 	found := server + " saw " + seen.String()
 	const cure = "see the steps above; if they pass, look for another NAT between the gateway and the destination"

@@ -14,9 +14,9 @@ type Question struct {
 	Namespace string         `json:"namespace"`
 	Pod       string         `json:"pod"`
 	Packet    cluster.Packet `json:"-"`
-	// Host is the destination's name, if the user gave one. Packet then has one of its addresses.
+	// Host is the destination's hostname, if the user gave one. Packet then has one of its addresses.
 	Host string `json:"-"`
-	// From is the address that calls a VIP from outside. If it is set, Pod is empty.
+	// From is the external client's address, when an inbound connection to a VIP is traced. Pod is then empty.
 	From netip.Addr `json:"-"`
 }
 
@@ -46,8 +46,8 @@ func Destination(text string) (cluster.Packet, error) {
 	return cluster.Packet{Dst: to.Addr().Unmap(), Protocol: protocol, Port: to.Port()}, nil
 }
 
-// Host splits "api.partner.example:443" into the host name and the rest, from the colon on. It reports false if the
-// text does not begin with a host name, as when it has an IP address.
+// Host splits "api.partner.example:443" into the hostname and the rest, from the colon on. It reports false if the text does
+// not begin with a hostname, as when it has an IP address.
 func Host(text string) (name, rest string, is bool) {
 	name, rest, is = strings.Cut(text, ":")
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
@@ -101,7 +101,7 @@ type Step struct {
 	Verdict  Verdict `json:"verdict"`
 	Found    string  `json:"found"`
 	Expected string  `json:"expected,omitempty"`
-	Cure     string  `json:"cure,omitempty"`
+	Cure     string  `json:"cure,omitempty"` // how to fix it
 }
 
 // Report is the result of Walk.

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// walk collects the steps.
+// walk builds the report's steps from the facts. Each of its methods checks one part of the packet's path.
 type walk struct {
 	Facts
 	steps []Step
@@ -19,6 +19,7 @@ type walk struct {
 	carried bool
 }
 
+// add appends a result for the current step: what was found, what was expected, and how to fix it.
 func (w *walk) add(v Verdict, found, expected, cure string) {
 	w.steps = append(w.steps, Step{Name: w.name, Where: w.where, Verdict: v, Found: found, Expected: expected, Cure: cure})
 }
@@ -155,7 +156,7 @@ const disputeCure = "delete the pod that no longer runs; on plain hosts, give ea
 // ftpPort is the port of FTP's control connections.
 const ftpPort = 21
 
-// selection reports whether a route takes the packet. If none does, it adds the step at which the closest route failed.
+// selection reports whether a route matches the packet. If none does, it adds the step at which the closest route failed.
 func (w *walk) selection() bool {
 	view, to := w.Agent.View, w.Question.Packet.String()
 	if w.Dialled != (cluster.Packet{}) {

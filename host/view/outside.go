@@ -8,16 +8,18 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// AddOutside adds the outside gateways to each view that the View returns. They are never saved, so a changed list also
-// takes effect at a start without the source. Call AddOutside first.
+// AddOutside adds the gateways that run outside the cluster, as Nodes, to each view that the View returns. They are never
+// saved, so a changed list also takes effect at a start without the source. Call AddOutside first.
 func (v *View) AddOutside(hosts cluster.Outside) { v.outside = hosts }
 
+// joinedNodes are the source's Nodes together with the outside gateways, and the conflicts between the two.
 type joinedNodes struct {
 	nodes     []cluster.Node
 	conflicts []cluster.Problem
 }
 
-// withOutside returns the same slice of nodes while they stay the same, which keeps other Memos cheap. The caller holds mu.
+// withOutside adds the outside gateways to s.Nodes. It returns the same slice while the nodes stay the same, so that results
+// cached in other cluster.Memos stay valid. The caller holds mu.
 func (v *View) withOutside(s cluster.Snapshot) cluster.Snapshot {
 	if len(v.outside) == 0 {
 		return s

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
-// Narrow makes the View store its pods in the roster, and ignore changes of the pods that a gateway does not need.
-// Snapshot and the saved view then have only the pods that Pods returned last. Call Narrow before Run.
+// Narrow makes the View keep all pods in the roster, a compact store, and ignore changes of the pods that a gateway does not
+// need. Snapshot and the saved view then have only the pods that Pods returned last. Call Narrow before Run.
 func (v *View) Narrow(pods *podstore.Roster) {
 	v.roster = pods
 	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {

@@ -249,7 +249,8 @@ func (v *View) save(ctx context.Context) error {
 		v.mu.Unlock()
 		began := time.Now()
 		var err error
-		// On a busy host, an ordinary thread would wait long for a CPU, and the garbage collector's pause would wait for it.
+		// On a busy host, a normal-priority thread would wait long for a CPU, and the garbage collector's pause would wait
+		// for it.
 		priority.NotRealTime(func() { err = savedview.Save(v.file, s) })
 		if err != nil {
 			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))

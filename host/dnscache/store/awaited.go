@@ -8,11 +8,11 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// A holder may have known a host's addresses for hours when a node gets its first view. Until that node has them too, it
-// cannot tell which of a pod's connections go to the host.
+// When a node starts, the holder may have known a hostname's addresses for hours. Until the node has received them, it cannot
+// tell which of a pod's connections go to that hostname. Such a hostname is "awaited".
 
-// Await notes the hosts of fail-closed routes about which no holder has told this node. An agent calls it before Want, for
-// each view up to the first live one.
+// Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it before
+// Want, for each view up to the first live one.
 func (s *Store) Await(routes []cluster.Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,13 +32,15 @@ func (s *Store) Await(routes []cluster.Route) {
 	}
 }
 
-// hasResult reports whether a holder's cache has the result of a lookup of the host. A wildcard is never looked up.
+// hasResult reports whether the cache has a lookup result for the hostname: addresses or an error. It is true for a wildcard,
+// which is never looked up.
 func hasResult(cache dnscache.Cache, host string) bool {
 	n := cache.Names[host]
 	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Trouble != ""))
 }
 
-// endWaits takes a cache of the VIP's holder, and reports whether it has an awaited host. The caller holds s.mu.
+// endWaits unmarks the awaited hostnames that told, the holder's cache, has a result for. It reports whether there were any.
+// The caller holds s.mu.
 func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 	for host := range s.awaited {
 		if _, ofVIP := slices.BinarySearch(s.hosts[vip], host); ofVIP && hasResult(told, host) {
@@ -49,7 +51,7 @@ func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 	return changed
 }
 
-// Missing returns the addresses that the last Take lacks.
+// Missing returns what the last Take lacks: the awaited hostnames, and the addresses that were evicted from the caches.
 func (s *Store) Missing() cluster.MissingAddrs {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// claimTimeout limits one attempt at a claim. The holder's lookup goes on, and the next attempt joins it.
+	// claimTimeout limits one request to verify a dnscache.Claim. The holder's lookup continues, and the next request joins
+	// it.
 	claimTimeout = 500 * time.Millisecond
 	// claimRetryAfter is the wait before the next attempt. The VIP may be moving, or its holder may not have the route yet.
 	claimRetryAfter = 50 * time.Millisecond
 )
 
-// LookUp is the holder's side of a claim. It looks the name up if that may confirm the claim, and returns the name's
-// record once it is in effect. The record's Trouble says why the lookup failed.
+// LookUp runs on the holder, and verifies a claim: a DNS response that a node has seen. It resolves the hostname if that may
+// confirm the claim, and returns the cache entry once it is in nftables. The entry's Trouble says why the lookup failed.
 func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim, resolver lookup.Resolver) (dnscache.Name, error) {
 	hosts := s.Hosts(vip)
 	host := slices.IndexFunc(hosts, func(h string) bool { return cluster.HostTakes(h, claim.Name) })
@@ -67,6 +68,8 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 	return record, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, &record, claim) })
 }
 
+// resolve does the lookup for a claim, and records the result. host is the route's hostname or wildcard that matches the
+// claim.
 func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Claim, host string, resolver lookup.Resolver) error {
 	name := claim.Name
 	if target, known := s.Steered(vip, name).Target(claim.Via); known && !target.Current() {
@@ -88,8 +91,9 @@ func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 	return err
 }
 
-// Confirm is an agent's side of a claim. It returns when this node has caught up with the holder's record of the name,
-// which may still lack what is claimed. It returns an error if the holder is away or its lookup failed.
+// Confirm runs on an agent, and asks the holder to verify a claim. It returns when this node has applied the holder's cache
+// entry for the hostname, which may still lack the claimed addresses. It returns an error if the holder is unreachable or its
+// lookup failed.
 func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim, holder *holderapi.Client) error {
 	for {
 		if err := s.longSilent(vip); err != nil {
@@ -107,7 +111,8 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 	}
 }
 
-// claim makes one attempt. A holder that has just lost the VIP never answers, and its successor may lack what it found.
+// claim makes one attempt of Confirm, limited to claimTimeout. A holder that has just lost the VIP never responds, and its
+// successor may lack what it found.
 func (s *Store) claim(ctx context.Context, vip netip.Addr, claim dnscache.Claim, holder *holderapi.Client) (*dnscache.Name, error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
@@ -128,7 +133,8 @@ func (s *Store) longSilent(vip netip.Addr) error {
 	return nil
 }
 
-// caughtUp reports whether n has the current addresses of the holder's record, and as much of the claim as that has.
+// caughtUp reports whether the local entry n has all current addresses of the holder's entry, record, and every part of the
+// claim that record confirms.
 func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
 	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) })
@@ -151,8 +157,8 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 	}
 }
 
-// Steered returns the record of a name, or nil, with the addresses that are in both this host's kernel and the
-// holder's. A node goes on steering to addresses that the holder has dropped, but the holder would refuse them.
+// Steered returns a hostname's cache entry, or nil, with only the addresses that both this node and the holder have applied.
+// A node continues to steer to addresses that the holder has dropped, but the holder would reject them.
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.inForce[vip].Names[name]
@@ -179,7 +185,7 @@ func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	return &both
 }
 
-// LeadingTo returns the names in effect whose CNAME chain has the target.
+// LeadingTo returns the applied hostnames whose CNAME chain contains the target.
 func (s *Store) LeadingTo(target string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

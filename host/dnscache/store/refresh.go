@@ -30,7 +30,7 @@ type silence struct {
 	why   string
 }
 
-// Ask resolves each name of a VIP whenever it is due, until the context ends.
+// Ask runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
 func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
 	s.noteAnswer(vip, nil)
 	answered, room := make(chan struct{}, 1), make(chan struct{}, mostLookups)

@@ -1,5 +1,5 @@
-// Package store keeps one host's DNS caches for all VIPs, and tracks which of their addresses are applied. An address
-// is published only once it is in the kernel. It is also saved in a file, so that it survives a restart.
+// Package store keeps an agent's or gateway's DNS caches for all VIPs, and tracks which of their addresses are applied. An
+// address is published only once it is in nftables. It is also saved in a file, so that it survives a restart.
 package store
 
 import (
@@ -31,6 +31,7 @@ const forgetEvery = time.Minute
 // format is the version of the file's format. Raise it when the meaning of a field changes.
 const format = 1
 
+// stored is the content of the file.
 type stored struct {
 	Format      int                            `json:"format"`
 	VIPs        map[netip.Addr]*dnscache.Cache `json:"vips"`
@@ -43,32 +44,33 @@ type stored struct {
 // Config of a Store.
 type Config struct {
 	File string // where the names are kept over a restart
-	// Admits is set on a gateway, which keeps addresses longer than the nodes that steer to them.
+	// Admits is true on a gateway, which keeps addresses longer than the nodes that steer to them.
 	Admits bool
 	// Changed is called when the names need to be applied to the kernel.
 	Changed func()
-	// Routes are those of the saved view: an edit may have happened while the program was down.
+	// Routes are those of the saved view. Want compares with them, because a route may have been edited while the process was
+	// down.
 	Routes []cluster.Route
 	Log    *slog.Logger
 }
 
-// Store keeps a cache of names for each VIP.
+// Store keeps a DNS cache for each VIP.
 type Store struct {
 	Config
 
 	mu             sync.Mutex
 	caches         map[netip.Addr]*dnscache.Cache
-	hosts          map[netip.Addr][]string
-	standIns       map[netip.Addr][]netip.Addr
+	hosts          map[netip.Addr][]string     // by VIP: the hostnames and wildcards of its routes, sorted
+	standIns       map[netip.Addr][]netip.Addr // see StandIns
 	retired        dnscache.Retired
 	holderCaches   map[netip.Addr]dnscache.Cache // the holder's last cache, with names that no route here has yet
 	taken          map[netip.Addr]dnscache.Cache // what Take returned last
-	inForce        map[netip.Addr]dnscache.Cache
-	version        uint64        // of what is in force
-	inForceChanged chan struct{} // closed when inForce changes
-	hostsChanged   chan struct{} // closed when hosts changes
-	silent         map[netip.Addr]silence
-	targets        map[string][]string // the names in effect by their CNAME targets
+	inForce        map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
+	version        uint64                        // of inForce
+	inForceChanged chan struct{}                 // closed when inForce changes
+	hostsChanged   chan struct{}                 // closed when hosts changes
+	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
+	targets        map[string][]string           // the names in effect by their CNAME targets
 
 	// Only an agent has these.
 	evicted                    dnscache.Evicted
@@ -123,14 +125,15 @@ func restore(file string) (s stored, err error) {
 	return s, nil
 }
 
-// Want sets the host names to track to those of the routes. It groups them by VIP, whose holder resolves them. It
-// returns the routes to apply, which still have the destinations that new hosts are about to replace.
+// Want sets the hostnames to track to those of the routes. It groups them by VIP, whose holder resolves them. It returns the
+// routes to apply. These still include removed destinations while new hostnames take over (see dnscache.Transitions).
 func (s *Store) Want(routes []cluster.Route) []cluster.Route {
 	s.track(s.transit(routes))
-	return s.transit(routes) // track may have recalled a new host's addresses, and no lookup would then cause an apply
+	return s.transit(routes) // track may have restored retired addresses, and no lookup would then cause an apply
 }
 
-// transit advances the transitions, and has the names applied again when the next one ends.
+// transit advances the transitions, and returns the routes with their replaced destinations. It schedules a call of Changed
+// for when the next transition ends.
 func (s *Store) transit(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,6 +164,7 @@ func (s *Store) Notes() []cluster.Problem {
 	return s.transitions.Notes()
 }
 
+// track rebuilds the caches for the routes' hostnames, and retires the entries that no route needs any more.
 func (s *Store) track(routes []cluster.Route) {
 	hosts := map[netip.Addr][]string{}
 	standIns := map[netip.Addr][]netip.Addr{}
@@ -264,7 +268,7 @@ func (s *Store) Applied() {
 	s.announce()
 }
 
-// announce wakes those who wait for news of what is in effect. The caller holds s.mu.
+// announce wakes the goroutines that wait on the channel from InForce. The caller holds s.mu.
 func (s *Store) announce() {
 	close(s.inForceChanged)
 	s.inForceChanged = make(chan struct{})
@@ -292,14 +296,15 @@ func (s *Store) InForce(vip netip.Addr) (cache dnscache.Cache, version uint64, n
 	return s.inForce[vip], s.version, s.inForceChanged
 }
 
-// Hosts returns the host names of the routes with this VIP.
+// Hosts returns the hostnames and wildcards of the routes with this VIP.
 func (s *Store) Hosts(vip netip.Addr) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hosts[vip]
 }
 
-// StandIns returns the other VIPs of the routes that begin with this VIP, sorted.
+// StandIns returns the other VIPs of the routes whose first VIP is this one, sorted. Their holders can resolve the hostnames
+// while this VIP has no holder.
 func (s *Store) StandIns(vip netip.Addr) []netip.Addr {
 	s.mu.Lock()
 	defer s.mu.Unlock()

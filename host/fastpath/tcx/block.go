@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// blockAddrs returns all addresses of the VIPs' blocks, each with its VIP.
+// blockAddrs maps each address of a VIP's block to that VIP. A block is a CIDR of further egress IPs that moves with the VIP.
 func (g Front) blockAddrs() map[netip.Addr]netip.Addr {
 	addrs := map[netip.Addr]netip.Addr{}
 	for _, v := range g.VIPs {
@@ -16,7 +16,8 @@ func (g Front) blockAddrs() map[netip.Addr]netip.Addr {
 	return addrs
 }
 
-// addBlocks makes the programs report the connections of the blocks' addresses, like those of a VIP.
+// addBlocks adds those addresses to the BPF map of VIPs, so that the programs also report connections that are SNATed to
+// them.
 func (p *Gateway) addBlocks() error {
 	for a, vip := range p.front.blockAddrs() {
 		if err := p.kernel.SallyVips.Put(a.As16(), p.front.Marks[vip]); err != nil {

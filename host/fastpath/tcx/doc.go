@@ -1,8 +1,9 @@
-// Package tcx lets the packets of established connections bypass netfilter, on their pod's node (Path) and on the
-// gateway (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one
-// packet a second. BPF programs send the other packets the same way, and deliver the replies. On a node they can send a
-// pod's packet only into the tunnel, to the end that the slow path chose. A flow that they do not know, or whose lease
-// is over, takes the slow path. For TCP on the slow path, the programs only write and remove the tunnel's headers.
+// Package tcx lets the packets of established connections bypass netfilter, on their pod's node (Path) and on the gateway
+// (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one packet a
+// second. BPF programs forward the other packets as the slow path did, and deliver the replies. On a node they can send a
+// pod's packet only into the tunnel, to the remote endpoint that the slow path chose. A flow that they do not know, or whose
+// lease (see below) has expired, takes the slow path. For TCP on the slow path, the programs only add and remove the tunnel's
+// headers.
 //
 // It needs Linux 6.6 (tcx). The programs live as long as the process, and leave nothing behind.
 //

@@ -29,8 +29,8 @@ func (is Interfaces) All() (indexes []int) {
 	return indexes
 }
 
-// findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two
-// uplinks, it returns the interfaces of the default route.
+// findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two uplinks,
+// it returns the interfaces of the default route. If none can have the programs, why gives the reason.
 func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, err error) {
 	owners, err := listwatch.Whole(func() ([]int, error) { return interfacesWith(local) })
 	if err != nil {

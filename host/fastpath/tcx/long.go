@@ -11,8 +11,8 @@ import (
 // Flow is a TCP connection, with the addresses and ports of the packets that its pod sends.
 type Flow struct{ Src, Dst netip.AddrPort }
 
-// Long waits until the slow path has seen several packets of a TCP connection, and returns the connection. Unless it is
-// given to Let, it is reported again later. Long returns os.ErrClosed after Close.
+// Long waits until the programs report a long-lived TCP connection: one of which the slow path has seen several packets.
+// Unless the connection is passed to Let, it is reported again later. Long returns os.ErrClosed after Close.
 func (p *Path) Long() (Flow, error) {
 	var k key
 	if err := read(p.long, &k); err != nil {

@@ -35,7 +35,7 @@ func (k key) flow() Flow {
 // addrOf undoes As16, which maps IPv4 addresses into IPv6.
 func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// flow is struct flow of node.c.
+// flow is a connection's state on its pod's node. It mirrors struct flow of node.c, which documents the fields.
 type flow struct {
 	Until       uint64
 	Far, Near   [16]byte
@@ -54,7 +54,8 @@ type flow struct {
 	WireLargest uint32
 }
 
-// half is struct half of gateway.c.
+// half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c, which documents the
+// fields.
 type half struct {
 	Until           uint64
 	Far, Near, Addr [16]byte
@@ -71,16 +72,16 @@ type half struct {
 	Hop             hop
 }
 
-// inside is struct inside of gateway.c.
+// inside identifies the VIP that a local tunnel endpoint belongs to. It mirrors struct inside of gateway.c.
 type inside struct{ VIP, Interface uint32 }
 
-// hop is struct hop of hop.h.
+// hop records the TOS, TTL and priority that the slow path saw for one direction of a flow. It mirrors struct hop of hop.h.
 type hop struct {
 	TOS, TTL, DSCP, _ uint8
 	Priority          uint32
 }
 
-// ofHalf returns the seal of a half. It covers the fields from Far to Interface.
+// ofHalf returns the checksum that binds a half to its key. It covers the fields from Far to Interface.
 func (s seal) ofHalf(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
 
 // Indexes of the counters, as in node.c.

@@ -15,20 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pass is the fence as a gateway's programs see it: a BPF map that says until when each VIP is open. The programs need
-// it because their packets bypass the fence's nftables rules.
+// Pass is a BPF map that holds the expiry time of each VIP's lease. A gateway's programs forward a VIP's packets only until
+// then. They need the map because their packets bypass the fence, the nftables rules that silence a VIP without a lease.
 type Pass struct {
 	until   *ebpf.Map
-	numbers map[netip.Addr]uint32
+	numbers map[netip.Addr]uint32 // each VIP's index in the map
 
 	mu     sync.Mutex
 	mapped []byte // the map's values, so that a renewal needs no system call; nil after Close
 }
 
-// alwaysOpen is the index for addresses that have no fence.
+// alwaysOpen is the index of the entry that never expires, for addresses that need no lease.
 const alwaysOpen = 0
 
-// OpenPass returns a Pass in which all VIPs are closed.
+// OpenPass returns a Pass in which no VIP has a lease yet.
 func OpenPass(vips []netip.Addr) (*Pass, error) {
 	p := &Pass{numbers: make(map[netip.Addr]uint32, len(vips))}
 	for i, v := range vips {
@@ -52,7 +52,7 @@ func OpenPass(vips []netip.Addr) (*Pass, error) {
 	return p, nil
 }
 
-// Until opens a VIP until an instant of CLOCK_BOOTTIME; 0 closes it.
+// Until lets the programs forward a VIP's packets until a time on CLOCK_BOOTTIME. 0 stops them immediately.
 func (p *Pass) Until(vip netip.Addr, until time.Duration) error {
 	number, has := p.numbers[vip]
 	if !has {

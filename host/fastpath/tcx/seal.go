@@ -5,7 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// seal is the random factor of the checksums that bind a map's values to their keys. seal.h says why.
+// seal is the random key of a checksum over a BPF map entry's key and value. The programs use that checksum to verify that a
+// value belongs to the key they looked up. seal.h says why.
 type seal uint64
 
 // A seal's low 16 bits are also the tc_index by which programs recognise the packets that they have sent (OURS in
@@ -24,7 +25,7 @@ func newSeal(owner seal) seal {
 	return random&^ofGateway | owner
 }
 
-// of returns the seal of what under the key k. The length of what must be a multiple of eight.
+// of returns the checksum of the map key k and the value bytes what. The length of what must be a multiple of eight.
 func (s seal) of(k key, what []byte) (sum uint64) {
 	for words := append(binaryOf(k), what...); len(words) > 0; words = words[8:] {
 		sum = (sum + binary.NativeEndian.Uint64(words)) * uint64(s)

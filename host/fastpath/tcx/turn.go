@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Turn redirects the tunnel's packets from this host to itself, between a gateway and the pods of its node, straight to
-// the tunnel device's ingress. Through lo the kernel would cut GSO packets into segments. All rules see the packets as
-// if they had come through the tunnel.
+// Turn is a BPF program that short-circuits the tunnel between a gateway and the pods of its own node. It redirects their
+// packets from the tunnel device's egress straight to its ingress. Through lo the kernel would segment GSO packets. All
+// netfilter rules see the packets as if they had come through the tunnel.
 type Turn struct {
 	device int
 	kernel turnObjects
@@ -24,7 +24,8 @@ type Turn struct {
 	vips   map[netip.Addr]End
 }
 
-// End is the address at which nodes reach a VIP, and the mark of the VIP's packets within the mask.
+// End is a VIP's tunnel endpoint: the address at which nodes reach it, and the fwmark of its packets (within OpenTurn's
+// mask).
 type End struct {
 	Inside netip.Addr
 	Mark   uint32

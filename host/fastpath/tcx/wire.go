@@ -8,16 +8,17 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// ends is struct ends of tunnel.h.
+// ends is a pair of tunnel endpoints, remote (Far) and local (Near). It mirrors struct ends of tunnel.h.
 type ends struct{ Far, Near [16]byte }
 
-// wire is struct wire of wire.h.
+// wire says until when the tunnel packets between two endpoints may skip the host's OUTPUT and INPUT chains. It mirrors
+// struct wire of wire.h.
 type wire struct {
 	OutUntil, InUntil                  uint64
 	OutMark, Priority, Largest, InMark uint32
 }
 
-// keepWires deletes the pairs of tunnel ends whose far end is not listed.
+// keepWires deletes the map's entries whose remote endpoint is not listed in far.
 func keepWires(wires *ebpf.Map, far []netip.Addr) error {
 	kept := make(map[[16]byte]bool, len(far))
 	for _, a := range far {

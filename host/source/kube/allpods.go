@@ -20,13 +20,14 @@ type podStore interface {
 	values() ([]cluster.Pod, []cluster.Problem, bool)
 }
 
-// KeepPodsIn makes the source write pods to the roster, and leave them out of its views. A pod's event then causes a
-// view only if the roster asks for one. Call it before Run.
+// KeepPodsIn makes the source write pods to the roster, a compact store for all pods of a cluster, and leave them out of its
+// views. A pod's event then causes a new view only if the roster reports a relevant change. Call it before Run.
 func (s *Source) KeepPodsIn(pods *podstore.Roster) {
 	s.pods = &allPods{roster: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
 }
 
-// allPods lets a reflector write to a roster. As in a table, an invalid version of a pod leaves the last valid one.
+// allPods adapts a podstore.Roster to client-go's Reflector. As in a table, an invalid update of a pod leaves its last valid
+// version in place.
 type allPods struct {
 	roster  *podstore.Roster
 	changed func()
@@ -34,7 +35,7 @@ type allPods struct {
 	mu       sync.Mutex
 	shared   objects.Intern
 	problems map[string][]cluster.Problem // of the invalid pods, by podstore.Key
-	read     bool
+	read     bool                         // the first complete list has arrived
 }
 
 // packedPod is a converted pod, which has either an entry or problems.

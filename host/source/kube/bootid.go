@@ -11,14 +11,15 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// BootIDKey is the annotation that releases a node.
+// BootIDKey is the Node annotation by which an agent signals that its rules are in place, so that pods may be scheduled.
 //
 // A pod that starts before its node's agent uses the node's IP. Kubernetes taints each node that is new or not ready,
 // and the chart's admission policy keeps that taint until this annotation equals the Node's boot ID. The ID is copied
 // from the Node, because in a system container the kubelet and a pod can read different IDs from the kernel.
 const BootIDKey = "sallyport.dev/boot-id"
 
-// Waits reports whether a node is ready, and still has the taint of one that is not, because nobody has released it.
+// Waits reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
+// boot ID.
 func Waits(n *corev1.Node) bool {
 	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
@@ -41,7 +42,7 @@ func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *s
 	return nil
 }
 
-// waitingNodes returns none if this account may not list nodes.
+// waitingNodes returns the nodes for which Waits is true, or none if this account may not list nodes.
 func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
 	var nodes corev1.NodeList
 	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes)

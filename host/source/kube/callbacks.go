@@ -15,8 +15,9 @@ import (
 	"github.com/sallyport/sallyport/host/source/objects"
 )
 
-// callbackServices follows the Services that answer at VIPs, and their ready pods. It begins to follow the pods only
-// when the first route with callbacks appears. An agent follows nothing until its node's pods may call a VIP.
+// callbackServices watches the LoadBalancer Services that serve inbound connections to VIPs (callbacks), and their
+// EndpointSlices. It begins to watch the EndpointSlices only when the first route with callbacks appears. An agent watches
+// nothing until its node's pods may connect to a VIP.
 type callbackServices struct {
 	client        *Client
 	forAgent      bool
@@ -123,7 +124,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 	return all, problems, read && readSlices
 }
 
-// unanswered returns a Problem for each Service of our class, for the case that no route has callbacks.
+// unanswered returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.
 func unanswered(services []objects.CallbackService) (problems []cluster.Problem) {
 	for _, s := range services {
 		problems = append(problems, cluster.Problem{

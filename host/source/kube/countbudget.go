@@ -12,6 +12,7 @@ const (
 // countBudget is a token bucket for the writes that change only a route's number of pods. The zero value is full.
 type countBudget struct{ fullAt time.Time }
 
+// take reports whether a write is allowed now, and deducts its cost, which grows with the number of nodes.
 func (b *countBudget) take(now time.Time, nodes int) bool {
 	cost := max(time.Second/countsPerSecond, time.Duration(nodes)*time.Second/countEventsPerSecond)
 	debt := max(0, b.fullAt.Sub(now)) + cost

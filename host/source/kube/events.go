@@ -60,14 +60,14 @@ func NewEvents(c *Client, program, node string, log *slog.Logger) *Events {
 	return e
 }
 
-// Tell queues the events and returns at once. Each is a new event. Its name has its time, as those of Kubernetes do,
-// because `kubectl get events` lists by name.
+// Tell queues the events and returns at once. They are never deduplicated. Each name contains the event's time, as in
+// Kubernetes' own events, because `kubectl get events` sorts by name.
 func (e *Events) Tell(events []conditions.Event) {
 	e.add(events, func(_ conditions.Event, at time.Time) uint64 { return uint64(at.UnixNano()) })
 }
 
-// enqueue queues events that another gateway may post too. Their names are a hash of their content and the occasion, so
-// the API server keeps only the first.
+// enqueue queues events that another gateway may post too. Each name is a hash of the content and of occasion, a string that
+// all gateways compute alike. So the API server keeps only the first copy.
 func (e *Events) enqueue(events []conditions.Event, occasion string) {
 	e.add(events, func(event conditions.Event, _ time.Time) uint64 {
 		h := fnv.New64a()

@@ -15,15 +15,16 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// fewNodes follows only an agent's own Node and those of the gateways, which are the only senders of tunnel packets to it.
-// At any sign that these are too few, the source follows all Nodes for the rest of its life.
+// fewNodes watches only an agent's own Node and those of the gateways, which are the only senders of tunnel packets to it.
+// That spares the API server of a large cluster. At any sign that these Nodes are not enough, the source watches all Nodes
+// until the process ends.
 type fewNodes struct {
 	selector      string
-	mayMatchNone  bool
+	mayMatchNone  bool // the selector need not match a Node, because there are outside gateways
 	internal      []netip.Prefix
 	own, gateways *table[cluster.Node]
 
-	tooFew chan struct{}
+	tooFew chan struct{}          // closed by giveUp
 	fault  atomic.Pointer[string] // set before tooFew is closed; "": nothing is wrong
 }
 
@@ -43,20 +44,22 @@ func (s *Source) WatchFewNodes(selector string, internal []netip.Prefix) error {
 // AlwaysWatchesAllNodes is false after WatchFewNodes.
 func (s *Source) AlwaysWatchesAllNodes() bool { return s.few == nil }
 
-// HeardStranger tells the source that its node has dropped tunnel packets from an unknown sender, which may be a gateway.
+// HeardStranger tells the source that its node has dropped tunnel packets from an unknown sender. That may be a gateway on an
+// unwatched Node, so the source starts to watch all Nodes.
 func (s *Source) HeardStranger() {
 	if s.few != nil {
 		s.few.giveUp("tunnel packets came from an unknown address: check that the selector matches every gateway's Node")
 	}
 }
 
+// giveUp switches to watching all Nodes. fault is the misconfiguration to report, or "".
 func (f *fewNodes) giveUp(fault string) {
 	if f.fault.CompareAndSwap(nil, &fault) {
 		close(f.tooFew)
 	}
 }
 
-// followNodes returns when the context ends.
+// followNodes watches the few Nodes or all Nodes, until the context ends.
 func (s *Source) followNodes(ctx context.Context, all resource) {
 	if f := s.few; f != nil {
 		own, gateways := all, all

@@ -16,7 +16,7 @@ import (
 	"k8s.io/utils/clock"
 )
 
-// resource is what a reflector follows.
+// resource says which objects to list and watch.
 type resource struct {
 	client    rest.Interface
 	plural    string
@@ -28,7 +28,8 @@ type resource struct {
 	onForbidden func()
 }
 
-// follow keeps the store equal to the resource until the context ends.
+// follow lists and watches the resource, and keeps the store in sync with it until the context ends. It records failures in
+// troubles.
 func follow(ctx context.Context, r resource, store cache.ReflectorStore, troubles *troubles) {
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels

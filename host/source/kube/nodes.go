@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/allowlist"
 )
 
-// Nodes is the list of the nodes' addresses, for firewalls outside of the cluster. It
-// needs the right to list and watch nodes, and no other.
+// Nodes provides the list of the nodes' addresses, for firewalls outside the cluster. It needs RBAC permission to list and
+// watch nodes, and no other.
 type Nodes struct {
 	client *Client
 	types  []corev1.NodeAddressType

@@ -24,7 +24,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Peers are the addresses of the hosts that the gateways' pods are on.
+// Peers finds the other gateways: it watches their pods, and reports the addresses of the nodes that they run on.
 type Peers struct {
 	client              *Client
 	namespace, selector string
@@ -59,7 +59,8 @@ const Join = "kube:"
 // Problems returns why resources cannot be followed at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.troubles.problems() }
 
-// NextIsStopped reports whether a rollout waits for the pod self, and would then replace a pod that does not run.
+// NextIsStopped reports whether the StatefulSet's rollout, once the pod named self is ready, would next replace a pod that is
+// not running.
 func (p *Peers) NextIsStopped(self string) bool {
 	pods := p.rollout.Load()
 	return pods != nil && nextIsStopped(*pods, self)

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// Release has the objects that say which pods an installation should have, and why they are missing.
+// Release has the Kubernetes objects of a Helm release that show which pods it should have, and why some are missing.
 type Release struct {
 	StatefulSets []appsv1.StatefulSet
 	DaemonSets   []appsv1.DaemonSet
@@ -21,7 +21,7 @@ type Release struct {
 	Revisions []metav1.PartialObjectMetadata
 	// ClusterRoles outlive a deleted namespace.
 	ClusterRoles []metav1.PartialObjectMetadata
-	// Waiting are the nodes that get no pods until their agent has rules. They do not count for Complete.
+	// Waiting are the nodes that stay tainted until their agent has rules. A failure to list them does not affect Complete.
 	Waiting []corev1.Node
 	// Complete is false if a list could not be read, usually for lack of RBAC permissions.
 	Complete bool

@@ -23,8 +23,8 @@ import (
 // events for an hour.
 const repeatEventsEvery = 50 * time.Minute
 
-// serviceStatus writes into each Service's status the VIPs that it answers at, and posts its problems as events. It
-// works as Status does for EgressRoutes.
+// serviceStatus writes the VIPs that serve each LoadBalancer Service into its status.loadBalancer.ingress, and posts its
+// problems as events. It works as Status does for EgressRoutes.
 type serviceStatus struct {
 	client        *Client
 	events        *Events

@@ -21,16 +21,17 @@ import (
 const (
 	// gatherFor is how long the source waits for events that belong to one change, such as a pod and its namespace.
 	gatherFor = 2 * time.Millisecond
-	// minViewInterval is the least time between two views: many pods come and go at once, and
-	// a view of thousands of pods takes milliseconds to make and to carry out.
+	// minViewInterval is the minimum time between two views. Many pods come and go at once, and a view of thousands of pods
+	// takes milliseconds to build and to apply.
 	minViewInterval = 50 * time.Millisecond
-	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway rests between two
-	// applies. A pod that the CNI plugin announces does not wait for it: the apply takes its pods straight from the roster.
+	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway is idle between
+	// two applies. A pod that the CNI plugin announces does not wait for it: the apply reads its pods straight from the
+	// podstore.Roster.
 	viewIntervalPerNode = 200 * time.Microsecond
 	maxViewInterval     = time.Second
 )
 
-// Source follows the API server's objects.
+// Source watches the API server, and delivers the cluster state as a cluster.Snapshot, called a view.
 type Source struct {
 	// WithOutsideGateways means that the selector of WatchFewNodes need not match any Node. Set it before that call.
 	WithOutsideGateways bool
@@ -41,7 +42,7 @@ type Source struct {
 	node   string
 	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
 	onlyNamespace *string
-	ofClients     bool // a proxy reads the pods of all nodes
+	ofClients     bool // set for a proxy that reads the pods of all nodes
 	kick          chan struct{}
 
 	routes           *table[cluster.Route]
@@ -185,7 +186,7 @@ const (
 	noPeers = "no peers"
 )
 
-// needsServices reports whether the view must have the Services that answer at VIPs.
+// needsServices reports whether the view must include the Services that serve inbound connections to VIPs.
 func (s *Source) needsServices(routes []cluster.Route, nodes []cluster.Node, pods []cluster.Pod) bool {
 	if s.node == "" {
 		return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })

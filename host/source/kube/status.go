@@ -86,7 +86,7 @@ func (s *Status) Run(ctx context.Context, observe func() conditions.ReplicaState
 	others.Go(func() { s.services.run(ctx) })
 	others.Go(func() { s.repeat(ctx, func() error { return s.services.round(ctx, observe) }) })
 	s.repeat(ctx, func() error { return s.round(ctx, observe) })
-	if len(observe().Abandoned) > 0 { // no other gateway may be left to say so
+	if len(observe().Abandoned) > 0 { // this gateway stops without a successor, so no other may be left to report it
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastRoundTimeout)
 		defer cancel()
 		if err := s.round(last, observe); err != nil {

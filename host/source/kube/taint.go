@@ -25,9 +25,9 @@ import (
 
 const nodePatchTimeout = 10 * time.Second
 
-// StartupTaint frees one node of the taints that wait for its agent. It removes the taint of a node template, and sets
-// BootIDKey. It follows the Node, because an autoscaler may add the taint after the agent has started, a kubelet may
-// report its boot late, and a Node may be registered again.
+// StartupTaint lets pods be scheduled on one node once its agent's rules are in place. It removes the taint that a node
+// template has set, and sets the annotation BootIDKey. It watches the Node, because an autoscaler may add the taint after the
+// agent has started, a kubelet may report its boot ID late, and a Node may be registered again.
 type StartupTaint struct {
 	client  *Client
 	node    string
@@ -39,6 +39,7 @@ type StartupTaint struct {
 	lifted  atomic.Bool
 }
 
+// startupState is the part of the Node that StartupTaint needs. releasedBootID is the value of BootIDKey.
 type startupState struct {
 	taints                 []corev1.Taint
 	bootID, releasedBootID string
@@ -60,7 +61,7 @@ func NewStartupTaint(client *Client, node, key string, release bool, log *slog.L
 	return t, nil
 }
 
-// Lift allows the removal from now on. It does not block.
+// Lift signals that the rules are in place, so the taint may be removed from now on. It does not block.
 func (t *StartupTaint) Lift() {
 	if !t.lifted.Swap(true) {
 		t.loop.Kick()

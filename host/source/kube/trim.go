@@ -9,7 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// A trim removes fields from an encoded protobuf message, in place. It leaves malformed input to the decoder.
+// A trim removes fields from an encoded protobuf message, in place, before client-go decodes it. It leaves malformed input to
+// the decoder.
 type trim func(message []byte) []byte
 
 // trims says what happens to a message's fields, by their numbers in generated.proto of k8s.io/api and
@@ -68,7 +69,7 @@ func (t trims) inEvents(kind string) trim {
 	return trims{2: trims{1: object}.apply}.apply
 }
 
-// trimming is the serializers of a client whose watches deliver Pods and Nodes only as far as a Source reads them.
+// trimming wraps a client's serializers, so that its watches decode only those fields of Pods and Nodes that a Source reads.
 type trimming struct{ runtime.NegotiatedSerializer }
 
 func (t trimming) SupportedMediaTypes() []runtime.SerializerInfo {

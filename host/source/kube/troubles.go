@@ -20,8 +20,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// troubles records why resources cannot be followed at present. It logs each failure once when it begins and once when
-// it ends.
+// troubles records the current errors of the API watches. It logs each failure once when it begins and once when it ends.
 type troubles struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
@@ -37,7 +36,8 @@ type failures struct {
 	first, last time.Time
 }
 
-// impairsAfter is how long such a series must be to impair a gateway. An API server that starts may reject a valid token.
+// impairsAfter is how long such a series must last before the gateway counts as impaired, and so as the last choice for a
+// VIP. An API server that is starting may reject a valid token.
 var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
 func newTroubles(server string, log *slog.Logger) *troubles {

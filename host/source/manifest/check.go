@@ -21,15 +21,15 @@ type Checked struct {
 	Objects  int               // how many objects of our kinds were read
 }
 
-// Check reads files and folders once and finds everything that is wrong with the objects in them, alone and in
-// combination. Of other programs' objects it checks only the pod templates.
+// Check reads files and directories once, and finds everything that is wrong with the objects in them, alone and in
+// combination. Of other software's objects it checks only the pod templates.
 //
-// A folder with a Node in one of its own files is a source folder, and gets the verdict of the daemons. Other manifests
-// are often kept apart from the cluster's state. For them, a missing Node, Namespace or ready pod is reported only if
-// the files have at least one of that sort. The same goes for a missing route, unless a plain pod names it. Each of
-// their folders may be for another cluster, so the same object in two folders is not a duplicate.
+// A directory that directly contains a file with a Node is treated as a --source directory, and is checked as agents and
+// gateways would. Other manifests are often only part of the cluster's state. For them, a missing Node, Namespace or ready
+// pod is reported only if the files have at least one of that kind. The same goes for a missing route, unless a plain pod
+// names it. Each of their directories may be for another cluster, so the same object in two directories is not a duplicate.
 //
-// resolve returns the addresses of a route's host; if it is nil, no names are resolved.
+// resolve returns the addresses of a route's hostname. If it is nil, no hostnames are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
 	return Gateways{}.Check(paths, stdin, resolve)
 }
@@ -42,7 +42,8 @@ type Gateways struct {
 	Fit func(vips []netip.Addr) error
 	// Assumed means that the user has not stated VIPs and Fit for these manifests. Findings that depend on them are notes.
 	Assumed bool
-	// TunnelPort and NamesPort are closed to callbacks. They are always assumed.
+	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks cannot use. Findings about them are always
+	// notes.
 	TunnelPort, NamesPort uint16
 }
 
@@ -63,7 +64,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	snap.Problems = nil
 	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
-	// The same object in two folders is worth a note only if the files may be one source folder.
+	// The same object in two directories is worth a note only if the files may be one source directory.
 	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
 		causes = slices.DeleteFunc(causes, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
@@ -110,7 +111,7 @@ func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluste
 }
 
 // misplacedVIPs returns the Problems of VIPs that belong to a Node. A cloud provider lists a held VIP among a Node's
-// addresses, so outside a source folder a VIP beside another address of its family is only a note.
+// addresses, so outside a source directory a VIP beside another address of its family is only a note.
 func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
 	certain := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {

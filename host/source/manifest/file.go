@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// stamp shows whether a file has changed, without reading it.
+// stamp is the result of stat(2) that shows whether a file has changed, without reading it.
 type stamp struct {
 	size     int64
 	inode    uint64
@@ -45,7 +45,7 @@ var seed = maphash.MakeSeed()
 func (s *Source) examine(path string, now time.Time) {
 	at := stampOf(os.Stat(path))
 	if at.unknown {
-		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the folder was listed
+		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the directory was listed
 			return
 		}
 	}

@@ -18,20 +18,20 @@ import (
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
-// origin is how a file was found. It decides whether other programs' manifests are tolerated in the file.
+// origin says how a file was found. It decides whether manifests of other software are tolerated in the file.
 type origin int
 
 const (
-	sourceFolder  origin = iota // in the folder of --source: anything not understood might have been a route
+	sourceFolder  origin = iota // in the directory of --source: anything not understood might have been a route
 	namedFile                   // given to check by name: manifests of any kind
-	checkedFolder               // found in a folder given to check: any content
+	checkedFolder               // found in a directory given to check: any content
 )
 
-// mentionsOurs matches the signs that an unparsable text was meant for us.
+// mentionsOurs matches the signs that an unparsable text was meant for Sallyport.
 var mentionsOurs = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(EgressRoute|Pod|Namespace|Node)\b`)
 
-// skip reports whether an unparsable document may be skipped: it was found in a checked folder, and is either another
-// program's or a template, which can be read only after rendering.
+// skip reports whether an unparsable document may be skipped. It must come from a directory given to sallyport check, and be
+// either other software's or a template, which can be read only after rendering.
 func (p *parser) skip(d *document) bool {
 	switch {
 	case p.origin != checkedFolder:
@@ -68,7 +68,8 @@ var (
 
 func init() { utilruntime.Must(corev1.AddToScheme(core)) }
 
-// foreign reports whether the object is another program's. An object that looks like a misspelt one of ours is not.
+// foreign reports whether the object belongs to other software. An object that looks like a misspelt kind of Sallyport's does
+// not.
 func foreign(h header) bool {
 	switch {
 	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == versions[h.Kind]:
@@ -81,7 +82,7 @@ func foreign(h header) bool {
 	return strings.Contains(h.APIVersion, "/") || spelling.Nearest(h.Kind, kindsOfOurs) == ""
 }
 
-// asksForVIP reports whether a Service is meant to answer at VIPs, even if its class is misspelt or missing.
+// asksForVIP reports whether a Service is meant to be served at a VIP, even if its loadBalancerClass is misspelt or missing.
 func asksForVIP(raw []byte) bool {
 	var s struct {
 		Metadata struct {

@@ -11,13 +11,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// subfolder is a folder in another, or a symbolic link that leads to a folder or to nothing.
+// subfolder is a directory in another, or a symbolic link that leads to a directory or to nothing.
 type subfolder struct {
 	path   string
 	linked bool
 }
 
-// classify returns the manifests and the sub-folders among a folder's entries, in their order.
+// classify returns the manifests and the subdirectories among a directory's entries, in their order.
 func classify(dir string, entries []fs.DirEntry) (files []string, folders []subfolder) {
 	for _, e := range entries {
 		if hidden(e.Name()) {
@@ -40,8 +40,8 @@ func classify(dir string, entries []fs.DirEntry) (files []string, folders []subf
 	return files, folders
 }
 
-// walk is one pass through a folder and its sub-folders. Links can lead to a folder twice, or in a circle, so a walk
-// knows each folder by its real path: the absolute one without links.
+// walk is one pass through a directory and its subdirectories. Links can lead to a directory twice, or in a circle, so a walk
+// knows each directory by its real path: the absolute one without links.
 type walk struct {
 	root    string
 	entered map[string]bool
@@ -60,7 +60,7 @@ func realPath(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// enter returns the real path of a sub-folder, given that of its parent. It returns "" for a folder that the walk has
+// enter returns the real path of a subdirectory, given that of its parent. It returns "" for a directory that the walk has
 // entered already, and for a link that leads upwards, where the files are not meant for us.
 func (w walk) enter(parent string, sub subfolder) (string, error) {
 	target := filepath.Join(parent, filepath.Base(sub.path))
@@ -85,7 +85,7 @@ func isWithin(path, dir string) bool {
 	return err == nil && filepath.IsLocal(relative)
 }
 
-// deadLink returns the Problem of a link that may have led to a folder of manifests.
+// deadLink returns the Problem of a link that may have led to a directory of manifests.
 func deadLink(path string, err error) cluster.Problem {
 	return cluster.Problem{
 		Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable,
@@ -93,7 +93,7 @@ func deadLink(path string, err error) cluster.Problem {
 	}
 }
 
-// list returns the manifests of a folder and its sub-folders, and the Problems of its dead links.
+// list returns the manifests of a directory and its subdirectories, and the Problems of its dead links.
 func list(dir string) (files []string, dead []cluster.Problem, err error) {
 	w, err := newWalk(dir)
 	if err != nil {

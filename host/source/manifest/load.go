@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Load reads files and folders once. What is wrong with single files and objects
-// is among the Snapshot's Problems; the error is for paths that cannot be read at all.
+// Load reads files and directories once. What is wrong with single files and objects is among the Snapshot's Problems; the
+// error is for paths that cannot be read at all.
 func Load(paths ...string) (cluster.Snapshot, error) {
 	r, err := load(paths, nil)
 	if err != nil {
@@ -28,7 +28,7 @@ type loaded struct {
 	*store
 	intern  objects.Intern
 	texts   map[string][]byte
-	sources map[string]string // the source folder of each file that is in one
+	sources map[string]string // the source directory of each file that is in one
 }
 
 func load(paths []string, stdin io.Reader) (loaded, error) {
@@ -60,8 +60,8 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	return r, errors.Join(errs...)
 }
 
-// readFolder reads a folder as the daemons do if one of its own files has a Node, and otherwise as a repository.
-// Nobody applies Nodes to Kubernetes, and no source folder works without them.
+// readFolder reads a directory as a --source directory if a file directly in it has a Node, and otherwise as a repository of
+// manifests. Nobody applies Nodes to Kubernetes, and no --source directory works without them.
 func (r loaded) readFolder(dir string) error {
 	files, dead, err := list(dir)
 	if err == nil && len(files) == 0 {

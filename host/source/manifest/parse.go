@@ -35,7 +35,7 @@ type parser struct {
 	contents
 }
 
-// parse reads a file of a source folder, which has only our manifests: it refuses whatever it does not understand.
+// parse reads a file of a source directory, which has only our manifests: it refuses whatever it does not understand.
 func parse(path string, text []byte, in objects.Intern) contents {
 	return parseAs(sourceFolder, path, text, in)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// patches returns the paths that the kustomizations in the files' folders name as patches. A patch has only part of an
+// patches returns the paths that the kustomizations in the files' directories name as patches. A patch has only part of an
 // object.
 func patches(files []string) map[string]bool {
 	named, seen := map[string]bool{}, map[string]bool{}

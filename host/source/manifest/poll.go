@@ -12,16 +12,16 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// folder is the state of the followed folder or of one below it.
+// folder is the state of the followed directory or of one below it.
 type folder struct {
-	listed  stamp    // the folder's stamp when it was last listed
+	listed  stamp    // the directory's stamp when it was last listed
 	files   []string // paths, sorted
 	folders []subfolder
 	problem cluster.Problem
 }
 
-// fullScanEvery is the number of polls from one that checks every file to the next. The polls in between cost one
-// system call for each folder: creating, deleting or replacing a file changes its folder's stamp.
+// fullScanEvery is the number of polls from one that checks every file to the next. The polls in between cost one system call
+// for each directory: creating, deleting or replacing a file changes its directory's stamp.
 const fullScanEvery = 10
 
 func (s *Source) poll(now time.Time) {
@@ -48,7 +48,7 @@ func (s *Source) poll(now time.Time) {
 	}
 }
 
-// present reports whether the folder can be scanned. A folder that has come back is scanned only once its files have
+// present reports whether the directory can be scanned. A directory that has come back is scanned only once its files have
 // stopped changing. realDir is its path without links.
 func (s *Source) present(realDir string) bool {
 	info, err := os.Stat(s.dir)
@@ -89,7 +89,7 @@ func hasManifests(dir string) bool {
 	return err == nil && len(files) > 0
 }
 
-// markUnreadable records that the folder cannot be read. All its objects stay in force.
+// markUnreadable records that the directory cannot be read. All its objects stay in force.
 func (s *Source) markUnreadable(err error) {
 	s.root, s.refillHash = nil, 0
 	top := s.folder(s.dir)
@@ -110,8 +110,8 @@ func (s *Source) markUnreadable(err error) {
 	s.changed = true
 }
 
-// refilled reports whether two polls in a row found the same files in the folder. An empty folder does not count if it
-// had files before.
+// refilled reports whether a directory that has come back is complete: two polls in a row found the same files in it. An
+// empty directory does not count if it had files before.
 func (s *Source) refilled() bool {
 	files, _, err := list(s.dir)
 	if err != nil || len(files) == 0 && len(s.files) > 0 {
@@ -129,7 +129,7 @@ func (s *Source) refilled() bool {
 	return s.refillHash == before
 }
 
-// scan checks a folder and everything below it. It returns an error only if dir itself cannot be read.
+// scan checks a directory and everything below it. It returns an error only if dir itself cannot be read.
 func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) error {
 	f := s.folder(dir)
 	// Take the stamp before the listing: a change in between is then seen twice rather than missed.
@@ -138,7 +138,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 	if changed {
 		entries, err := os.ReadDir(dir)
 		if dir != s.dir {
-			if os.IsNotExist(err) { // the next poll sees the deletion in the parent folder
+			if os.IsNotExist(err) { // the next poll sees the deletion in the parent directory
 				return nil
 			}
 			s.setFolderError(dir, f, err)
@@ -158,7 +158,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 		case target == "":
 			s.dropFolder(sub.path)
 		default:
-			_ = s.scan(w, sub.path, target, full, now) // the sub-folder's Problem reports the error
+			_ = s.scan(w, sub.path, target, full, now) // the subdirectory's Problem reports the error
 		}
 	}
 	for _, path := range f.files {
@@ -169,7 +169,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 	return nil
 }
 
-// folder returns the state of a folder, which is empty at first.
+// folder returns the state of a directory, which is empty at first.
 func (s *Source) folder(dir string) *folder {
 	if s.folders[dir] == nil {
 		s.folders[dir] = &folder{}
@@ -177,7 +177,7 @@ func (s *Source) folder(dir string) *folder {
 	return s.folders[dir]
 }
 
-// setFolderError sets the folder's Problem, or clears it if err is nil.
+// setFolderError sets the directory's Problem, or clears it if err is nil.
 func (s *Source) setFolderError(dir string, f *folder, err error) {
 	var p cluster.Problem
 	if err != nil {
@@ -195,7 +195,7 @@ func (s *Source) setProblem(f *folder, p cluster.Problem) {
 	}
 }
 
-// updateEntries stores a folder's new listing, and marks the files that are gone as missing.
+// updateEntries stores a directory's new listing, and marks the files that are gone as missing.
 func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 	before := *f
 	f.files, f.folders = classify(dir, entries)
@@ -211,7 +211,7 @@ func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 	}
 }
 
-// dropFolder forgets a folder that is gone, and marks its files as missing.
+// dropFolder forgets a directory that is gone, and marks its files as missing.
 func (s *Source) dropFolder(dir string) {
 	f := s.folders[dir]
 	if f == nil {
@@ -227,8 +227,8 @@ func (s *Source) dropFolder(dir string) {
 	delete(s.folders, dir)
 }
 
-// deletions are the files that are gone. They count as deleted only when a poll finds no further ones: removing the
-// whole folder begins with its files, and must not remove their objects.
+// deletions are the files that are gone. They count as deleted only when a poll finds no further ones: removing the whole
+// directory begins with its files, and must not remove their objects.
 type deletions struct {
 	paths map[string]bool
 	first int  // the poll that found the first of them

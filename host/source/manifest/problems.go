@@ -7,6 +7,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// unreadable records a document that is not valid YAML.
 func (p *parser) unreadable(d *document, err error) {
 	p.addRefused(key{})
 	if p.countProblem("") {
@@ -22,6 +23,7 @@ func (p *parser) unreadable(d *document, err error) {
 	})
 }
 
+// refuse records that the object k cannot be used, and adds a Problem that says why.
 func (p *parser) refuse(d *document, path string, k key, field string, reason cluster.Reason, message string) {
 	p.addRefused(k)
 	p.problem(d, path, k, cluster.Problem{Field: field, Reason: reason, Message: message})

@@ -9,11 +9,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Resolved is the reason of a note about which addresses a host has.
+// Resolved is the reason of a note that lists a hostname's addresses.
 const Resolved cluster.Reason = "Resolved"
 
-// resolveAll resolves the routes' host names on this machine and stores the addresses in the Snapshot. A name that does
-// not resolve here may resolve in the cluster, so a failure is only a note.
+// resolveAll resolves the routes' hostnames on this machine and stores the addresses in the Snapshot. A name that does not
+// resolve here may resolve in the cluster, so a failure is only a note.
 func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr, error)) (notes []cluster.Problem) {
 	type answer struct {
 		addrs []netip.Addr

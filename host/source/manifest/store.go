@@ -115,7 +115,8 @@ func kept(before []object, c contents) []object {
 	return out
 }
 
-// warnOfCallers returns the problems, with a warning added to those of objects whose kept version allows callers.
+// warnOfCallers adds a warning to the problems of objects whose last valid version stays in effect, and may still allow
+// inbound connections.
 func warnOfCallers(problems []cluster.Problem, kept []object) []cluster.Problem {
 	warnings := map[cluster.Object]string{}
 	for _, o := range kept {

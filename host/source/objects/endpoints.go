@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Limits of one Service's endpoints. Endpoints beyond them get no connections and are reported. The Service keeps
-// answering, so scaling it up never causes an outage.
+// Limits of one Service's endpoints. Endpoints beyond them get no connections and are reported. The Service keeps working, so
+// scaling it up never causes an outage.
 const (
 	MostSlices = 256
 	// MostEndpoints limits ports times pods, in each address family. Each is a set element in the kernel.
@@ -63,7 +63,7 @@ func EndpointSlice(s *discoveryv1.EndpointSlice) Endpoints {
 		for j, text := range e.Addresses {
 			a, err := netip.ParseAddr(text)
 			switch c := e.Conditions; {
-			case s.AddressType == discoveryv1.AddressTypeFQDN && err != nil: // a host name is not a pod
+			case s.AddressType == discoveryv1.AddressTypeFQDN && err != nil: // a hostname is not a pod
 			case err != nil:
 				out.Ignored = append(out.Ignored, field.Invalid(field.NewPath("endpoints").Index(i).Child("addresses").Index(j), text,
 					"not an IP address, so it is ignored: write one such as 10.244.1.10"))

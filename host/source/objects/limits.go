@@ -19,9 +19,9 @@ const (
 	MostAnnotationNames = 64
 )
 
-// MostPieces is how many pieces a route's destinations may be cut into. Each piece is a set element in the kernel of
-// every host, where 16,000 take 2 s and ten times as many take a minute. The API's validation accepts larger routes, so
-// that it never refuses a route that is already stored.
+// MostPieces limits the address and port ranges that a route's destinations expand to. Each range is an nftables set element
+// on every node, where 16,000 take 2 s to load and ten times as many take a minute. The API's validation accepts larger
+// routes, so that it never rejects a route that is already stored.
 const MostPieces = 16 << 10
 
 // tooManyPieces returns an error if the destinations are cut into more than MostPieces.

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// mostReadable limits the destinations and exceptions of an invalid route, because counting its pieces takes quadratic time.
+// mostReadable limits the destinations and exceptions of an invalid route, because the function pieces takes quadratic time.
 const mostReadable = 1 << 10
 
 func entries(all []v1alpha1.Destination) (n int) {
@@ -21,9 +21,9 @@ func entries(all []v1alpha1.Destination) (n int) {
 	return n
 }
 
-// Readable returns the selectors and the CIDRs of an invalid route, for cluster.Snapshot.Invalid. It returns false if
-// the route would block nothing, or if its pods are uncertain. A route without a podSelector blocks nothing: pods that
-// name it are blocked anyway.
+// Readable returns the selectors and CIDRs that can still be parsed in an invalid route, so that its pods can fail closed
+// (cluster.Snapshot.Invalid). It returns false if the route would block nothing, or if its pods are uncertain. A route
+// without a podSelector blocks nothing: pods that name it are blocked anyway.
 func Readable(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {
 	invalid := func(s *metav1.LabelSelector) bool {
 		_, err := metav1.LabelSelectorAsSelector(s)

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Reported converts a route's status. It ignores a condition of an earlier spec, which a gateway of an older release
-// leaves in place.
+// Reported converts the part of a route's status that agents need: whether it describes the current spec, and the condition
+// Dropping. It ignores a condition of an earlier spec, which a gateway of an older release leaves in place.
 func Reported(r *v1alpha1.EgressRoute) cluster.Reported {
 	out := cluster.Reported{Pending: r.Status.ObservedGeneration != r.Generation}
 	for _, c := range r.Status.Conditions {

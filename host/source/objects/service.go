@@ -23,7 +23,8 @@ const (
 // longestAffinity is the API server's limit of sessionAffinityConfig.clientIP.timeoutSeconds.
 const longestAffinity = 24 * 60 * 60
 
-// CallbackService is a Service of our load balancer class. Its pods are listed separately, in Endpoints.
+// CallbackService is a Service of Sallyport's loadBalancerClass, which serves inbound connections to a VIP. Its pods are
+// listed separately, in Endpoints.
 type CallbackService struct {
 	cluster.Service
 	// Ignored says which parts of the Service are not in effect. They do not invalidate it: its last valid version
@@ -55,8 +56,8 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 	return out, true
 }
 
-// StillAllowed returns what to add to the Problem of a refused update, given a pointer to the version that stays in
-// effect. The update may have been meant to withdraw a permission. It returns "" for an object that gives none.
+// StillAllowed returns a warning to append to the Problem of an invalid update, which may have been meant to withdraw a
+// permission. kept points to the version that stays in effect. The result is "" for an object that grants no permission.
 func StillAllowed(kept any) string {
 	route, isRoute := kept.(*cluster.Route)
 	if _, isService := kept.(*CallbackService); isService || isRoute && len(route.Callbacks) > 0 {
@@ -77,7 +78,7 @@ func (c *CallbackService) ignore(err *field.Error) {
 	}
 }
 
-// within returns the first entries of a list, and reports the others.
+// within returns at most the first most entries of a list, and records an error in c if there are more.
 func within[T any](c *CallbackService, path *field.Path, all []T, most int) []T {
 	if len(all) > most {
 		c.ignore(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))

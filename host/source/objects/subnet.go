@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// The size of a subnet that a Pod stands for. Each address costs set elements and a kernel route.
+// In a manifest, a Pod's address may be a CIDR, which stands for a whole subnet of containers. These limit its size, because
+// each address costs set elements and a kernel route.
 const (
 	leastHostBits = 2
 	mostHostBits  = 10

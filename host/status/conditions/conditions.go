@@ -16,8 +16,8 @@ type ReplicaState struct {
 	Name string // the replica's, as in status.VIP.Holder
 	Node string
 	VIPs []status.VIP // all that the replica is configured with
-	// Foreign are the VIPs that other gateways hold and this one lacks, with their blocks. Uneven are those of VIPs that
-	// another gateway lacks.
+	// Foreign are the VIPs that other gateways hold and this one is not configured with, and their blocks of egress IPs.
+	// Uneven are this gateway's VIPs that another gateway is not configured with.
 	Foreign []netip.Prefix
 	Uneven  []string
 	// Abandoned are the VIPs that this gateway leaves without a holder, because it has stopped.
@@ -28,7 +28,7 @@ type ReplicaState struct {
 	Plan       cluster.Plan
 	Problems   []cluster.Problem
 	ApplyError string
-	Unharmed   []netip.Addr // the VIPs that ApplyError does not concern
+	Unharmed   []netip.Addr // the VIPs whose traffic ApplyError does not affect
 	// Outages is the result of Outages.Observe.
 	Outages map[netip.Addr][]cluster.Outage
 }

@@ -105,8 +105,8 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 	return slices.Compact(events)
 }
 
-// PodsAfter is Pods with what the gateways have reported of the routes. While they have yet to judge one of a pod's routes,
-// the pod keeps the events that it had before, and gains only warnings.
+// PodsAfter is like Pods, but includes the problems that the gateways have written to the routes' status. While the status of
+// one of a pod's routes is not up to date, the pod keeps its events from before, and gains only warnings.
 func PodsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
 	pending := map[string]bool{}
 	problems = slices.Clone(problems)

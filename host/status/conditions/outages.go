@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// outagePatience gives an impaired holder the time to hand its VIP to a healthy gateway, without a change of Ready.
+	// outagePatience is how long an outage must last before it changes Ready. It gives an impaired holder the time to hand
+	// its VIP to a healthy gateway.
 	outagePatience = 4 * time.Second
-	// freshFor is how long a new holder may still report what it has concluded as a standby.
+	// freshFor is how long a new holder's outages do not count as lasting, because it may have found them while it was a
+	// standby.
 	freshFor = 2 * time.Second
-	// probation is how long a new holder may need to find an outage that it shares with the last one.
+	// probation is how long a new holder may need to detect an outage that the last holder had too.
 	probation = 12 * time.Second
 )
 
-// Outages follows the outages of the VIPs from holder to holder. The zero value is ready for use.
+// Outages tracks how long each VIP's traffic has been failing, across changes of its holder. The zero value is ready for use.
 type Outages struct {
 	episodes map[vipFault]episode
 }
@@ -29,14 +31,14 @@ type vipFault struct {
 	kind cluster.Faults // one bit
 }
 
-// episode is a time in which one holder after the other had a fault.
+// episode is a period in which the VIP's successive holders all had one kind of fault.
 type episode struct{ first, last time.Time }
 
 // Observe returns the outages that apply to each VIP at its present holder, and sets Lasting in those that have lasted.
 // own are the outages that this gateway has or would have as a holder. told has the faults that other holders report.
 //
-// Another holder tells only the kinds of its faults. But it keeps its VIP only while no gateway is healthier, so this
-// gateway's own outages of those kinds say which routes it stops.
+// Another holder reports only the kinds of its faults, not the affected routes. But it keeps its VIP only while no gateway is
+// healthier. So this gateway's own outages of those kinds show which routes are affected.
 func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
@@ -89,8 +91,9 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 	return longest
 }
 
-// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The verdict is that of Dropping.
-// It is Unknown while a new holder is on probation. That condition's age ends the probation even if the VIP moves again.
+// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the
+// condition Dropping. It is Unknown while a new holder may not have detected the previous outage yet (see probation). The age
+// of that Unknown condition ends the wait even if the VIP moves again.
 func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
 	before := r.Status.Programmed
 	for _, v := range vips {
@@ -108,7 +111,7 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 		if v.Held {
 			return age < probation
 		}
-		return age < probation*3/2 // a holder tells of a firewall later than it knows of the outage
+		return age < probation*3/2 // another holder reports a firewall fault some time after detecting it
 	}
 	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, onProbation) {
 		return before.Message, Unknown

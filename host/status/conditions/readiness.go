@@ -6,8 +6,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Readiness returns the condition Ready of each route of the plan, as it is now and without patience. A route's condition
-// is zero if another gateway holds its first VIP, because that gateway knows more.
+// Readiness returns the condition Ready of each route of the plan as it is now, without the grace periods that delay a status
+// write. A route is left out if another gateway holds its first VIP, because that gateway knows more.
 func (s ReplicaState) Readiness(now time.Time) map[string]Condition {
 	problems := s.routeProblems()
 	all := make(map[string]Condition, len(s.Plan.Routes))

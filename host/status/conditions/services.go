@@ -14,14 +14,14 @@ type Service struct {
 	VIPs                 []netip.Addr // those in its status, in that order
 }
 
-// Answers are a Service's VIPs that are to be written into its status.
+// Answers is a pending update of a Service's status: the VIPs to list in it.
 type Answers struct {
 	Service Service
 	VIPs    []netip.Addr
 }
 
-// Services returns the Service statuses that this replica has to write, and the events that currently apply to those
-// Services it writes for: what is wrong, and the cure. Each event is to be recorded once; see Fresh.
+// Services returns the Service statuses that this replica has to write, and the current warning events of the Services that
+// it is the writer for. Each event is to be recorded once; see Fresh.
 func Services(s ReplicaState, services []Service) (changes []Answers, events []Event) {
 	if !s.Applied {
 		return nil, nil

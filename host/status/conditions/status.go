@@ -72,10 +72,10 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 	}
 }
 
-// Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so
-// one holder means one writer. If that VIP has no holder, the holder of the lowest held VIP that all gateways have writes. If no VIP has a
-// holder, the first of the voters heard does. Nobody writes while another VIP of the route may just be moving to another
-// gateway.
+// Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so one
+// holder means one writer. If that VIP has no holder, the holder of the lowest held VIP that all gateways have writes. If no
+// VIP has a holder, the first of the reachable voters does. Nobody writes while another VIP of the route may just be moving
+// to another gateway.
 //
 // That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
 // overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
@@ -212,8 +212,8 @@ func accepted(r Route, problems []cluster.Problem) Condition {
 	return c
 }
 
-// programmed returns the Programmed condition. It is true if every VIP of the route is held and translated, and
-// otherwise says which is not.
+// programmed returns the Programmed condition. It is true if every VIP of the route has a holder with SNAT rules, and
+// otherwise says which has not.
 func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems []cluster.Problem) Condition {
 	if accepted.Status != True {
 		return Condition{Status: False, Reason: NotAccepted, Message: "the route is not accepted: see the condition Accepted"}
@@ -278,7 +278,8 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr)}
 }
 
-// cloudCondition reports the first problem of a VIP's mover. A mover that fails does no harm while the cloud delivers.
+// cloudCondition reports the first problem of a VIP's mover, the command that calls the cloud's API. A mover that fails does
+// no harm while the cloud delivers the VIP here.
 func cloudCondition(v status.VIP) Condition {
 	p := v.Cloud.Problems[0]
 	c := Condition{Status: False, Reason: string(p.Reason), Message: fmt.Sprintf("%s: %s", v.Addr, p.Message)}

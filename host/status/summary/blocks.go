@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Block says where a block of egress IPs is, and how many of its addresses routes name.
+// Block describes a CIDR of egress IPs that moves with a VIP: its holder, and how many of its addresses routes use.
 type Block struct {
 	CIDR   netip.Prefix `json:"cidr"`
 	VIP    netip.Addr   `json:"vip"`

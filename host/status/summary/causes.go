@@ -63,7 +63,8 @@ func Findings(programs ...status.Status) (faults []Fault) {
 	return faults
 }
 
-// Doubt returns the verdict on a status without faults whose notes forbid a plain "No problems", and otherwise "".
+// Doubt returns the headline for a status that has no problems, but notes too serious for a plain "No problems". Otherwise it
+// returns "".
 func Doubt(notes []cluster.Problem) string {
 	if len(notes) == 0 {
 		return ""
@@ -95,7 +96,8 @@ func compareNotes(a, b cluster.Problem) int {
 	return weight(b) - weight(a)
 }
 
-// Cause is the first of the faults whose messages differ only in the object's name, in addresses and in numbers.
+// Cause represents a group of faults whose messages differ only in the object's name, in addresses and in numbers. It embeds
+// the first.
 type Cause struct {
 	Fault
 	Likewise string `json:"likewise,omitempty"` // counts the others, and names some

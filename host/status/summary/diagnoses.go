@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Diagnosis is the first of the findings that differ only in their object and their node.
+// Diagnosis represents a group of findings that differ only in their object and their node. It embeds the first.
 type Diagnosis struct {
 	doctor.Finding
 	Also string // the others' objects and nodes

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Holding is what one gateway holds.
+// Holding lists the VIPs that one gateway holds.
 type Holding struct {
 	Gateway string `json:"gateway"` // "" for the VIPs without a holder
 	Count   int    `json:"count"`
