@@ -8,9 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now returns the time since boot, suspended time included. Go's own monotonic clock
-// stands still while a host is suspended (CLOCK_MONOTONIC), and a holder that wakes
-// up would believe in a lease that has long ended.
+// Now returns the time since boot, suspended time included. Go's own monotonic clock stops while a host is suspended
+// (CLOCK_MONOTONIC), so a holder that resumes would rely on a lease that has long expired.
 func Now() time.Duration {
 	var ts unix.Timespec
 	// The call cannot block, so the scheduler need not know of it.

@@ -2,14 +2,14 @@ package netfilter
 
 import "net/netip"
 
-// AddrMap has an address for some values of a connection's mark under Mask.
+// AddrMap is an nftables map from a ct mark, under Mask, to an address. An SNAT action can take its address from it.
 type AddrMap struct {
 	Name string
 	Mask uint32
 	To   map[uint32]netip.Addr
 }
 
-// MaskedValues are one or more values under a mask.
+// MaskedValues matches a mark that has one of the Values under Mask.
 type MaskedValues struct {
 	Values []uint32
 	Mask   uint32

@@ -60,8 +60,8 @@ func Attributes[B []byte | string](b B, each func(kind uint16, value B) error) e
 	return nil
 }
 
-// Refusal returns the error in an NLMSG_ERROR or NLMSG_DONE, with the kernel's own words if it gives any. It returns
-// nil for an acknowledgement.
+// Refusal returns the error in an NLMSG_ERROR or NLMSG_DONE, with the kernel's extended ACK message if there is one. It
+// returns nil for an acknowledgement.
 func Refusal(h Header, body []byte) error {
 	if len(body) < 4 {
 		return ErrTruncated

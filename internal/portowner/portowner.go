@@ -14,8 +14,8 @@ import (
 // firstUnprivilegedPort is the default of net.ipv4.ip_unprivileged_port_start.
 const firstUnprivilegedPort = 1024
 
-// PortTaken adds the port's owner, as far as /proc shows it, to an EADDRINUSE error, and the fix to the denial of a
-// privileged port. It returns other errors unchanged. network is "udp" or "tcp".
+// PortTaken annotates an error from binding a port. To EADDRINUSE it adds the process that has the port, as far as /proc
+// shows it. To EACCES for a privileged port it adds advice. It returns other errors unchanged. network is "udp" or "tcp".
 func PortTaken(err error, network string, port uint16) error {
 	if errors.Is(err, syscall.EACCES) && port < firstUnprivilegedPort {
 		return fmt.Errorf("%w: ports below %d need CAP_NET_BIND_SERVICE: choose a higher port, or add that capability", err, firstUnprivilegedPort)

@@ -10,17 +10,20 @@ import (
 )
 
 const (
-	// fastestGrowth of the heap, in bytes a millisecond, and soonestCheck give the time until its size is checked again.
+	// The heap's size is checked again after the time it would need to reach its goal at fastestGrowth (bytes per
+	// millisecond), but no sooner than soonestCheck.
 	fastestGrowth = 256 << 10
 	soonestCheck  = 20 * time.Millisecond
 	// minHeap is the size that the heap reaches before any collection: twenty times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeap        = 20 * runtimeMinHeap
 	runtimeMinHeap = 4 << 20
-	// smallHeap and tolerantLease allow a collection in real time. It takes about a millisecond for each live MB.
+	// A collection keeps real-time priority only if the live heap is at most smallHeap and the lease at least tolerantLease.
+	// It takes about a millisecond for each live MB.
 	smallHeap     = 32 << 20
 	tolerantLease = 100 * time.Millisecond
-	// longestRest precedes the collection that the runtime starts by itself after two minutes (runtime.forcegcperiod).
+	// longestRest is the longest time between two collections. It pre-empts the one that the runtime forces after two minutes
+	// (runtime.forcegcperiod).
 	longestRest = 100 * time.Second
 )
 

@@ -10,11 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// roomyLimit is a memory limit that holds the locked program beside the largest gateway of docs/reference/sizing.md. A gateway may
-// fit into a lower limit only because the kernel evicts its unused code, and the lock would then get it killed.
+// roomyLimit is the lowest memory limit under which the executable is locked into memory. It fits the executable and the
+// largest gateway of docs/reference/sizing.md. A gateway may fit into a lower limit only because the kernel evicts its unused
+// code, and mlock would then get it OOM-killed.
 const roomyLimit = 512 << 20
 
-// LockProgram reads the whole program into memory, locks it there, and returns its size. After an error nothing is locked.
+// LockProgram locks the whole executable into memory with mlock(2), and returns its size. After an error nothing is locked.
 //
 // A host that is short of memory evicts the pages of programs. Reading them again stops a process for seconds, at any
 // priority. The code of a failover would go first, because it has not run yet.

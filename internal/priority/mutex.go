@@ -6,16 +6,16 @@ import (
 	"sync/atomic"
 )
 
-// Mutex is for data that the election shares with ordinary threads. Such a thread has the election's class while it holds the
-// lock or waits for it (a priority ceiling). At normal priority, the process's other threads could keep it from the CPU
-// for longer than a lease, and the election would wait as long.
+// Mutex is for data that the election shares with normal-priority threads. Such a thread is raised to the election's priority
+// while it holds the lock or waits for it (a priority ceiling). At normal priority, the process's other threads could keep it
+// from the CPU for longer than a lease, and the election would wait as long.
 //
 // The goroutine that has locked a Mutex must unlock it, and must unlock nested ones in reverse order.
 type Mutex struct {
 	mu      sync.Mutex
 	waiting atomic.Int32
 	lifted  bool  // Lock has raised the holder's thread
-	before  class // of that thread
+	before  class // that thread's scheduling class before Lock
 }
 
 // Lock locks m.

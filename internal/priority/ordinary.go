@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// extraProcs is added to GOMAXPROCS. An ordinary thread keeps its Go processor (P) while it waits for a CPU, and a
+// extraProcs is added to GOMAXPROCS. A normal-priority thread keeps its Go processor (P) while it waits for a CPU, and a
 // heartbeat must not have to wait for that P.
 const extraProcs = 4
 
@@ -60,9 +60,10 @@ func runAs(c class, do func()) {
 	<-done
 }
 
-// exempt has the threads whose class differs from the rest of the process.
+// exempt lists the threads whose scheduling class differs from the rest of the process.
 var exempt = exceptions{classes: map[int]class{}}
 
+// exceptions maps thread IDs to the classes that those threads keep when the rest of the process is changed.
 type exceptions struct {
 	mu      sync.Mutex // held while threads are changed
 	classes map[int]class
@@ -118,10 +119,10 @@ func sysmonThread() (first int) {
 // blocked threads, and there are enough Ps (see extraProcs).
 const sysmonSlack = 2 * time.Millisecond
 
-// Relax gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK;
-// proc_pid_timerslack_ns(5)). It returns the thread's ID, or 0, because the caller must keep that thread out of real
-// time, where slack is ignored. Threads that sysmon creates may inherit the slack; hand-overs were not visibly slower
-// even when all threads had it. Without CAP_SYS_NICE nothing changes.
+// Relax gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)). It
+// returns the thread's ID, or 0, because the caller must keep that thread out of real time, where slack is ignored. Threads
+// that sysmon creates may inherit the slack; handovers were not visibly slower even when all threads had it. Without
+// CAP_SYS_NICE nothing changes.
 func Relax() (tid int) {
 	if tid = sysmonThread(); tid > 0 {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), strconv.AppendInt(nil, sysmonSlack.Nanoseconds(), 10), 0)
@@ -129,7 +130,7 @@ func Relax() (tid int) {
 	return tid
 }
 
-// levelled is true while whileAll runs its function.
+// levelled is true while whileAll holds all threads in one scheduling class.
 var levelled atomic.Bool
 
 // whileAll runs do with every thread of a real-time process in one class, and then restores the threads' classes. It

@@ -132,7 +132,7 @@ func setAll(to class, but map[int]class) error {
 // set sets the class of one thread; 0 is the calling thread. Its new threads and child processes inherit the class.
 func set(tid int, to class) error { return change(tid, to, 0) }
 
-// setAlone is like set, but the thread's new threads and child processes get normal priority.
+// setAlone is like set, but the thread's new threads and child processes get normal priority (SCHED_FLAG_RESET_ON_FORK).
 func setAlone(tid int, to class) error { return change(tid, to, unix.SCHED_FLAG_RESET_ON_FORK) }
 
 func change(tid int, to class, flags uint64) error {

@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// The loops of Repeat are light while they do at most lightWork units of work together in each workWindow. That takes a
-// few milliseconds.
+// The load counts as light while all Repeat loops together do at most lightWork units of work per workWindow. That much work
+// takes a few milliseconds.
 const (
 	lightWork  = 300
 	workWindow = 100 * time.Millisecond
-	// heavyFor is how long the loops count as heavy after they have done more.
+	// heavyFor is how long the load counts as heavy after it has exceeded that limit.
 	heavyFor = time.Second
 )
 
-// Repeat calls step until it fails, and is for a loop that runs under Ordinary and wakes often. step returns its units of
-// work, such as conntrack entries, and each call counts as one more.
+// Repeat calls step until it returns an error. It is for a loop that wakes often, and whose caller runs at normal priority
+// under Ordinary. step returns how many units of work it did, such as conntrack entries. Each call counts as one more unit.
 //
-// Waking an ordinary thread takes two others, which costs more than a small step does. So while all such loops are light,
-// the steps run on a plain goroutine, at the priority of the process. They never run in real time. A step must itself
-// call Ordinary for work that has no bound.
+// Waking a goroutine that is locked to a normal-priority thread takes two extra thread switches, which cost more than a small
+// step. So while the load is light, the steps run on an unlocked goroutine, at the process's raised priority. Under heavy
+// load, and always in a real-time process, they run on the caller's thread. A step must itself call Ordinary for unbounded
+// work.
 func Repeat(step func() (work int, err error)) (err error) {
 	while := func(light bool) {
 		for work := 0; err == nil && light == (!inRealTime.Load() && repeated.add(work, time.Now())); work++ {
@@ -35,13 +36,14 @@ func Repeat(step func() (work int, err error)) (err error) {
 	return err
 }
 
+// repeated is the combined load of all Repeat loops in the process.
 var repeated workload
 
 // workload measures the work of all loops of Repeat.
 type workload struct {
 	mu         sync.Mutex
-	since      time.Time
-	work       int
+	since      time.Time // start of the current workWindow
+	work       int       // units of work in that window
 	heavyUntil time.Time
 }
 

@@ -11,10 +11,11 @@ import (
 // one, which inherits nice -20 and then runs any goroutine, including the election's.
 const spareThreads = 16
 
-// spares keeps the runtime supplied with real-time threads.
+// spares keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last top-up.
 type spares struct{ threads uint64 }
 
-// replenish does nothing while the number of threads stays the same. Otherwise the spare ones may have run out.
+// replenish tops up the idle threads and gives them real-time priority. It does so only if the process's thread count has
+// changed, which suggests that they ran out.
 func (s *spares) replenish() {
 	if countThreads() == s.threads {
 		return
@@ -26,7 +27,8 @@ func (s *spares) replenish() {
 	_ = setAll(realtime, exempt.classes)
 }
 
-// countThreads is much cheaper than listing them. A directory has two links, and one for each subdirectory.
+// countThreads returns the process's thread count from the link count of /proc/self/task, which is much cheaper than listing
+// it. A directory has two links, plus one for each subdirectory.
 func countThreads() uint64 {
 	var stat unix.Statx_t
 	_ = unix.Statx(unix.AT_FDCWD, "/proc/self/task", 0, unix.STATX_NLINK, &stat)

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Condition is a state of the host that counts only if it lasts. The zero value is the normal state.
+// Condition is an abnormal state of the host that counts only if it persists. The zero value is the normal state.
 type Condition struct {
 	What     string
 	Patience time.Duration // how long it must last
 }
 
-// Lasting calls read after each change, and returns the first condition that outlasts its patience. It returns "" when
-// ctx is done.
+// Lasting calls read after each value from changes, until one condition has persisted for its Patience. It returns that
+// condition's What, or "" when ctx is done.
 func Lasting(ctx context.Context, changes <-chan struct{}, log *slog.Logger, read func() (Condition, error)) (what string) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()

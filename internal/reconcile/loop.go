@@ -10,7 +10,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Loop runs Do. New sets the defaults.
+// Loop calls Do after each Kick, after a failure, and periodically. New sets the defaults.
 type Loop struct {
 	Name string
 	Do   func(context.Context) error
@@ -38,7 +38,7 @@ type Loop struct {
 	logged     time.Time     // when err was logged
 	repaired   []time.Time   // start times of the last minute's runs that Repair asked for
 	repairing  bool          // Repair has asked for a run that has not begun yet
-	undone     string        // what another program changed last
+	undone     string        // the object that other software changed last
 }
 
 // The runs of a Paced loop begin paceFactor times their duration apart, and at most longestPace. The first paceBurst

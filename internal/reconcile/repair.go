@@ -7,7 +7,7 @@ const (
 	// more is undoing our work just as fast, and the two would keep the host busy.
 	promptRepairs = 10
 	// Further runs are delayed by firstRepairDelay, which doubles each time up to maxRepairDelay. Once the delay reaches
-	// fightDelay, Undone reports the fight.
+	// fightDelay, Undone reports the object that keeps being changed.
 	firstRepairDelay = 100 * time.Millisecond
 	maxRepairDelay   = 5 * time.Second
 	fightDelay       = time.Second

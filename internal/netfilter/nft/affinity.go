@@ -22,8 +22,8 @@ const (
 	ringSeed = 0x5a11
 )
 
-// affinity adds the chains and sets of a spread's ports with affinity. Each endpoint has a set of its clients, which is
-// deleted with the endpoint. A client that is in no set gets its endpoint from a hash ring.
+// affinity adds the chains and sets for the load-balanced ports that have session affinity. Each endpoint has a set of its
+// clients' addresses, which is deleted with the endpoint. A client that is in no set gets its endpoint from a hash ring.
 func (w *wanted) affinity(s netfilter.Spread) {
 	ports, client := map[string]string{}, w.family.Src()
 	for _, p := range s.Ports {

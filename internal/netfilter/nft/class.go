@@ -11,13 +11,15 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// entry is an element of a classifier's maps, without the class number that begins its key.
+// entry is an element of a classifier's maps of targets: a range of destinations, and the mark or chain for it. It lacks the
+// class number that begins the element's key.
 type entry struct {
 	first, last string
 	data        string
 }
 
-// class holds the map entries that the sources of one class share. Classes with equal entries are merged.
+// class is a group of source addresses that have the same targets. It holds the map entries of those targets. Classes with
+// equal entries are merged.
 type class struct {
 	entries [targetMaps][]entry // sorted, for each map
 	size    int                 // how many sources it has
@@ -99,7 +101,8 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 	return out, nil
 }
 
-// number builds the maps of each classifier. A class keeps the number that it has in the kernel, if it has one.
+// number assigns each class its number, and builds the maps of each classifier. A class keeps the number that it has in the
+// kernel, if it has one.
 func (w *wanted) number(have *kernelTable) {
 	for _, c := range w.classifiers {
 		var before, targets [targetMaps]elements

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Droppers names other programs' chains at the given hook that may drop packets: those with a drop policy, and those
-// whose table has a rule that drops or rejects.
+// Droppers lists other software's chains at the given hook that may drop packets: those with a drop policy, and those whose
+// table has a rule that drops or rejects.
 func Droppers(at netfilter.Hook) ([]string, error) {
 	table := func(p place) place { return place{p.family, p.table, ""} }
 	return chainsOfOthers(table, drops, func(c chainShape, has bool) string {

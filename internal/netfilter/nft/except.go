@@ -11,11 +11,12 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// exceptedClass is the class number of packets to a classifier's exceptions. No map has an entry for it.
+// exceptedClass is the class number given to packets whose destination is in Classifier.Except. No map has an entry for it,
+// so they match no target.
 const exceptedClass = othersClass - 1
 
-// except adds the sets of a classifier's exceptions, and returns the statements that look a packet up in them.
-// Classifiers with the same exceptions share the sets.
+// except adds the nftables sets for Classifier.Except, and returns the statements that look a packet's destination up in
+// them. Classifiers with the same exceptions share the sets.
 //
 // Each prefix length has a hash set. A cluster has thousands of ranges but few lengths, and a new node then adds its
 // own elements only, whereas a set of intervals would have to merge and split its neighbours.

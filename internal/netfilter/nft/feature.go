@@ -15,12 +15,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// feature is something that our rules need and that a kernel may lack, because of its version or its build options.
+// feature is a kernel capability that Sallyport's rules need, with a trial rule that tests for it. A kernel may lack it
+// because of its version or its build options.
 type feature struct {
-	option string
+	option string // the kernel option to report if the trial fails
 	// rare is set if only some configurations need the feature. It is then tried only after a table was refused.
 	rare bool
-	// basis is a feature without which the trial says nothing.
+	// basis is the option of the feature that this one depends on. If that is missing, this one is not reported.
 	basis string
 	hook  netfilter.Hook
 	rule  wire.Statement

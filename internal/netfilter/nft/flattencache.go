@@ -14,7 +14,7 @@ type flattenCache struct {
 	before, now map[uint64]flatTargets
 	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
 	buffers   map[string]elements
-	questions map[questionRule][]line
+	questions map[questionRule][]line // compiled rules that match a DNS query name
 }
 
 type flatTargets struct {

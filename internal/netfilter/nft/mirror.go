@@ -28,7 +28,7 @@ type mirror struct {
 	checkedUpTo uint32                    // up to this generation, changes by other programs have been repaired
 	owned       bool                      // conn owns the table
 	refused     bool                      // the last Apply failed
-	standInGone bool                      // no stand-in copy of the table is left in the kernel
+	standInGone bool                      // no temporary copy of the table (see replace) is left in the kernel
 }
 
 // eventBufferSize has room for the events of some ten thousand elements between two Applies.

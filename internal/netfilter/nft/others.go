@@ -120,7 +120,7 @@ type effect struct {
 	markSet  uint32 // those bits of mark that may become 1
 	connMark uint32
 	zones    []uint16
-	mutesNew bool
+	mutesNew bool // the rule suppresses the conntrack event for new connections
 }
 
 // eventNew is the bit of IPCT_NEW in a mask of conntrack events.

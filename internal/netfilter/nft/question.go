@@ -10,7 +10,7 @@ import (
 // maxCompareBytes is the most bytes that the kernel compares in one expression.
 const maxCompareBytes = 16
 
-// question returns the matches for a name, in any letter case.
+// question returns the matches for the query name of a DNS message, in any letter case.
 func question(q netfilter.Question) (matches wire.Statement) {
 	at := q.At
 	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {

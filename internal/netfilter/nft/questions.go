@@ -8,7 +8,7 @@ import (
 
 // A table has a rule for each hostname, and compiling thousands of them is most of an Apply.
 
-// questionRule identifies a rule that only drops the DNS messages with one question.
+// questionRule is the cache key of a rule that does nothing but count and drop the DNS messages for one query name.
 type questionRule struct {
 	family   family
 	question netfilter.Question
@@ -34,6 +34,7 @@ func (w *wanted) cachedLines(r netfilter.Rule) (lines []line, err error) {
 	return lines, err
 }
 
+// onlyAsks reports whether Asks is the only field set in m.
 func onlyAsks(m netfilter.Match) bool {
 	m.Asks = nil
 	return reflect.ValueOf(&m).Elem().IsZero()

@@ -7,12 +7,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// shares is the number of equal parts into which a port's new connections are divided. Each endpoint of the port gets
-// the same number of shares, give or take one.
+// shares is the number of buckets for load balancing. A new connection draws a random bucket, and each endpoint of its
+// destination port owns an equal range of buckets, give or take one.
 const shares = 1 << 16
 
-// answers returns the map elements of a spread: for each port, ranges of shares that lead to its endpoints. Adding or
-// removing an endpoint changes the elements of that port, and no rule.
+// answers returns the elements of the DNAT map for a Spread, a set of load-balanced ports. Each element maps a range of
+// buckets and a destination address, protocol and port to one endpoint. Adding or removing an endpoint changes only the
+// elements of that port, and no rule. Ports with session affinity are left to affinity.
 func (w *wanted) answers(s netfilter.Spread) elements {
 	var list []element
 	for _, p := range s.Ports {
@@ -32,15 +33,18 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 	return sortElements(list)
 }
 
-// spreadRule returns the rule that draws a random share for a connection and translates it to that share's endpoint.
+// spreadRule returns the rule that draws a random bucket for a connection, and DNATs it to the endpoint found in the named
+// map.
 func (w *wanted) spreadRule(answers string) wire.Statement {
 	endpoint := w.set(answers, portAnswer).At(w.answerKey()...)
 	return wire.All(wire.Protocol.OneOf(portProtocols...), w.family.DNATBy(endpoint))
 }
 
-// answerKey has the connection's protocol, because nft 1.0.6 to 1.0.9 cannot load a listing with the packet's.
+// answerKey returns the lookup key of the DNAT map. It uses ct protocol instead of meta l4proto, because nft 1.0.6 to 1.0.9
+// cannot load a listing with the latter.
 func (w *wanted) answerKey() []wire.Field {
 	return []wire.Field{wire.RandomBelow(shares), w.family.Dst(), wire.ConnProtocol, wire.DstPort}
 }
 
+// answersMap returns the name of a Spread's DNAT map.
 func answersMap(spread string) string { return spread + "-endpoints" }

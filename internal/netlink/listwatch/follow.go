@@ -15,7 +15,8 @@ import (
 // Follower receives the kernel's netlink notifications of changes.
 type Follower struct {
 	// Open subscribes. It is called again whenever a subscription has ended.
-	Open  func() (*nl.NetlinkSocket, error)
+	Open func() (*nl.NetlinkSocket, error)
+	// Heard is called for each notification.
 	Heard func(syscall.NetlinkMessage)
 	// Lost is called when the socket's buffer overflowed and notifications were lost.
 	Lost func()

@@ -22,9 +22,9 @@ type Query struct {
 	One     bool              // the query names one object, and is no dump
 }
 
-// Ask calls visit for each attribute of each object, and end after each object. visit may keep the values. A missing
-// object gives no answer and no error. Any transaction in the network namespace interrupts a dump, so Ask repeats an
-// interrupted one, and visits only the objects of a whole one.
+// Ask sends a query, and calls visit for each attribute of each object, and end after each object. visit may keep the values.
+// A missing object causes no call and no error. Any transaction in the network namespace interrupts a dump, so Ask repeats an
+// interrupted one, and visits only the objects of a complete one.
 func (c *Conn) Ask(q Query, visit func(kind uint16, value string) error, end func()) error {
 	var r netlink.Request
 	flags := uint16(unix.NLM_F_DUMP)
@@ -86,7 +86,8 @@ func uint64Of(value string) uint64 {
 // Text decodes a name.
 func Text(value string) string { return strings.TrimRight(value, "\x00") }
 
-// original is user data that nft does not list. A rule from a saved listing lacks it, and may be encoded differently.
+// original is the type of a user-data entry that marks a rule as written by Sallyport. nft does not list it, so a rule
+// restored from a saved listing lacks it. Such a rule may be encoded differently.
 const original userdata.Type = 83
 
 // RuleComment returns the comment in a rule's user data, or "" if other software has written the rule.

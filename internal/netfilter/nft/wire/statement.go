@@ -31,7 +31,7 @@ type ownExpression struct {
 	attributes func(*netlink.Request)
 }
 
-// literal is a lookup in a set that belongs to its rule.
+// literal is a lookup in an anonymous set, which belongs to its rule.
 type literal struct {
 	set      Set
 	elements []Element
