@@ -24,7 +24,8 @@ const lookupsBeforeMove = 3 * time.Second
 // mostIDs is the size limit of the file of IDs.
 const mostIDs = 4 << 10
 
-// idFile returns the file that keeps the IDs of the last check that passed, or "". Other settings get another file.
+// idFile returns the path of the file that caches the cloud's resource IDs from the last successful check, or "" without
+// VIP_STATE_DIR. Each combination of settings gets its own file.
 func idFile(cloud, server string, v vip.VIP) string {
 	dir := os.Getenv("VIP_STATE_DIR")
 	if dir == "" {
@@ -34,8 +35,9 @@ func idFile(cloud, server string, v vip.VIP) string {
 	return filepath.Join(dir, fmt.Sprintf("%s-%s-%x.json", cloud, v.Addr, sum[:8]))
 }
 
-// lookUp runs the provider's lookups. With the IDs in the file it continues after a request has failed, and returns that
-// failure as unread: clouds throttle each action by itself, so the move may still be accepted.
+// lookUp runs the provider's read-only API requests, which find the resource IDs. If the file has cached IDs, lookUp
+// continues after a failed request, and returns that failure as unread. Clouds throttle each API action separately, so the
+// move may still be accepted.
 func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread, err error) {
 	saved, _ := safefile.Read(file, mostIDs) // without it, all lookups must succeed
 	known := restore(saved, p.IDs())

@@ -1,5 +1,5 @@
-// Command sallyport-cloud is the mover for AWS and Hetzner Cloud. It is a program of its own, so that sallyport links no
-// cloud SDK.
+// Command sallyport-cloud is the mover for AWS and Hetzner Cloud: a gateway runs it to make the cloud deliver a VIP to its
+// host. It is a separate executable, so that sallyport links no cloud SDK.
 package main
 
 import (
@@ -49,7 +49,7 @@ Environment:
 Flags:
 `
 
-// provider is a cloud's view of one VIP and this host.
+// provider is a cloud's API for one VIP and this host. Here reports whether the cloud delivers the VIP to this host.
 type provider interface {
 	Lookups() []func(context.Context) error
 	IDs() map[string]any
@@ -155,7 +155,8 @@ func printIfWarning(err error) error {
 
 func warn(err error) { fmt.Fprintln(os.Stderr, vip.WarningPrefix+escape.Brief(err.Error(), 2000)) }
 
-// cleanVariables cleans the SDKs' variables, any of which may come from a Secret.
+// cleanVariables trims whitespace and byte order marks from the SDKs' environment variables, any of which may come from a
+// Secret.
 func cleanVariables() {
 	for _, variable := range os.Environ() {
 		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") || strings.HasPrefix(name, "HCLOUD_") {

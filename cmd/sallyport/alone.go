@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// vouch is what no protocol can check.
+// vouch is the warning that the user confirms with --confirm. No protocol can check it.
 const vouch = `You vouch that the missing gateways are stopped or powered off, and that they will reach this
 gateway when they start. If they run while they are cut off from it, a VIP has two holders.`
 

@@ -20,7 +20,8 @@ import (
 // auditLogIn returns the default path of the audit log.
 func auditLogIn(stateDir string) string { return path.Join(stateDir, "audit", "connections.jsonl") }
 
-// excerptOutput is the --output with which the command runs itself on another host.
+// excerptOutput is the hidden --output format in which the command, run on another host, sends back the matching part of its
+// log.
 const excerptOutput = "excerpt"
 
 func auditCommand() *cobra.Command {
@@ -53,7 +54,8 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			if !slices.Contains([]string{"text", "json", "jsonl", excerptOutput}, output) {
 				err = errors.Join(err, fmt.Errorf("--output %s: choose text, json or jsonl", output))
 			}
-			// A gateway's environment has variables for --http and the cluster's flags, with other meanings.
+			// On a gateway's host, the environment variables for --http and the cluster's flags are meant for the gateway. So
+			// only the command line counts.
 			given := func(name string) bool { return onCommandLine(flags, name) }
 			if given("http") && slices.ContainsFunc(hosts, func(h string) bool { return !strings.HasPrefix(h, survey.SSH) }) {
 				err = errors.Join(err, fmt.Errorf("--http %s: only root may read the audit log, so no port serves it: give ssh://[USER@]HOST[:PORT]", strings.Join(hosts, ",")))

@@ -26,7 +26,7 @@ type auditFlags struct {
 	queue   int
 }
 
-// auditLogs are the values of --audit-log. They are no list for pflag, because a path may have commas and spaces.
+// auditLogs are the values of --audit-log. This is not a pflag slice, because a path may contain commas and spaces.
 type auditLogs []string
 
 func (l *auditLogs) String() string { return strings.Join(*l, " ") }

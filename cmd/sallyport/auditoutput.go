@@ -12,10 +12,10 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit"
 )
 
-// sortedUpTo is the number of connections up to which an answer is sorted by time. A longer one is printed as it is read.
+// sortedUpTo is the number of connections up to which the output is sorted by time. A longer result is printed as it is read.
 const sortedUpTo = 10_000
 
-// auditOutput prints an answer while it is found.
+// auditOutput prints the matching connections while the search runs.
 type auditOutput struct {
 	w       *bufio.Writer // keeps its first error for Flush
 	stderr  io.Writer
@@ -23,10 +23,11 @@ type auditOutput struct {
 	summary audit.Summary // nil: the connections are listed
 	count   int
 	printed int
-	waiting []auditHit
-	text    []byte // scratch
+	waiting []auditHit // held back for sorting
+	text    []byte     // scratch
 }
 
+// auditHit is a matching record: its time, and its line in the log.
 type auditHit struct {
 	time time.Time
 	line string
@@ -70,7 +71,7 @@ func (o *auditOutput) print(r *audit.Record, line string) {
 	o.printJSON(line)
 }
 
-// printJSON prints an object of one line, alone or as an element of the answer's first list.
+// printJSON prints a one-line JSON object: alone for jsonl, or as an element of the result's first list for json.
 func (o *auditOutput) printJSON(line string) {
 	if o.format == "json" {
 		o.beginElement()
@@ -91,7 +92,7 @@ func (o *auditOutput) beginElement() {
 	}
 }
 
-// end prints the rest of the answer.
+// end prints the connections that were held back for sorting, the summary, and which logs and gaps the search has seen.
 func (o *auditOutput) end(a auditAnswer) error {
 	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.time.Compare(y.time), strings.Compare(x.line, y.line)) })
 	o.printWaiting()

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit"
 )
 
-// auditQuestion holds the flags that say which connections to find.
+// auditQuestion holds the flags that filter the audit search.
 type auditQuestion struct {
 	at, from, to, route, pod, vip, partner, protocol string
 	port                                             uint16

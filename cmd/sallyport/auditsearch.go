@@ -25,26 +25,29 @@ type auditSearch struct {
 	mu      sync.Mutex
 	search  audit.Search
 	reading journal.Reading
-	read    []string // the hosts that have sent connections or a whole answer
+	read    []string // the hosts that have sent a record, or finished without an error
 }
 
-// auditAnswer is what follows the connections.
+// auditAnswer describes how complete a search was. It is printed after the connections.
 type auditAnswer struct {
 	Holders []audit.Record   `json:"holders"` // at the end of the range
 	Lost    []audit.Record   `json:"lost"`    // from the start of the range on
 	Looked  []journal.Looked `json:"looked"`
 	Gaps    []audit.Gap      `json:"gaps"`
-	// LaterGaps lie after the range. A connection that was open in the range is missing if it has ended in one.
+	// LaterGaps are gaps in the logs after the searched time range. A connection is recorded when it ends, so one that was
+	// open in the range is missing if it ended in such a gap.
 	LaterGaps []audit.Gap `json:"laterGaps"`
 
 	unread bool // a log could not be read
 }
 
-// incomplete reports whether the logs cannot vouch for the range, or cannot prove that it had no connection.
+// incomplete reports whether connections may be missing from the result. found is the number of matches. LaterGaps count only
+// if there is none.
 func (a *auditAnswer) incomplete(found int) bool {
 	return a.unread || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
 }
 
+// answer finishes the search, and computes the gaps in the logs.
 func (s *auditSearch) answer() auditAnswer {
 	s.search.Finish()
 	q, h := s.search.Question, &s.reading.History
@@ -76,8 +79,8 @@ func (s *auditSearch) askHosts(ctx context.Context, hosts, logs []string) error 
 	return s.askAll(ctx, shells, logs)
 }
 
-// askCluster asks the gateways. If a holder's log is still missing then, it asks the agents of the other nodes: a gateway
-// that has moved has left its files behind.
+// askCluster searches the gateways' logs. If a holder's log is still missing then, it searches through the agents of the
+// other nodes: a gateway that has moved to another node has left its files behind.
 func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, logs []string) error {
 	client, executor, err := access.connect("audit")
 	if err != nil {
@@ -100,7 +103,7 @@ func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs [
 			return h.Program != program || slices.Contains(s.read, h.Host)
 		}), logs))
 		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), func(g audit.Gap) bool { return g.Cause == "" }) {
-			return nil // the hosts that have not answered have held no VIP
+			return nil // no holder's log is missing, so hosts that failed do not matter
 		}
 	}
 	if err := errors.Join(errs...); err != nil || len(s.reading.Looked) > 0 {
@@ -142,7 +145,8 @@ func (s *auditSearch) askAll(ctx context.Context, shells []survey.Shell, logs []
 	return errors.Join(errs...)
 }
 
-// ask adds one host's excerpt to the search. The History of a host that has failed is left out, so its terms are gaps.
+// ask runs the search on one host, and merges its output. If the host fails, its History is left out, so the periods in which
+// it held a VIP count as gaps.
 func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -183,7 +187,8 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 	return nil
 }
 
-// watchedReader runs a timer only while it waits for data, so that a slow reader of the output ends no host's answer.
+// watchedReader runs a timeout only while Read waits for data. Time spent on a slow consumer of the output therefore does not
+// count against the host.
 type watchedReader struct {
 	io.Reader
 	timer *time.Timer

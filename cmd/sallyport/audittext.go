@@ -52,7 +52,7 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 	return endLine(appendPlain(b, ", recorded by ", r.Gateway), start)
 }
 
-// appendPlain appends a text of ours, and then an untrusted one as say does.
+// appendPlain appends the trusted text ours, and then the untrusted text theirs, escaped as say does.
 func appendPlain(b []byte, ours, theirs string) []byte {
 	n := 0
 	for n < len(theirs) && theirs[n]-' ' <= '~'-' ' {

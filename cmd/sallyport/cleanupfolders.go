@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// checkFolders returns an error for each of the flags that names a folder which this process cannot see. Cleanup would
+// checkFolders returns an error for each of the flags that names a directory which this process cannot see. Cleanup would
 // remove nothing there.
 func checkFolders(f *pflag.FlagSet, flags ...string) error {
 	var errs []error
@@ -21,7 +21,7 @@ func checkFolders(f *pflag.FlagSet, flags ...string) error {
 			continue
 		}
 		folder := given.Value.String()
-		if flag == "state-dir" || flag == "run-dir" { // an earlier cleanup may have removed the folder itself
+		if flag == "state-dir" || flag == "run-dir" { // an earlier cleanup may have removed the directory itself
 			folder = filepath.Dir(folder)
 		}
 		if _, err := os.Stat(folder); err != nil {

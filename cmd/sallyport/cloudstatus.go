@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printCloud prints what this gateway's mover knows about each VIP.
+// printCloud prints the state of each cloud VIP, as this gateway's mover (--mover) last found it.
 func printCloud(w io.Writer, vips []status.VIP) {
 	if !slices.ContainsFunc(vips, func(v status.VIP) bool { return v.Cloud != nil }) {
 		return

@@ -151,7 +151,7 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 	printLocks(t, o.Gateways)
 }
 
-// printLocks has one line for the gateways whose program is locked, and one for each reason why it is not.
+// printLocks prints one line for the gateways whose executable is locked in memory, and one for each reason why it is not.
 func printLocks(w io.Writer, gateways []survey.Member) {
 	byState := map[string][]string{}
 	for _, g := range gateways {

@@ -107,8 +107,8 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 	return cmd
 }
 
-// silentWithoutWorkers leaves out the gateway of each ssh://HOST that runs only an agent. A stopped gateway looks the
-// same, so all gateways must have answered elsewhere.
+// silentWithoutWorkers returns the agents and gateways that did not respond, without the gateway of each ssh://HOST that runs
+// only an agent. A stopped gateway looks the same, so it does that only if all gateways have responded elsewhere.
 func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
 	answered, replicas := map[string]bool{}, 0
 	for _, h := range r.Facts {

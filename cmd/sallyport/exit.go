@@ -8,7 +8,7 @@ const (
 	exitUnasked = 2 // at least one gateway or agent could not be asked
 )
 
-// An unaskedError makes the program end with exitUnasked.
+// An unaskedError means that the command could not collect all of its facts. It makes the process exit with exitUnasked.
 type unaskedError struct{ error }
 
 func (e unaskedError) Unwrap() error { return e.error }

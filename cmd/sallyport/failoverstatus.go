@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printLastFailover prints the latest change of holder that the gateways among the programs have seen.
+// printLastFailover prints the latest change of holder that any gateway in programs has seen.
 func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 	// The holder's record is best: a gateway that was cut off learns of a failover late.
 	records := map[netip.Addr]status.VIP{}

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printFastPath says whether the programs use the fast path, for how many of their packets, and what it excludes.
+// printFastPath prints whether the agents and gateways use the fast path, for what share of their packets, and what it
+// excludes.
 func printFastPath(w io.Writer, programs []status.Status) {
 	var shares []float64
 	excluded := map[string][]string{} // by reason

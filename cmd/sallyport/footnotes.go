@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// footnotes has the sentences that would make a table too wide. Rows with the same text share one line.
+// footnotes collects remarks that would make a table too wide, for printing below it. Rows with the same remark share one
+// line.
 type footnotes []footnote
 
 type footnote struct {

@@ -17,7 +17,8 @@ var helpSections = []struct {
 	{"Used by the Helm chart:", []string{"bird", "uninstall"}},
 }
 
-// groupCommands adds only the sections that have a command on this operating system.
+// groupCommands sorts the subcommands into helpSections. It adds only the sections that have a command on this operating
+// system.
 func groupCommands(root *cobra.Command) {
 	for _, section := range helpSections {
 		for _, cmd := range root.Commands() {

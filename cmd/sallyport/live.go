@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// checkLive returns an error while a gateway or an agent has only its saved view. /readyz accepts that view, so that a
-// restart works during an outage of the API server.
+// checkLive returns an error while a gateway or an agent has only the cluster state that it saved on disk. /readyz accepts
+// that state, so that a restart works during an outage of the API server.
 func checkLive(ctx context.Context, addr string) error {
 	_, s, err := fetchStatus(ctx, addr)
 	if err != nil || s.Live {

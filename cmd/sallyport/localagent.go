@@ -30,7 +30,8 @@ func withAgent(ctx context.Context, s status.Status, addr string) status.Status 
 	return s
 }
 
-// appendNew leaves out what both programs report, such as a fault of the manifests.
+// appendNew appends the problems that are not in known yet. Agent and gateway both report some, such as a fault in the
+// manifests.
 func appendNew(known, more []cluster.Problem) []cluster.Problem {
 	seen := map[string]bool{}
 	for _, p := range known {

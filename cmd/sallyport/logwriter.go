@@ -14,8 +14,8 @@ const (
 	logBacklog = 4096
 )
 
-// logWriter keeps an output that nobody reads, such as the pipe to a hung log collector, from stopping the program.
-// While the output keeps up, Write returns after the line is written, so an exit loses nothing.
+// logWriter keeps a blocked output, such as the pipe to a hung log collector, from stalling the process. While the output
+// keeps up, Write returns after the line is written, so an exit loses nothing.
 type logWriter struct {
 	lines   chan logLine
 	blocked atomic.Bool // Write does not wait until the backlog is written

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// moverOf reads --mover. A gateway that only votes never runs the program, and need not have it.
+// moverOf parses --mover, the command that makes a cloud deliver a VIP to this host. A vote-only gateway never runs that
+// command, so it need not be installed there.
 func moverOf(flag string, vips []vip.VIP, voteOnly bool) ([]string, error) {
 	command := strings.Fields(flag)
 	switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// printNames prints the addresses of partners' host names. It prints nothing if no route has a host name.
+// printNames prints the addresses of partners' hostnames. It prints nothing if no route has a hostname.
 func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 	if len(all) == 0 {
 		return

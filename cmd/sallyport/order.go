@@ -20,20 +20,20 @@ import (
 	"github.com/sallyport/sallyport/host/server"
 )
 
-// order is a command that changes something on one gateway. A gateway accepts it only from its own host, so in a cluster
-// it travels through a port forward.
+// order holds the flags of the commands that change a gateway's state: handover and alone. A gateway accepts such a request
+// only from its own host, so in a cluster it travels through a port forward.
 type order struct {
 	addr    string
 	timeout time.Duration
 	cluster clusterAccess
 }
 
-// orderInCluster ends the help of each order.
+// orderInCluster is the last paragraph of those commands' help.
 const orderInCluster = `With --kubeconfig, --context or --namespace, and as a kubectl plugin, it finds the gateway
 through the API server. That needs RBAC permissions to list pods and to get and create
 pods/portforward.`
 
-// register adds the flags. Whom describes the gateway that gets the order.
+// register adds the flags. whom describes the gateway that gets the request, for the help.
 func (o *order) register(f *pflag.FlagSet, whom string) {
 	f.StringVar(&o.addr, "http", "127.0.0.1:9871", "HTTP address of the "+whom)
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long to wait for the gateway's response")
@@ -42,13 +42,15 @@ func (o *order) register(f *pflag.FlagSet, whom string) {
 	f.AddFlagSet(&access) // skips its --timeout
 }
 
-// inCluster ignores environment variables, because on a gateway's host they may be meant for the gateway.
+// inCluster reports whether the gateway is to be found through the API server. It ignores the cluster flags' environment
+// variables, because on a gateway's host they may be meant for the gateway.
 func (o *order) inCluster(f *pflag.FlagSet) bool {
 	given := func(name string) bool { return onCommandLine(f, name) }
 	return slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || (isKubectlPlugin() && !f.Changed("http"))
 }
 
-// send posts the order to the path that has the command's name, and decodes the response into result.
+// send POSTs the query to the path that has the command's name, and decodes the response into result. In a cluster, choose
+// picks the gateway.
 func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Member, error), query url.Values, result any) error {
 	ctx, cancel := context.WithTimeoutCause(cmd.Context(), o.timeout, fmt.Errorf("no response within --timeout %v", o.timeout))
 	defer cancel()

@@ -36,7 +36,8 @@ func (w *watchFlags) register(cmd *cobra.Command) {
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 
-// wanted reports whether the command line asks for a watch. A limit without --for must not pass unchecked.
+// wanted reports whether the command line asks for a continuous probe. A limit without --for counts too, so that validate
+// rejects it.
 func (w *watchFlags) wanted(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
 }

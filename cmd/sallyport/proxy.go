@@ -82,9 +82,9 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	return g.Wait()
 }
 
-// ready returns an error while clients should go to another proxy. A missing route is no such case: no other proxy
-// would do better, and this one tells its clients what is wrong. Unknown pod ranges are one, so that a proxy from
-// before an upgrade keeps serving.
+// ready returns an error while clients should go to another proxy. A missing route does not count: no other proxy would do
+// better, and this one tells its clients what is wrong. Unknown pod CIDRs do count, so that a proxy from before an upgrade
+// keeps serving.
 func (p *resolvedProxy) ready() error {
 	if p.server.Stopping() {
 		return errors.New("stopping: draining open tunnels")

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/proxy/server"
 )
 
-// proxyView keeps what the proxy's route allows up to date with the view of the cluster.
+// proxyView recomputes the destinations that the proxy allows whenever the cluster state changes.
 type proxyView struct {
 	route, namespace string
 	internal         []netip.Prefix
@@ -30,6 +30,7 @@ type proxyView struct {
 
 var errNoView = errors.New("the proxy has not read its EgressRoute yet: try again, and check its log for errors about --source")
 
+// get returns the allowed destinations, or the reason why all clients are rejected.
 func (a *proxyView) get() (*proxy.Allowed, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -39,6 +40,7 @@ func (a *proxyView) get() (*proxy.Allowed, error) {
 	return a.allowed, a.err
 }
 
+// changed is the View's callback. It recomputes allowed, and makes the server check its open tunnels again.
 func (a *proxyView) changed() {
 	view, _ := a.view.Snapshot()
 	view.Internal = slices.Concat(view.Internal, a.internal)

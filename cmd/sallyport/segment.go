@@ -29,7 +29,7 @@ func (s *segmentPortFlag) check(c nodeConfig, taken ...uint16) error {
 	return nil
 }
 
-// agentSegment returns how an agent joins the segment.
+// agentSegment returns the settings with which an agent joins the VXLAN segment of the cloud VIPs.
 func (c *nodeFlags) agentSegment(r nodeConfig, port segmentPortFlag, join []string, log *slog.Logger) (agent.Segment, error) {
 	s := agent.Segment{Port: port.port}
 	if !slices.ContainsFunc(r.vips, func(v vip.VIP) bool { return v.Cloud }) {

@@ -217,7 +217,7 @@ func usedBy(routes []string, free bool) string {
 	return counted(len(routes), "route")
 }
 
-// votersNote names the voters that are heard, unless those are all.
+// votersNote lists the voters that are reachable, unless all or none are.
 func votersNote(heard []string, replicas int) string {
 	if len(heard) >= replicas || len(heard) == 0 {
 		return ""

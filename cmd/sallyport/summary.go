@@ -26,10 +26,10 @@ const (
 	fewVIPs    = 4 // their own table shows the holders at a glance
 )
 
-// headline begins every status. It says whether anything is wrong, and which gateway holds what.
+// headline is the summary at the top of every status: whether anything is wrong, and which gateway holds which VIPs.
 type headline struct {
 	faults    []summary.Fault
-	well      string // the verdict if nothing is wrong
+	well      string // the text if nothing is wrong
 	notes     []cluster.Problem
 	holders   map[netip.Addr]string
 	blocks    []summary.Block

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// startupTaint returns nil if the agent is not to change its Node.
+// startupTaint builds the component for --startup-taint and --release-node. It returns nil if neither is given.
 func (c *nodeFlags) startupTaint(key string, release bool, log *slog.Logger) (agent.StartupTaint, error) {
 	switch {
 	case key == "" && !release:

@@ -25,8 +25,8 @@ type traceSources struct {
 	probe func(args ...string) (trace.Probe, error) // runs "sallyport probe" in the pod
 }
 
-// collect gathers the facts about the connection that the question names. The probe comes first: it decides which
-// address a hostname has for the pod, and the agents and gateways then see its connection.
+// collect gathers the facts about the connection to trace. The probe runs first: it shows which address the pod resolves a
+// hostname to, and the agents and gateways then see its connection.
 func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (trace.Facts, error) {
 	if !probe {
 		return s.locate(q)
@@ -50,7 +50,8 @@ func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (tra
 	return facts, err
 }
 
-// locate asks about the packet. If that has only a hostname, it prefers an address to which the pod has connections.
+// locate queries the agents and gateways about the packet. If the destination is only a hostname, it picks one of its cached
+// addresses, preferably one to which the pod has connections.
 func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
 	var known []dnscache.Entry
 	var err error
@@ -76,7 +77,8 @@ func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
 	return facts, nil
 }
 
-// echo calls the echo service, and asks which source the pod's routes give to that connection.
+// echo connects from the pod to the echo service, and then asks the agent which egress IP the pod's routes give to that
+// connection.
 func (s traceSources) echo(q trace.Question, to, url string) (*trace.Echo, error) {
 	made, err := s.probe(to, "--echo-url", url)
 	echo := &trace.Echo{Probe: made}

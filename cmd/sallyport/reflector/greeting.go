@@ -12,17 +12,18 @@ import (
 	"time"
 )
 
-// Source parses a server's answer. It returns the zero AddrPort for any other line.
+// Source parses the ADDRESS:PORT line that a Server sends. It returns the zero AddrPort for any other line.
 func Source(line string) netip.AddrPort {
 	at, _ := netip.ParseAddrPort(strings.TrimSpace(line))
 	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
-// atOnce is how soon a server closes a connection that it turns away. Idle connections last longer.
+// atOnce is the time within which a close counts as the server rejecting the client. Idle connections last longer.
 const atOnce = 2 * time.Second
 
-// Greeting waits for the source address on a new TCP connection, and sends nothing. Another server than Server gives
-// the zero Addr. The error says that it closed the connection at once, as a server does that has blocked the source.
+// Greeting reads the source address that a Server sends on a new TCP connection, and sends nothing. For any other kind of
+// server it returns the zero Addr. An error means that the server closed the connection at once, as one does that has blocked
+// the source.
 func Greeting(conn net.Conn, wait time.Duration) (netip.Addr, error) {
 	start := time.Now()
 	_ = conn.SetReadDeadline(start.Add(wait)) // the read fails too

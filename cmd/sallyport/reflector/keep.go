@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// Keep asks the server to keep a TCP connection open. The server sends it back, and the client may then repeat it.
-// A client sends the first one as soon as it has connected.
+// Keep is the line by which a client asks the server to keep a TCP connection open. The server echoes it, and the client may
+// then repeat it. A client sends the first one as soon as it has connected.
 const Keep = "keep\n"
 
 const (
-	// firstKeepTimeout delays the end of every other connection, for which a client such as nc waits.
+	// firstKeepTimeout is how long the server waits for the first Keep. It is short, because a client such as nc waits for
+	// the close.
 	firstKeepTimeout = 250 * time.Millisecond
 	// nextKeepTimeout is longer than any outage that a connection is expected to survive.
 	nextKeepTimeout = 5 * time.Minute

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// questionSize is the least size of a datagram that is answered. No answer is longer, so the server cannot amplify
-// traffic towards a forged source.
+// questionSize is the minimum size of a datagram that gets a reply. No reply is longer, so the server cannot amplify traffic
+// towards a forged source.
 const questionSize = 64
 
 // Question returns a datagram that the server answers.

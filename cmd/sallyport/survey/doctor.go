@@ -50,7 +50,7 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	return r, nil
 }
 
-// DoctorAt is like Doctor, for the programs at the addresses of --http.
+// DoctorAt is like Doctor, for the agents and gateways at the addresses of --http.
 func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 	defer http.DefaultClient.CloseIdleConnections()
 	var targets []*doctorTarget
@@ -60,7 +60,7 @@ func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 	return examine(ctx, c, targets)
 }
 
-// doctorTarget is a program to be asked for /doctor, and its answer.
+// doctorTarget is an agent or gateway whose /doctor is requested, with the result.
 type doctorTarget struct {
 	program, where string
 	at             endpoint // zero in a cluster
@@ -70,7 +70,7 @@ type doctorTarget struct {
 	err  error
 }
 
-// examine asks the targets and runs the checks, on the given problems of the whole cluster too.
+// examine fetches /doctor from the targets and runs the checks. problems are cluster-wide problems to include in the report.
 func examine(ctx context.Context, c Config, targets []*doctorTarget, problems ...cluster.Problem) doctor.Report {
 	var asked errgroup.Group
 	asked.SetLimit(max(1, c.AtOnce))

@@ -13,10 +13,10 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Gateways are the gateways of a cluster that have answered with their status.
+// Gateways are the gateways of a cluster that have returned their status.
 type Gateways []Member
 
-// AskGateways returns an error unless at least one gateway answers.
+// AskGateways fetches the status of all gateways. It returns an error unless at least one responds.
 func AskGateways(ctx context.Context, c Config, cluster Installation, forwarder Forwarder) (Gateways, error) {
 	members, err := c.members(ctx, cluster)
 	if err != nil {
@@ -61,8 +61,9 @@ func (gs Gateways) Holder(vip netip.Addr) (Member, error) {
 	return Member{}, fmt.Errorf("none of the gateways that answer (%s) holds %s: kubectl sallyport status shows the VIPs and their holders", gs.names(), vip)
 }
 
-// Survivor returns the gateway that may run alone. Name is that of its pod or node, and may be "" if only one answers.
-// The API server can reach gateways that cannot reach each other, so this finds partitions that no gateway can see.
+// Survivor returns the gateway that may hold the VIPs without a quorum (sallyport alone). name is that of its pod or node,
+// and may be "" if only one gateway responds. The API server can reach gateways that cannot reach each other, so this finds
+// partitions that no gateway can see.
 func (gs Gateways) Survivor(name string) (Member, error) {
 	for _, g := range gs {
 		for _, v := range g.Status.VIPs {

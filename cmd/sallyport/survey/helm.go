@@ -20,7 +20,7 @@ const (
 	uninstalling  = "uninstalling"
 )
 
-// revision is Helm's record of one command.
+// revision is one revision of a Helm release, read from the labels of its Secret.
 type revision struct {
 	release string
 	number  int
@@ -58,12 +58,14 @@ func (r release) lastWorkingRevision() (working int) {
 	return working
 }
 
+// rollback returns the helm command that rolls back to the last revision, which unlocks the release.
 func (r release) rollback() string {
 	last := r.lastRevision()
 	return fmt.Sprintf("helm -n %s rollback %s %d", r.namespace, last.release, last.number)
 }
 
-// unfinishedUpgrade gives only a note, because a running helm looks the same as one that was killed.
+// unfinishedUpgrade reports a Helm release in a pending state. That is only a note, because a running helm looks the same as
+// one that was killed.
 func (r release) unfinishedUpgrade() []doctor.Finding {
 	status := r.lastRevision().status
 	if !strings.HasPrefix(status, "pending-") {
@@ -78,7 +80,8 @@ func (r release) cleanup() *metav1.ObjectMeta {
 	return set
 }
 
-// unfinishedUninstall also finds the cleanup pods that a failed uninstall has left. They occupy the ports of new agents.
+// unfinishedUninstall reports a helm uninstall that has not finished, or the cleanup pods that a failed one has left. Those
+// pods occupy the ports of new agents.
 func (r release) unfinishedUninstall() []doctor.Finding {
 	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
 		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
@@ -93,6 +96,7 @@ func (r release) unfinishedUninstall() []doctor.Finding {
 	return nil
 }
 
+// whyHooksWait returns, in parentheses, why the pods of the uninstall hooks do not run, or "".
 func (r release) whyHooksWait() string {
 	for i := range r.hooks {
 		if why := whyWaiting(&r.hooks[i]); why != "" && r.hooks[i].Status.Phase != corev1.PodSucceeded {
@@ -108,7 +112,7 @@ func (r release) whyHooksWait() string {
 	return ""
 }
 
-// whyAbsent explains an installation without any pod. The user has asked for the namespace asked.
+// whyAbsent explains why an installation has no pod, and what to do. asked is the namespace that was searched.
 func (r release) whyAbsent(asked string) string {
 	var causes []string
 	for _, f := range r.causes() {

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// NamesAt returns the partners' names that the programs at the addresses of --http know.
+// NamesAt returns the DNS cache entries of the agents and gateways at the addresses of --http.
 func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []dnscache.Entry) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -26,8 +26,8 @@ func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []
 	return all
 }
 
-// AddressOf returns an address of a route's host name. It prefers one that pods would be given, which is of the VIP's
-// family and in DNS now, and otherwise returns the next best.
+// AddressOf returns a cached address of a route's hostname. It prefers one that pods would be given: of the VIP's family, and
+// in the last DNS answer. Otherwise it returns the next best.
 func AddressOf(all []dnscache.Entry, name string) (netip.Addr, error) {
 	var best netip.Addr
 	least, known := 0, false
@@ -59,7 +59,7 @@ func AddressOf(all []dnscache.Entry, name string) (netip.Addr, error) {
 		"a name that matches a wildcard is known only after a selected pod has resolved it", name)
 }
 
-// FirstOf returns the first of the addresses that the name has.
+// FirstOf returns the first of addrs that the cache entries list for the hostname.
 func FirstOf(all []dnscache.Entry, name string, addrs []netip.Addr) (first netip.Addr, found bool) {
 	has := map[netip.Addr]bool{}
 	for _, e := range all {

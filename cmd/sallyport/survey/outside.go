@@ -15,11 +15,13 @@ import (
 	"github.com/sallyport/sallyport/host/server"
 )
 
-// An outside gateway has no pod. A survey finds its name in the agents' pods, and asks it through those agents.
+// An outside gateway runs on a machine outside the cluster, so it has no pod. Its name is found in an environment variable of
+// the agents' pods, and requests to it are forwarded by those agents.
 
 const (
 	outsideVariable = "SALLYPORT_OUTSIDE_GATEWAYS"
-	// A dead node's pod stays ready for almost a minute. So up to mostAgentsTried are asked, each nextAgentAfter the last.
+	// A dead node's pod stays ready for almost a minute. So a request goes to up to mostAgentsTried agents, nextAgentAfter
+	// apart.
 	mostAgentsTried = 3
 	nextAgentAfter  = time.Second
 )

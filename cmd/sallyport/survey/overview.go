@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Overview of a cluster.
+// Overview is the combined status of all gateways, agents and routes of a cluster.
 type Overview struct {
 	VIPs     []VIP             `json:"vips"`
 	Routes   []Route           `json:"routes"`
@@ -25,7 +25,7 @@ type Overview struct {
 	Dropped  map[string]uint64 `json:"dropped"` // packets by reason, of all hosts
 	Gateways []Member          `json:"gateways"`
 	Agents   []Member          `json:"agents"`
-	Names    []dnscache.Entry  `json:"names,omitempty"` // the routes' host names, as their VIPs' holders know them
+	Names    []dnscache.Entry  `json:"names,omitempty"` // the routes' hostnames, from their VIPs' holders
 	Problems []cluster.Problem `json:"problems"`        // each once
 	Notes    []cluster.Problem `json:"notes,omitempty"`
 
@@ -34,7 +34,7 @@ type Overview struct {
 	ExpectedAgents   int `json:"expectedAgents"`
 }
 
-// VIP as the gateways see it together.
+// VIP is the state of one VIP, merged from the gateways' statuses.
 type VIP struct {
 	VIP      netip.Addr `json:"vip"`
 	Holder   string     `json:"holder"` // gateway, "" for nobody
@@ -53,7 +53,7 @@ type VIP struct {
 	BlockUsed int          `json:"blockUsed,omitempty"`
 }
 
-// Route as the API has it.
+// Route summarizes an EgressRoute and its status conditions.
 type Route struct {
 	Name     string `json:"name"`
 	VIP      string `json:"vip"`
@@ -113,7 +113,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	return o
 }
 
-// partnersOf returns the worst that any gateway says of each route's partners.
+// partnersOf returns, by route, the worst state of its partners (status.RouteHealth) that any gateway reports.
 func partnersOf(gateways []Member) map[string]string {
 	worst := map[string]string{}
 	for _, m := range gateways {
@@ -144,8 +144,8 @@ func (o *Overview) compareWith(r release) {
 	}
 }
 
-// vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that hears
-// the most voters.
+// vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that reaches the
+// most voters.
 func vips(gateways []Member) []VIP {
 	best := map[netip.Addr]VIP{}
 	holders := map[netip.Addr][]string{}
@@ -187,7 +187,7 @@ func vips(gateways []Member) []VIP {
 	return all
 }
 
-// entries returns the entries of all names. For each VIP it uses the holder's if it has any, and otherwise another
+// entries returns the DNS cache entries of all VIPs. For each VIP it uses the holder's if it has any, and otherwise another
 // gateway's.
 func entries(gateways []Member) (all []dnscache.Entry) {
 	told := map[netip.Addr]bool{}

@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// proxyProblems returns the problems of the proxies that answer. A proxy's readiness is its Deployment's business.
+// proxyProblems returns the problems that the ready proxy pods report. An unready proxy is ignored: its Deployment shows
+// that.
 func (c Config) proxyProblems(ctx context.Context, api Installation, namespace string, forwarder Forwarder) (problems []cluster.Problem) {
 	pods, _ := api.Pods(ctx, namespace, c.Selector+","+componentLabel+"=proxy") // the same request for the gateways has succeeded
 	var proxies []Member

@@ -15,46 +15,53 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// InstallationCheck is the check of the findings that no agent or gateway can report.
+// InstallationCheck is the doctor.Finding.Check of findings about the Helm release itself, such as missing pods. No agent or
+// gateway can report those.
 const InstallationCheck = "installation"
 
-// WholeInstallation is the object of those findings. They come first, because they cause others.
+// WholeInstallation is the doctor.Finding.Object of those findings. They are listed first, because they cause others.
 var WholeInstallation = cluster.Object{Name: "Sallyport"}
 
-// release compares an installation's pods with those that it should have.
+// release is the state of a Helm release: its workloads, events and pods. Its methods diagnose why gateways or agents are
+// missing or not running.
 type release struct {
 	kube.Release
 	namespace string
-	members   []Member
-	hooks     []corev1.Pod // the pods of an uninstall
+	members   []Member     // the gateways and agents that exist
+	hooks     []corev1.Pod // the pods of Helm's uninstall hooks, during an uninstall
 }
 
+// release reads the state of the Helm release in the namespace from the API server.
 func (c Config) release(ctx context.Context, api Installation, namespace string, members []Member) release {
 	r := release{Release: api.Release(ctx, namespace, c.Selector), namespace: namespace, members: members}
 	if r.lastRevision().status == uninstalling {
-		r.hooks, _ = api.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (uninstall,cleanup)") // they only add a reason
+		r.hooks, _ = api.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (uninstall,cleanup)") // only for details
 	}
 	return r
 }
 
+// finding returns one finding about the whole installation. found says what is wrong, and cure how to fix it.
 func finding(severity doctor.Severity, found, cure string) []doctor.Finding {
 	return []doctor.Finding{{Check: InstallationCheck, Severity: severity, Object: WholeInstallation, Found: found, Cure: cure}}
 }
 
-// findings requires that the gateways have been asked for their status.
+// findings returns all findings about the release. The caller must have fetched the gateways' status into r.members.
 func (r release) findings() []doctor.Finding {
 	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.waitingNodes())
 }
 
+// causes returns the findings that can explain missing or outdated pods.
 func (r release) causes() []doctor.Finding {
 	return slices.Concat(r.unfinishedUninstall(), r.missingPods("gateway"), r.missingPods("agent"), r.unfinishedUpgrade(), r.stoppedRollout(time.Now()))
 }
 
+// membersOf returns the gateways or the agents. program is "gateway" or "agent".
 func (r release) membersOf(program string) []Member {
 	return slices.DeleteFunc(slices.Clone(r.members), func(m Member) bool { return m.Program != program })
 }
 
-// noGateway tells gateways that are known to be down from those that only this command cannot reach.
+// noGateway returns a finding if no gateway has returned its status. It is an error if the gateways are known to be down, and
+// a warning if this command's requests to them failed.
 func (r release) noGateway() []doctor.Finding {
 	gateways := r.membersOf("gateway")
 	switch {
@@ -68,6 +75,7 @@ func (r release) noGateway() []doctor.Finding {
 	return finding(doctor.Error, "no gateway runs, so no route works", "correct what keeps the gateways from starting, and repeat the helm command")
 }
 
+// noAgent returns an error finding if no agent exists or is scheduled.
 func (r release) noAgent() []doctor.Finding {
 	if r.expected("agent") > 0 {
 		return nil
@@ -75,7 +83,8 @@ func (r release) noAgent() []doctor.Finding {
 	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
 }
 
-// unsteered leaves the verdict to the gateways' probes while agents' pods are missing. Such a node may still have its rules.
+// unsteered returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet lacks
+// some of its pods: such a node may still have its rules, and only the gateways' probes can tell.
 func (r release) unsteered() []cluster.Problem {
 	if len(r.missingPods("agent")) > 0 {
 		return nil
@@ -114,6 +123,7 @@ func (r release) expected(program string) int {
 	return max(len(members), wanted, voters)
 }
 
+// missingPods returns a finding if fewer gateways or agents exist than expected, with the cause if it is known.
 func (r release) missingPods(program string) []doctor.Finding {
 	expected := r.expected(program)
 	missing := expected - len(r.membersOf(program))
@@ -132,7 +142,7 @@ func (r release) missingPods(program string) []doctor.Finding {
 	return finding(doctor.Warning, found, "if that lasts, see kubectl -n "+r.namespace+" events, and repeat the helm command")
 }
 
-// warning returns the message of the object's last event with the reason, or "".
+// warning returns the message of the latest Warning event that has the reason and is about a matching object, or "".
 func (r release) warning(reason string, isObject func(corev1.ObjectReference) bool) string {
 	var last corev1.Event
 	for _, e := range r.Warnings {
@@ -143,7 +153,8 @@ func (r release) warning(reason string, isObject func(corev1.ObjectReference) bo
 	return last.Message
 }
 
-// failedMount reports the first pod that waits for a volume. Only an event has that cause.
+// failedMount reports the first pod that waits for a volume. The cause is only in a FailedMount event, not in the pod's
+// status.
 func (r release) failedMount() []doctor.Finding {
 	for _, m := range r.members {
 		if !m.unmounted {
@@ -156,7 +167,8 @@ func (r release) failedMount() []doctor.Finding {
 	return nil
 }
 
-// rejection returns why the API server last rejected a pod of the owner, or "".
+// rejection returns why the API server last refused to create a pod for a matching workload, and advice on fixing that. Both
+// are "" if there is no such event.
 func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure string) {
 	message := r.warning("FailedCreate", isOwner)
 	if _, reason, found := strings.Cut(message, "is forbidden: "); found {

@@ -44,9 +44,10 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.wayBack(set))
 }
 
+// changingVoters matches the StatefulSet's electorate annotation while the number of gateways is being changed.
 var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
 
-// wayBack returns how to undo a stopped rollout. It never names a rollback across a change of the voters.
+// wayBack returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.
 func (r release) wayBack(set *appsv1.StatefulSet) string {
 	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
 	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])

@@ -1,5 +1,5 @@
-// Package survey asks all gateways and agents of a cluster for their status, and combines the answers. It runs outside
-// the cluster, in the kubectl plugin.
+// Package survey fetches the status of all gateways and agents of a cluster, and combines the results. It runs outside the
+// cluster, in the kubectl plugin.
 package survey
 
 import (
@@ -28,7 +28,7 @@ type Cluster interface {
 	EgressRoutes(ctx context.Context) ([]v1alpha1.EgressRoute, error)
 }
 
-// Forwarder asks HTTP servers on the loopback of pods.
+// Forwarder sends HTTP GET requests to a port on a pod's loopback, by port forwarding.
 type Forwarder interface {
 	Get(ctx context.Context, namespace, pod string, port int, path string) ([]byte, error)
 }

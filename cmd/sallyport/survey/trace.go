@@ -49,7 +49,7 @@ func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current st
 	return q, err
 }
 
-// target is a program to be asked for /trace. Whether it is an agent or a gateway may only show in its answer.
+// target is an agent or gateway whose /trace is requested. Which of the two it is may only show in its response.
 type target struct {
 	program, where string
 	get            func(ctx context.Context, path string) ([]byte, error)
@@ -58,8 +58,8 @@ type target struct {
 	err    error
 }
 
-// Trace collects the facts for a question from outside the cluster. It asks all gateways and, if the question is about
-// a pod, the agent of that pod's node.
+// Trace collects the facts about a traced packet, running outside the cluster. It queries all gateways and, if a pod sends
+// the packet, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
 	var api *trace.Pod
 	if !q.From.IsValid() {
@@ -126,7 +126,7 @@ func Image(ctx context.Context, c Config, cluster Installation) (string, error) 
 	return pods[0].Spec.Containers[0].Image, nil
 }
 
-// TraceAt is like Trace, for the programs at the addresses of --http.
+// TraceAt is like Trace, for the agents and gateways at the addresses of --http.
 func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace.Question) trace.Facts {
 	var targets []*target
 	for _, e := range endpoints(addrs) {

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// gateLabel is a label that no node has. The chart's cleaning pods have it in their nodeSelector, so that none runs
-// before an uninstall has begun.
+// gateLabel is a label that no node has. The chart's cleanup pods have it in their nodeSelector, so that none runs before an
+// uninstall has begun.
 const gateLabel = "sallyport.dev/uninstall"
 
 // errNotHook means that the release's hooks were applied as ordinary objects.

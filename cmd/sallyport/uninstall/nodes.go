@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// unbindPolicies turns the release's admission policies off. Helm deletes them last, so they would hold nodes that
+// unbindPolicies turns the release's admission policies off. Helm deletes them last, so they would keep nodes tainted that
 // will never get an agent.
 func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	for _, name := range u.cfg.PolicyBindings {
@@ -23,7 +23,8 @@ func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	return nil
 }
 
-// freeNodes removes the agents' annotations, and frees the nodes whose agent never became ready.
+// freeNodes removes the startup taint and the agents' annotation from all nodes, so that those whose agent never became ready
+// get pods.
 func (u *Uninstall) freeNodes(ctx context.Context) error {
 	if u.cfg.StartupTaint == "" && !u.cfg.ReleaseNodes {
 		return nil
@@ -43,6 +44,8 @@ func (u *Uninstall) freeNodes(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// releaseNode removes the annotation kube.BootIDKey. If the node still waits without one, it first sets the annotation, to
+// trigger an update.
 func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node) error {
 	if _, annotated := n.Annotations[kube.BootIDKey]; !annotated {
 		if !kube.Waits(n) {

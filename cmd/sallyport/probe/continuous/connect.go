@@ -18,17 +18,19 @@ const (
 	firstTimeout = 5 * time.Second
 	// stepTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
 	stepTimeout = 950 * time.Millisecond
-	// keepTries allows for a request that was lost, and so came too late for the server.
+	// keepTries is how often openKept tries. A reflector.Keep request that is lost is retransmitted too late for the server,
+	// which then closes the connection.
 	keepTries = 3
 )
 
-// answer is what one connection has shown.
+// answer is the result of one connection.
 type answer struct {
 	seen netip.Addr    // the zero Addr if the server has not said it
 	took time.Duration // for the handshake
 }
 
-// connect opens a connection and closes it again, without sending data. The handshake and the greeting each have the timeout.
+// connect opens a connection, reads the source address that the server reports, and closes it without sending data. The
+// timeout applies separately to the handshake and to the read.
 func connect(ctx context.Context, to string, timeout time.Duration) (answer, error) {
 	conn, took, err := dial(ctx, to, timeout)
 	if err != nil {
@@ -53,7 +55,7 @@ type keptConn struct {
 	replies *bufio.Reader
 }
 
-// openKept returns nil if the server closes its connections.
+// openKept opens the long-lived connection. It returns nil if the server does not support reflector.Keep, and closes it.
 func openKept(ctx context.Context, to string) (*keptConn, error) {
 	for range keepTries {
 		conn, took, err := dial(ctx, to, firstTimeout)

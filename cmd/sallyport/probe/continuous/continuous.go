@@ -1,8 +1,8 @@
 // Package continuous measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
 //
-// It keeps one connection to a reflect server busy, and opens new connections beside it. It can also keep a UDP flow.
-// Any other server is a partner, and gets one connection without data: servers ban a source whose connections end
-// before a login.
+// It keeps one connection to a "sallyport reflect" server busy, and opens new connections beside it. It can also keep a UDP
+// flow. Any other server is assumed to be a real partner, and gets only one connection without data: servers ban a source
+// whose connections end before a login.
 //
 // A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
 // which would otherwise hide the loss.
@@ -22,10 +22,10 @@ const (
 	shownGap = 500 * time.Millisecond
 )
 
-// Config of a watch.
+// Config configures a measurement.
 type Config struct {
 	To      string        // HOST:PORT
-	For     time.Duration // a gap that is open by then is followed to its end, or to MaxGap
+	For     time.Duration // a gap that is open at the end is followed until it closes, or reaches MaxGap
 	Expect  []netip.Addr  // the sources that the server may see; none: any
 	MaxGap  time.Duration
 	MaxLoss float64 // percent of the new connections, apart from the longest series of losses

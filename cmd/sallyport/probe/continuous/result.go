@@ -14,7 +14,7 @@ const (
 	Fail = "FAIL"
 )
 
-// Result is the end of a watch.
+// Result is the outcome of a measurement.
 type Result struct {
 	Verdict   string             `json:"verdict"`
 	Failures  []string           `json:"failures,omitempty"`
@@ -25,14 +25,14 @@ type Result struct {
 	UDP       *Kept              `json:"udp,omitempty"`     // nil if no UDP flow was kept
 }
 
-// New describes the new connections.
+// New has the statistics of the short connections that were opened throughout the measurement.
 type New struct {
 	Attempts          int     `json:"attempts"`
 	Lost              int     `json:"lost"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
-// Kept describes the kept connection, or the UDP flow.
+// Kept has the statistics of the long-lived TCP connection, or of the UDP flow.
 type Kept struct {
 	Broken            bool    `json:"broken"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// stream is a series of replies that are due at an interval.
+// stream tracks the gaps in one kind of reply: to new connections, on the long-lived connection, or on the UDP flow. A reply
+// is due after each interval.
 type stream struct {
 	name     string
 	interval time.Duration
@@ -22,6 +23,7 @@ func (s *stream) gap(now time.Time) time.Duration {
 	return max(0, now.Sub(s.last)-s.interval)
 }
 
+// outcome is the state of one attempt to open a new connection.
 type outcome uint8
 
 const (
@@ -30,11 +32,11 @@ const (
 	lost
 )
 
-// tally collects the events of a watch. Only one goroutine uses it.
+// tally collects the events of a measurement. Only one goroutine uses it.
 type tally struct {
 	Config
 	start, end time.Time
-	fresh      *stream
+	fresh      *stream // the new connections
 	kept       *stream // nil if the server keeps no connection
 	flow       *stream // nil without Config.UDP
 	flowSeen   bool
@@ -56,7 +58,7 @@ func (t *tally) streams() []*stream {
 	return slices.DeleteFunc([]*stream{t.fresh, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
 }
 
-// attempt returns the number of a new connection.
+// attempt registers a new connection attempt, and returns its index.
 func (t *tally) attempt() int {
 	t.attempts = append(t.attempts, pending)
 	return len(t.attempts) - 1
@@ -71,6 +73,7 @@ func (t *tally) connected(attempt int, seen netip.Addr, worked bool, now time.Ti
 	}
 }
 
+// saw counts a connection under the source address that the server reported.
 func (t *tally) saw(source netip.Addr, now time.Time) {
 	if !source.IsValid() {
 		return
@@ -90,7 +93,7 @@ func (t *tally) reply(s *stream, now time.Time) {
 	s.shown = false
 }
 
-// flowed counts the UDP flow as one connection.
+// flowed records a reply on the UDP flow. The flow counts as one connection in sources.
 func (t *tally) flowed(seen netip.Addr, now time.Time) {
 	t.reply(t.flow, now)
 	if !t.flowSeen {
