@@ -117,7 +117,7 @@ func TestNothingWrongInAClusterStandsBesideNoProblems(t *testing.T) {
 			o.Problems = []cluster.Problem{{Object: survey.WholeInstallation, Message: "no gateway runs"}}
 		}, "0 of 3 gateways ready\n1 of 1 agents ready\n2 problems:\n  Sallyport: no gateway runs"},
 		{"no holder", func(o *survey.Overview) { o.Gateways[0].Status.VIPs[0].Held = false }, "VIP 192.0.2.10: no gateway that answers holds it"},
-		{"a route that is not ready", func(o *survey.Overview) { o.Routes[0].Ready = "False" }, "EgressRoutes that are not ready (see the NOTE column): payments"},
+		{"a route that is not ready", func(o *survey.Overview) { o.Routes[0].Ready = "False" }, "EgressRoutes that are not ready: payments"},
 		{"a route that nobody has looked at", func(o *survey.Overview) { o.Routes[0].Message = "its current spec has not been processed yet" }, "not ready"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

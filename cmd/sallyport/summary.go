@@ -163,7 +163,7 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	}
 	wrong = append(wrong, summary.Findings(answered...)...)
 	if names := unreadyRoutes(o.Routes); len(names) > 0 {
-		wrong = append(wrong, summary.Fault{Subject: "EgressRoutes that are not ready (see the NOTE column)", Message: abbreviate(names)})
+		wrong = append(wrong, summary.Fault{Subject: "EgressRoutes that are not ready", Message: abbreviate(names)})
 	}
 	return append(wrong, summary.Problems(problems)...)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	descConnections = desc("connections", "SNATed conntrack entries on this gateway, counted every few seconds.", "vip")
+	descConnections = desc("connections", "SNATed conntrack entries on this gateway, counted every 15 seconds or less often.", "vip")
 	descPortsUsed   = desc("snat_ports_used",
 		"SNAT source ports of the VIP in use towards the destination, in the fullest port range. The holder reports its busiest destinations only.", "vip", "destination")
 	descPortsTimeWait = desc("snat_ports_time_wait",
