@@ -20,25 +20,25 @@ func (a Arrival) Valid() bool {
 		(len(a.Addrs) == 1 || len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4())
 }
 
-// Fate says what a view makes of an Arrival.
+// Fate is the result of checking an Arrival against the pods in the view.
 type Fate int
 
-// The fates.
+// The values of Fate.
 const (
 	// Unconfirmed means that the view has no such pod on the node, or that another pod has one of the addresses.
 	Unconfirmed Fate = iota
-	// Believed means that the pod has the addresses until the API reports some.
+	// Believed means that the addresses are accepted for the pod until the API reports some.
 	Believed
 	// Obsolete means that the API has reported the pod's addresses or its end.
 	Obsolete
 )
 
-// WithArrivals returns the pods with the addresses of those arrivals that can be believed, and the fate of each arrival.
-// It does not change pods.
+// WithArrivals returns the pods with the addresses of the accepted arrivals filled in, and the Fate of each arrival. It does
+// not change pods.
 //
-// A node is believed only about a pod that the API shows on that node without an address, and only about addresses that
-// no other pod has. The exception is a terminating pod of the same node, whose address the node may have reused. Of two
-// arrivals with one address, the first wins.
+// A node's report is accepted only for a pod that the API shows on that node without an address, and only for addresses that no
+// other pod has. The exception is a terminating pod of the same node, whose address the node may have reused. Of two arrivals
+// with one address, the first wins.
 func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []Fate) {
 	fates := make([]Fate, len(arrivals))
 	if len(arrivals) == 0 {

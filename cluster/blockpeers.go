@@ -9,8 +9,8 @@ import (
 // Undelivered is the reason of a problem with a router that does not send a block's packets to the gateways.
 const Undelivered Reason = "Undelivered"
 
-// Advert returns the blocks as a gateway tells them to the others. Each has the size of an address, the prefix length,
-// the VIP and the block's first address.
+// Advert encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and
+// the block's first address.
 func (b Blocks) Advert() (advert []byte) {
 	for _, vip := range b.VIPs() {
 		advert = slices.Concat(advert, []byte{byte(vip.BitLen() / 8), byte(b[vip].Bits())}, vip.AsSlice(), b[vip].Addr().AsSlice())
@@ -35,14 +35,15 @@ func AdvertisedBlocks(advert []byte) Blocks {
 	return blocks
 }
 
-// usesOutside reports whether a route names an address that is in a block, but not in another. Either may be the zero Prefix.
+// usesOutside reports whether a route has an egress IP that is in block but not in other. Either may be the zero Prefix.
 func (p Plan) usesOutside(block, other netip.Prefix) bool {
 	return block != other && slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.EgressIPs(), func(a netip.Addr) bool { return block.Contains(a) && !other.Contains(a) })
 	})
 }
 
-// CompareBlocks returns the Problem that another gateway gives the VIP another block than the gateway self, whose plan this is.
+// CompareBlocks returns the Problem for a VIP whose block differs between two gateways. p is the plan of gateway self, and
+// theirs is the block on gateway other.
 func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs netip.Prefix) Problem {
 	own := p.Blocks[vip]
 	describe := func(block netip.Prefix) string {
@@ -69,8 +70,8 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	return problem
 }
 
-// SufficientBlocks returns the IDs of all blocks, of up to hostBits, that have the addresses in use of a VIP's block. While a
-// block is widened or narrowed, an agent works with any of them.
+// SufficientBlocks returns the ID of every CIDR, with up to hostBits host bits, that contains all addresses that routes use in
+// the VIP's block. While a block is widened or narrowed, an agent works with any of them.
 func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 	used := p.InBlock(vip)
 	for n := 0; n <= hostBits && len(used) > 0; n++ {

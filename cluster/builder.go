@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Builder builds one Plan after the other, and keeps what follows from the nodes while they stay the same. The caller must
-// not change a Snapshot that it has passed. The zero value is ready for use.
+// Builder builds successive Plans, and caches the data derived from the nodes while they stay the same. The caller must not
+// change a Snapshot that it has passed. The zero value is ready for use.
 type Builder struct {
 	nodes     Memo[nodeIndex]
 	addresses Memo[ownAddresses]
@@ -48,6 +48,7 @@ func (b *Builder) nodesOf(all []Node, found *problems) (byName map[string]*Node,
 	return index.byName, index.addrs
 }
 
+// ownAddresses are the cluster's own addresses, such as those of nodes and VIPs, in the forms that Build needs.
 type ownAddresses struct {
 	nonPod   nonPodAddrs
 	reserved reserved

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// Call explains how a view treats connections from outside to a port of a VIP.
+// Call explains how a view treats callbacks: inbound connections to a port of a VIP.
 type Call struct {
 	Routes []string       `json:"routes,omitempty"` // the routes that have the VIP
-	From   []netip.Prefix `json:"from,omitempty"`   // the callers that those routes allow at the port
-	// Service is the Service that answers, or "". It may admit fewer callers than From.
+	From   []netip.Prefix `json:"from,omitempty"`   // the source CIDRs that those routes allow at the port
+	// Service is the Service that receives the connections, or "". Admitted are the sources that it allows, which may be fewer
+	// than From.
 	Service  string           `json:"service,omitempty"`
 	Admitted []netip.Prefix   `json:"admitted,omitempty"`
 	Pods     []netip.AddrPort `json:"pods,omitempty"` // the Service's ready pods

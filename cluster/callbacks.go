@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Callback is a route's consent to inbound connections: which callers may connect to its VIPs, and at which ports.
+// Callback is an entry of a route's spec.callbacks. It says which source CIDRs ("callers") may connect to the route's VIPs, and
+// at which ports.
 type Callback struct {
 	From  []netip.Prefix
 	Ports []Port
@@ -22,7 +23,7 @@ type Service struct {
 	Namespace, Name, UID string
 	Created              time.Time
 	Annotation           string         // names of routes
-	Sources              []netip.Prefix // the callers that it admits; nil: all that the route admits
+	Sources              []netip.Prefix // the source CIDRs that it allows; nil: all that the route allows
 	Ports                []ServicePort
 	NodePorts            bool // it has node ports, so anyone who reaches a node reaches it
 	// Affinity is the timeout of sessionAffinity: ClientIP, or 0.
@@ -40,21 +41,21 @@ type ServicePort struct {
 	Pods     []netip.AddrPort // the ready pods or, in a family without any, those that are terminating and still serving
 }
 
-// PlannedCallback is a port of a VIP that a Service answers at.
+// PlannedCallback is a port of a VIP whose inbound connections are DNATed to the pods of a Service.
 type PlannedCallback struct {
 	VIP      netip.Addr
 	Protocol Protocol
 	Port     uint16
-	Route    uint16           // the ID of the route that consents; see By
+	Route    uint16           // the ID of the route that allows the callers; see By
 	From     []netip.Prefix   // sorted, none inside another; ports with the same callers share its memory
 	Pods     []netip.AddrPort // sorted; none: no pod is ready
 	Service  string           // namespace/name
 	Affinity time.Duration    // see Service
 
-	others map[netip.Prefix]uint16 // the ranges of From that another route of the VIP consents to, with that route's ID
+	others map[netip.Prefix]uint16 // the CIDRs of From that another route of the VIP allows, with that route's ID
 }
 
-// By returns the ID of the route that consents to a range of From.
+// By returns the ID of the route that allows a CIDR of From.
 func (c PlannedCallback) By(from netip.Prefix) uint16 { return cmp.Or(c.others[from], c.Route) }
 
 // callbackAt returns the callback of a port of a VIP, or nil.
@@ -92,8 +93,8 @@ func (p Plan) StillAnswering(route uint16, protocol Protocol, caller netip.Addr,
 	return Answering(p.Callbacks, protocol, caller, at)
 }
 
-// WithFormerVIPs returns the callbacks of now, and adds each port of before that its Service now has only at other VIPs,
-// with the present callers and pods. The result serves to judge established connections.
+// WithFormerVIPs returns the callbacks of now, plus each port of before whose Service has since moved to other VIPs. Those
+// ports get the present callers and pods. The result decides which established connections may stay.
 func WithFormerVIPs(before, now []PlannedCallback) []PlannedCallback {
 	all := slices.Clone(now)
 	for _, was := range before {
@@ -162,15 +163,15 @@ func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool
 	return pods, false
 }
 
-// SameConsent reports whether two plans' callbacks have the same ports, callers and Services. It ignores which pods are
-// ready.
+// SameConsent reports whether two plans' callbacks allow the same connections: they have the same ports, callers and Services.
+// It ignores which pods are ready.
 func SameConsent(before, now []PlannedCallback) bool {
 	return slices.EqualFunc(before, now, func(a, b PlannedCallback) bool {
 		return a.VIP == b.VIP && a.Protocol == b.Protocol && a.Port == b.Port && a.Service == b.Service && slices.Equal(a.From, b.From)
 	})
 }
 
-// Called yields the pods that answer at ports of the VIP, each with the tunnel end of its node.
+// Called yields the pods that receive the VIP's callbacks, each with the VXLAN endpoint of its node.
 func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	var called []netip.Addr
 	for _, c := range p.Callbacks {
@@ -189,8 +190,8 @@ func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	}
 }
 
-// SparePorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each: the
-// tunnel's UDP port, and the TCP port at which nodes ask for the addresses of host names.
+// SparePorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each. These are
+// the tunnel's UDP port, and the TCP port at which nodes ask for the addresses of hostnames.
 func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
 	return append(p.SparePort(UDP, tunnel, "the tunnel's port"), p.SparePort(TCP, names, "used by --names-port")...)
 }

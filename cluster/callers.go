@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// listID identifies a list of callers by its memory, so that ports which share one are found without comparing it.
+// listID identifies a list of callers (the source CIDRs of a callback) by its backing array. Ports that share a list are so
+// found without comparing its elements.
 type listID struct {
 	first *netip.Prefix
 	size  int
@@ -19,7 +20,8 @@ func idOf(list []netip.Prefix) listID {
 	return listID{&list[0], len(list)}
 }
 
-// CallerLists returns one callback for each list of callers that ports of a VIP share. index gives each callback's list.
+// CallerLists groups the callbacks that have the same VIP, route and From slice. lists has the first callback of each group,
+// and index[i] is the position in lists of the group of callbacks[i].
 func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []int) {
 	type key struct {
 		list  listID
@@ -37,7 +39,8 @@ func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []
 	return lists, index
 }
 
-// Callers returns the look-up of who may call which port. value returns the result of a match.
+// Callers returns a classifier that matches an inbound packet if its source may connect to that VIP and port. value gives the
+// number that a match yields.
 func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
 	out := netfilter.Classifier{Name: name, Inbound: true}
 	lists, index := CallerLists(callbacks)
@@ -54,7 +57,7 @@ func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallbac
 	return out
 }
 
-// Spread returns the endpoints that answer at the callbacks' ports.
+// Spread returns the DNAT load balancing of the callbacks: the pods behind each VIP and port.
 func Spread(name string, callbacks []PlannedCallback) netfilter.Spread {
 	out := netfilter.Spread{Name: name}
 	for _, c := range callbacks {

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Classifier turns the plan's pods and routes into the look-up that agents and gateways share. value returns the result
-// of a match on a route. Pods with the same routes share a class.
+// Classifier builds the nftables lookup from a pod's address and a packet's destination to a route. Agents and gateways both
+// use it. value gives the number that a match on a route yields. Pods with the same routes share one list of destinations,
+// called a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
 	c, selections := classified(name, plan)
 	for _, routes := range selections {
@@ -47,7 +48,7 @@ func keyOfRoutes(routes []int) string {
 	return string(key)
 }
 
-// rankedTarget is a target, and its place in its route.
+// rankedTarget is a target with the index of its route in the plan, and its position among that route's destinations.
 type rankedTarget struct {
 	netfilter.Target
 	route, position int
@@ -76,7 +77,8 @@ type sliceID struct {
 	size  int
 }
 
-// The tiers of targets. An implied destination loses against every listed one, and a route that only blocks against all.
+// The tiers rank targets that overlap. A listed destination wins over an implied one (see implied.go), and both win over those
+// of a route with PlannedRoute.Blocks.
 const (
 	_ = iota // listed destinations
 	impliedTier

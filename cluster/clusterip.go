@@ -7,20 +7,24 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Routes match after Service DNAT, so a destination that is a ClusterIP matches nothing. If the Service's endpoint is outside
-// the cluster, the connection would reach it from the node's IP.
+// Routes match after Service DNAT, so a route's destination that is a ClusterIP never matches. If the Service's endpoint is
+// outside the cluster, the connection would then reach it from the node's IP instead of the VIP. This file computes the matches
+// with which a node stops such connections.
 
-// ClusterIPs describes the connections of one node and address family that must not leave the cluster after a DNAT.
+// ClusterIPs has two matches for one node and address family. A connection must not leave the node if its destination matches
+// Listed before DNAT, and Outside after DNAT.
 type ClusterIPs struct {
-	// Listed has each pod's destinations that may be ClusterIPs, on all ports and with the value 1. It has no sources if there is none.
+	// Listed matches a pod's packets, on any port, to those single-address destinations of its routes that may be ClusterIPs.
+	// Matches yield 1. It is empty if no destination can be a ClusterIP.
 	Listed netfilter.Classifier
-	// Outside matches the addresses outside the cluster, with the value 1.
+	// Outside matches all addresses outside the cluster. Matches yield 1.
 	Outside netfilter.Target
 }
 
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
 
-// MayBeClusterIP reports whether the address is in a Service CIDR. If the view has none, any private address may be.
+// MayBeClusterIP reports whether the address is in a Service CIDR. If the view knows no Service CIDR, it reports whether the
+// address is private or in 100.64.0.0/10.
 func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	if len(s.ServiceRanges) == 0 {
 		return addr.IsPrivate() || sharedAddressSpace.Contains(addr)
@@ -28,7 +32,8 @@ func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.ServiceRanges, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// NewClusterIPs takes one address family's plan and UnknownPodRanges, and the node's view.
+// NewClusterIPs builds the matches from the node's view s. plan and h must be of the address family that v6 selects. It returns
+// the zero value if no route with pods has a destination that may be a ClusterIP.
 func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) ClusterIPs {
 	listed := Plan{Routes: make([]PlannedRoute, len(plan.Routes))}
 	for i, r := range plan.Routes {

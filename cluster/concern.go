@@ -6,8 +6,8 @@ import (
 	"sort"
 )
 
-// Concern says which pods a gateway's view must have. Its selected pods, callbacks, Problems and Notes are the same as with
-// all pods if it has these:
+// Concern decides which pods a gateway must keep in its view, so that it need not keep all. The selected pods, callbacks,
+// Problems and Notes are the same as with all pods if the view has these:
 //   - the pods that Needs reports,
 //   - the pods at Snapshot.NamedAddrs,
 //   - one pod for each Fact,
@@ -23,11 +23,11 @@ type Concern struct {
 
 	own          reserved
 	destinations []Destination
-	edges        []netip.Addr // sorted; the same destinations have all addresses from one edge to the next
+	edges        []netip.Addr // sorted bounds of the destinations; all addresses between two bounds match alike
 	covered      map[int]bool // by the index of the next edge: whether any destination does
 }
 
-// Fact is something that a gateway learns from one pod, although many may show it.
+// Fact is a property of the cluster that one example pod is enough to show, such as "pods are dual-stack".
 type Fact struct {
 	kind factKind
 	n    int
@@ -44,7 +44,7 @@ const (
 	inDestination // n is an index into Concern.edges
 )
 
-// Named reports whether a Problem names the pod, which must then be the one with the lowest address.
+// Named reports whether a Problem message names the example pod. The example must then be the pod with the lowest address.
 func (f Fact) Named() bool { return f.kind == inDestination }
 
 // NewConcern returns the Concern of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and InternalRanges.

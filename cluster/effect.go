@@ -3,7 +3,7 @@ package cluster
 // Effect is what a Problem does to selected traffic, against the author's intention. The verdict of `status` follows
 // from it.
 //
-// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before a program answers.
+// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before an agent or gateway reports it.
 type Effect string
 
 // Effects of Problems.

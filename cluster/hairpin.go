@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Hairpin has the callbacks that the pods of one node may call themselves, in one address family. The node's agent
-// translates these calls, so they never reach the holder. Through the holder, an endpoint on the caller's node would
-// reply to the caller directly, from the wrong address.
+// Hairpin has the callbacks that the pods of one node may connect to themselves, in one address family. The node's agent DNATs
+// these connections, so they never reach the holder. If they went through the holder, an endpoint on the client's node would
+// reply to the client directly, from the wrong address.
 type Hairpin struct {
 	Ranges    []netip.Prefix    // the node's pod ranges, for pods that are not known yet
 	Pods      []netip.Addr      // the node's pods, sorted
 	Callbacks []PlannedCallback // From has only CIDRs that concern the node's pods
 }
 
-// Hairpin returns the callbacks of one family's plan that a node's pods may call. A pod may call a port if the port's
-// callers include the pod's address, or an address of its node, as which the pod appears outside the cluster.
+// Hairpin returns the callbacks of one family's plan that a node's pods may connect to. A pod may connect to a port if the
+// allowed sources include the pod's address, or an address of its node, to which the pod is masqueraded.
 func (p Plan) Hairpin(s Snapshot, node string, h UnknownPodRanges) Hairpin {
 	out := Hairpin{Ranges: h.Ranges, Pods: h.Known}
 	if len(p.Callbacks) == 0 {

@@ -14,7 +14,8 @@ type Faults uint32
 
 // The kinds of fault.
 const (
-	// Mover delays a takeover until the cloud has moved the address. It does not harm a holder that has the address.
+	// Mover means that the helper program that moves cloud VIPs fails, which delays a takeover. It does not harm a holder that
+	// already has the address.
 	Mover Faults = 1 << iota
 	Forwarding
 	Routing
@@ -25,7 +26,8 @@ const (
 	Conntrack
 	Rules
 	NodeAddress
-	// SecondNextHop joins NextHop if two next hops fail. One that is down for all gateways then hides no other.
+	// SecondNextHop is set in addition to NextHop if two next hops fail. A next hop that is down for all gateways then does not
+	// hide the failure of another.
 	SecondNextHop
 	// SwitchPort means that a next hop answers the host, but not the VIP.
 	SwitchPort
@@ -42,11 +44,11 @@ const (
 // Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
 const Remembered = Firewall | SwitchPort | BlockDelivery
 
-// subjects are the bits that tell faults of one kind apart.
+// subjects are the upper 16 bits. They distinguish faults of the same kind: see About.
 const subjects Faults = 0xffff << 16
 
-// About adds two bits that depend on the subject of a fault. A fault that all gateways have then hides another of its kind
-// only in one case of sixty.
+// About sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Two faults of one kind then look the same
+// in only one case of sixty, so a fault that all gateways have rarely hides another.
 func (f Faults) About(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
@@ -81,12 +83,12 @@ func (f Faults) Compare(other Faults) int {
 	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
 }
 
-// Harm says whose traffic a Problem harms on the gateway that reports it. The zero value means nobody's.
+// Harm says which VIPs' traffic a Problem harms on the gateway that reports it, and by which fault. The zero value is no harm.
 type Harm struct {
 	Fault Faults
 	// To contains the VIPs. The zero value stands for all VIPs of both address families.
 	To netip.Prefix
-	// Total means that none of the VIPs' traffic passes. The Stopping faults need not say so.
+	// Total means that none of the VIPs' traffic passes. The faults in Stopping imply it.
 	Total bool
 }
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// A route to 0.0.0.0/0 means every partner, but a dual-stack client prefers a partner's IPv6 address. So a route that has
-// all of one address family, and no public CIDR of the other, also gets the other family's public addresses. These
-// implied destinations rank below all listed ones.
+// A route to 0.0.0.0/0 is meant to match every partner, but a dual-stack client prefers a partner's IPv6 address and would
+// bypass the VIP. So a route that has all of one address family, and no public CIDR of the other, also gets the other family's
+// public addresses. These "implied" destinations rank below all listed ones.
 
 var (
 	globalUnicast = netip.MustParsePrefix("2000::/3")     // RFC 4291
@@ -62,7 +62,8 @@ func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
 	return ipv6
 }
 
-// planImplied is reserved.check for implied destinations, which no message may ask the user to remove.
+// planImplied checks the route's implied destinations as reserved.check does for listed ones, and returns those that are
+// usable. It has its own message, because the user cannot remove a destination that is not in the spec.
 func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) (planned []Destination) {
 	for _, d := range r.implied(apiServers) {
 		d.excluded = within(own.ranges, d.CIDR)

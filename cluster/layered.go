@@ -8,14 +8,16 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// If each tenant has a route of its own beside some that all use, each has a class with a copy of all those destinations.
-// A source therefore gets two classes: one for its common routes, and one for the rest. The second class is asked if the
-// first has no match. That gives the same result if the first also has each target of the second that could beat its own.
+// A class is the list of destinations that pods with the same routes share. If each tenant has a route of its own beside some
+// routes that all use, each tenant's class has a copy of all the common destinations. To avoid that, a pod gets two classes:
+// one for its common routes, and one for the rest. The kernel looks in the second class if the first has no match. The result
+// is unchanged if the first class also has each target of the second that would win over its own.
 
-// commonFrom is the number of classes from which a route's destinations are stored once. Smaller sites keep one look-up.
+// commonFrom is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a single
+// lookup.
 const commonFrom = 16
 
-// LayeredClassifier is like Classifier, but its size is the sum of the routes' destinations and not a product.
+// LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
 	c, selections := classified(name, plan)
 	uses := make([]int, len(plan.Routes))
@@ -92,13 +94,14 @@ func newLayer(targets []rankedTarget, class int) *layer {
 	return l
 }
 
-// overlap says how a layer relates to a class's own targets.
+// overlap says how a layer's targets relate to a class's own targets: those of its routes that are not common.
 type overlap struct {
-	// inside are the layer's targets that lie in an own one, or have its CIDR.
+	// inside are the layer's targets whose CIDR lies in, or equals, that of an own target.
 	inside []rankedTarget
-	// mayLead means that no own target can beat one of the layer's.
+	// mayLead means that the layer may be looked up first, because no own target wins over one of the layer's.
 	mayLead bool
-	// mayFollow means that no wider target of the layer can beat an own one, or one of inside.
+	// mayFollow means that the layer may be looked up second, because none of its wider targets wins over an own target, or
+	// over one of inside.
 	mayFollow bool
 }
 

@@ -2,7 +2,7 @@ package cluster
 
 import "slices"
 
-// Empty reports whether the source saw nothing at all. No real cluster looks like that, but an unmounted folder does.
+// Empty reports whether the source has no objects at all. No real cluster looks like that, but an unmounted directory does.
 func (s Snapshot) Empty() bool {
 	return len(s.Routes) == 0 && len(s.Pods) == 0 && len(s.Namespaces) == 0 && len(s.Nodes) == 0
 }
@@ -15,7 +15,7 @@ func (s Snapshot) Doubtful() bool {
 	})
 }
 
-// Refused returns the objects of the older view whose current version s reports as invalid.
+// Refused returns the older view's versions of the objects that s reports as invalid.
 func (s Snapshot) Refused(older Snapshot) Snapshot {
 	refused := map[Object]bool{}
 	for _, p := range s.Problems {

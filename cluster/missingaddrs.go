@@ -5,16 +5,17 @@ import (
 	"slices"
 )
 
-// MissingAddrs says which addresses of the routes' hosts a node does not steer, although pods may have them.
+// MissingAddrs describes the addresses of the routes' hostnames that a node does not steer, although pods may have resolved
+// them.
 type MissingAddrs struct {
-	// Awaited are the hosts whose addresses no holder has sent to the node yet, sorted.
+	// Awaited are the hostnames whose addresses no holder has sent to the node yet, sorted.
 	Awaited []string
-	// Evicted has the addresses of each name that are beyond the limits of package dnscache.
+	// Evicted has, for each hostname, the addresses that exceed the limits of package dnscache.
 	Evicted map[string][]netip.Addr
 }
 
-// Guard returns a plan of the node's view for the node's rules. It marks the routes with an awaited host, and adds routes that
-// reject the connections to evicted addresses.
+// Guard returns a copy of the plan from which to build the node's rules. It sets Awaits on the fail-closed routes with an
+// awaited hostname, and adds routes that reject connections to evicted addresses.
 func (m MissingAddrs) Guard(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
 		return plan
@@ -47,6 +48,7 @@ func (m MissingAddrs) Guard(plan Plan, view Snapshot) Plan {
 	return plan
 }
 
+// awaitedBy returns the route's awaited hostnames, or none if the route fails open.
 func (m MissingAddrs) awaitedBy(r PlannedRoute) []string {
 	return filter(r.Hosts, func(host *string) bool {
 		_, is := slices.BinarySearch(m.Awaited, *host)
@@ -54,7 +56,7 @@ func (m MissingAddrs) awaitedBy(r PlannedRoute) []string {
 	})
 }
 
-// Problems returns one for each route whose pods on the node wait for a host's addresses.
+// Problems returns a Problem for each route whose pods on the node wait for a hostname's addresses.
 func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	var found problems
 	for _, r := range plan.Routes {
@@ -67,8 +69,9 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	return found
 }
 
-// AddAwaiting adds the pods of one address family's plan whose routes wait for a host's addresses. If there are
-// any, each unknown pod may be one too.
+// AddAwaiting adds to r the pods whose routes wait for a hostname's addresses, so that their traffic out of the cluster is
+// dropped. If there are any, it also adds the node's pod CIDRs, because a pod that is not known yet may have such a route. plan
+// must be of one address family.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return

@@ -10,7 +10,7 @@ import (
 // Names maps partners' host names to their addresses, for each VIP: every VIP's holder resolves the names itself.
 type Names map[netip.Addr]map[string][]netip.Addr
 
-// Depth is the number of labels that a host's wildcard stands for.
+// Depth says how many DNS labels the wildcard of a hostname matches.
 type Depth int
 
 // The depths of example.com, *.example.com and **.example.com.
@@ -20,7 +20,7 @@ const (
 	AnyLabels // one or more
 )
 
-// CutWildcard returns a destination's host without its wildcard, and the wildcard's depth.
+// CutWildcard returns a destination's hostname without its wildcard, and the wildcard's depth.
 func CutWildcard(host string) (domain string, depth Depth) {
 	if domain, found := strings.CutPrefix(host, "**."); found {
 		return domain, AnyLabels
@@ -31,7 +31,7 @@ func CutWildcard(host string) (domain string, depth Depth) {
 	return host, NoWildcard
 }
 
-// HostTakes reports whether a destination's host matches the name.
+// HostTakes reports whether a destination's hostname, which may have a wildcard, matches the DNS name.
 func HostTakes(host, name string) bool {
 	domain, depth := CutWildcard(host)
 	if depth == NoWildcard {
@@ -42,7 +42,7 @@ func HostTakes(host, name string) bool {
 	return under && whole && labels != "" && (depth == AnyLabels || !strings.Contains(labels, "."))
 }
 
-// Hosts returns the hosts of all routes, sorted and without duplicates.
+// Hosts returns the hostnames of all routes, sorted and without duplicates.
 func (p Plan) Hosts() (hosts []string) {
 	for _, r := range p.Routes {
 		hosts = append(hosts, r.Hosts...)
@@ -83,8 +83,8 @@ func (s Snapshot) resolved() []Route {
 	return routes
 }
 
-// of returns the addresses of all names that the host matches, sorted. It takes them from all VIPs: their holders may
-// find different addresses for one name, and a pod with several routes may be told any of them.
+// of returns the addresses of all names that the hostname or wildcard matches, sorted. It merges those of all VIPs, because
+// their holders may resolve one name differently, and a pod with several routes may get any of the results.
 func (n Names) of(host string) (all []netip.Addr) {
 	for _, names := range n {
 		if !strings.HasPrefix(host, "*") {

@@ -9,7 +9,7 @@ import (
 // OneFamily is the reason of a note about what a route does to one address family only.
 const OneFamily Reason = "OneFamily"
 
-// Unanswered is the reason of a note about traffic that gets no answer, where the fault may be another's.
+// Unanswered is the reason of a note about traffic that gets no reply, where the fault may lie outside Sallyport.
 const Unanswered Reason = "Unanswered"
 
 // PartnerFails is the reason of the problem that a route's destination has stopped answering.

@@ -3,7 +3,7 @@ package cluster
 // Stopping are the faults that always stop all of a VIP's traffic. Under any other fault, some traffic may still flow.
 const Stopping = Forwarding | NodeAddress
 
-// Outage is the knowledge that a route's traffic through some VIPs cannot pass at all. The route is then not Ready.
+// Outage records that a route's traffic through some VIPs cannot pass at all. The route is then not Ready.
 type Outage struct {
 	// Harm has the VIPs, and this gateway's fault. Without a fault, the cause is elsewhere, and no other holder would help.
 	Harm

@@ -70,7 +70,7 @@ func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod,
 	maps.Copy(s, assigned)
 }
 
-// Follow updates s from the pods before to the pods now; it is cheap if few of them differ. It returns the former
+// Follow updates s for the change of the pods from before to now. It is cheap if few of them differ. It returns the former
 // owners of the addresses that changed or lost their owner.
 func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	touched := map[netip.Addr]bool{}

@@ -5,8 +5,8 @@ import (
 	"reflect"
 )
 
-// Permissions says which namespaces the routes of a view exclude. A connection outlasts its pod's selection, but not its
-// namespace's permission.
+// Permissions says which namespaces each route's namespaceSelector excludes. An open connection survives when its pod is no
+// longer selected, but not when the route no longer allows its namespace.
 type Permissions struct {
 	routes     []Route
 	namespaces []Namespace
@@ -14,7 +14,7 @@ type Permissions struct {
 	labels     map[string]map[string]string // by namespace
 }
 
-// Next returns the permissions of a later view, and whether any may have ended.
+// Next returns the permissions of a later view, and whether a route may have stopped allowing a namespace.
 func (p Permissions) Next(view Snapshot) (next Permissions, mayRevoke bool) {
 	if reflect.DeepEqual(p.routes, view.Routes) && reflect.DeepEqual(p.namespaces, view.Namespaces) { // quick for shared slices
 		return p, false

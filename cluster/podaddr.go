@@ -43,6 +43,7 @@ func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddr
 	return f
 }
 
+// describe returns why an address cannot be a pod's, for a message, or "" if it can be.
 func (f nonPodAddrs) describe(a netip.Addr) string {
 	switch {
 	case a.IsLoopback() || a.IsUnspecified() || a.IsMulticast() || a.IsLinkLocalUnicast():
@@ -176,7 +177,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 	}
 }
 
-// liveRivals takes the pods that report one address. It drops duplicates and, if any pod is live, the terminating ones.
+// liveRivals filters the pods that report the same address. It drops duplicates and, if any pod is live, the terminating ones.
 func liveRivals(rivals []podAddr) []podAddr {
 	rivals = slices.CompactFunc(slices.Clone(rivals), func(a, b podAddr) bool { return comparePods(a.pod, b.pod) == 0 })
 	live := func(c podAddr) bool { return !c.pod.Terminating }
@@ -186,8 +187,8 @@ func liveRivals(rivals []podAddr) []podAddr {
 	return rivals
 }
 
-// resolveDispute decides about an address that several pods report. The address is not disputed if they all have the
-// same routes and node: then it makes no difference whose it is.
+// resolveDispute handles an address that several pods report. It returns the pod to plan it for, the union of all their routes,
+// and whether the address is disputed. It is not if the pods have the same routes and node.
 func (s *selection) resolveDispute(rivals []podAddr) (first podAddr, routes []int, disputed bool) {
 	first = rivals[0]
 	selected := slices.IndexFunc(rivals, func(c podAddr) bool { return len(c.routes()) > 0 })

@@ -7,13 +7,14 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A CNI's pool can be far wider than its pods, as Cilium's 10.0.0.0/8 is, and so contain partners. A route that lists a
-// small part of the pool means such a partner. A wider CIDR, such as 0.0.0.0/0, does not mean the pods in it.
+// The pod pool is the CIDR from which the CNI takes pod addresses. It can be far wider than the pods need, as Cilium's
+// 10.0.0.0/8 is, and so contain partners. A destination that is a small part of the pool is assumed to be such a partner. A
+// wider destination, such as 0.0.0.0/0, does not match the pool.
 
-// mostPartnerHostBits makes a /24 in IPv4, and a /120 in IPv6.
+// mostPartnerHostBits is the size of the widest such destination: a /24 in IPv4, and a /120 in IPv6.
 const mostPartnerHostBits = 8
 
-// InternalRanges returns Internal, and the pod pool without the partners in it.
+// InternalRanges returns the CIDRs that no route matches: Internal, and the pod pool without the partners in it.
 func (s Snapshot) InternalRanges() []netip.Prefix {
 	if len(s.PodPool) == 0 {
 		return s.Internal

@@ -1,8 +1,8 @@
 package cluster
 
-// Renumbering has the IDs that routes have lost between two plans. The value is the route's new ID, or 0 if the route
-// was deleted. A route gets another ID when a route whose name has the same hash comes or goes, so another route may
-// have a lost ID now.
+// Renumbering maps the old ID of a route to its new ID, or to 0 if the route was deleted. It lists only the IDs that changed
+// between two plans. An ID is a hash of the name, so it can change when a route with the same hash is added or deleted. The old
+// ID may then belong to another route.
 type Renumbering map[uint16]uint16
 
 // Renumber compares two plans' routes by their names.

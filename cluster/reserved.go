@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// reserved are the ranges that no route ever takes, sorted, none inside another.
+// reserved are the CIDRs that no route ever matches, such as those of nodes, pods and VIPs. They are sorted and disjoint.
 type reserved []reservedRange
 
 type reservedRange struct {

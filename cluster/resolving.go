@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Resolving returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has
-// a host. It leaves out the cluster's DNS pods and those at the given servers' addresses. The VIP's holder gets its
-// answers from them, so their responses cannot wait for the holder.
+// Resolving returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
+// hostname. It leaves out the cluster's DNS pods and the pods at the given servers' addresses. The VIP's holder resolves names
+// through these pods, so their own lookups must not wait for the holder.
 func Resolving(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
 	serves := map[netip.Addr]bool{}
 	for i := range pods {

@@ -56,11 +56,13 @@ type classKey struct{ namespace, annotation, choice int32 }
 // noAnnotation is the annotation of a pod that has none: its namespace's applies.
 const noAnnotation = -1
 
+// class is the result for one class of pods: their routes, and the names in their annotation that cannot be used.
 type class struct {
 	*routeSet
 	wrong []wrongName // only of the pod's own annotation
 }
 
+// wrongName is a route's name in an annotation that cannot be used, and why.
 type wrongName struct {
 	name   string
 	reason Reason
@@ -262,6 +264,7 @@ func (s *selection) choice(labels map[string]string) int32 {
 	return i
 }
 
+// class returns the pod's class, and evaluates it on first use.
 func (s *selection) class(p *Pod) *class {
 	ns := s.namespace(p.Namespace)
 	key := classKey{namespace: ns.index, annotation: noAnnotation, choice: s.choice(p.Labels)}

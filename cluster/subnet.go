@@ -36,8 +36,8 @@ func sharedAddrs(a, b podAddr) string {
 	}
 }
 
-// standsForAddresses reports whether the Pod means whatever has its addresses, rather than one sandbox. Such a Pod was
-// written by hand, and no API server will name a successor.
+// standsForAddresses reports whether the Pod object represents any container with its addresses, rather than one sandbox. Such
+// a Pod was written by hand, so no API server will report a new pod at the address.
 func (p *Pod) standsForAddresses() bool { return p.UID == "" || len(p.Subnets) > 0 }
 
 // sampleAddrs returns the Pod's addresses, but of a subnet only the one that Docker and Podman assign first.

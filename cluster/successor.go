@@ -6,8 +6,8 @@ import (
 	"sort"
 )
 
-// A connection on a gateway has the ID of the route that admitted it. If that route is deleted, as the old name is in a
-// rename, the connection passes to its successor: the route that would admit it now, with the same source.
+// A gateway's conntrack entry carries the ID of the route that allowed the connection. If that route is deleted, for example in
+// a rename, the connection passes to its "successor": the route that would allow it now, with the same egress IP.
 
 // Connection is an open connection through a VIP.
 type Connection struct {

@@ -7,24 +7,25 @@ import (
 	"time"
 )
 
-// assignmentTimeout is how long an assignment waits for the view to show its pod. The view never shows a static pod
-// under the UID that the CNI knows.
+// assignmentTimeout is how long the CNI's report of an address is kept while its pod is missing from the view (the cached API
+// objects). The limit is needed because a static pod has another UID in the API than the CNI sees.
 const assignmentTimeout = time.Minute
 
-// assignments are the addresses that the CNI has assigned and that Settle has not taken in yet.
+// assignments are the CNI's reports of new pod addresses that Tenancy.Settle has not applied yet.
 type assignments struct {
 	mu sync.Mutex
 	to map[netip.Addr]assignment
 }
 
+// assignment is the pod that the CNI gave an address to, and when that was reported.
 type assignment struct {
 	uid string
 	at  time.Time
 }
 
-// Assigned records that the node's CNI has given addresses to a pod. That ends the guessing: the pod need not wait for
-// ReturnAfter, and no other pod that the view shows with one of the addresses gets it back. It is safe to call Assigned
-// during Settle.
+// Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Settle
+// on, the pod owns the addresses without waiting for ReturnAfter, and any other pod that the view still shows with one of them
+// loses it. It is safe to call Assigned during Settle.
 func (t *Tenancy) Assigned(a Arrival, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
@@ -36,7 +37,7 @@ func (t *Tenancy) Assigned(a Arrival, now time.Time) {
 	}
 }
 
-// takeAssignments applies the assignments whose pods the view shows.
+// takeAssignments applies and removes the pending reports whose pods are in the view. It discards those that have timed out.
 func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
@@ -52,6 +53,8 @@ func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
 	}
 }
 
+// handOver makes the pod with this UID the owner of addr. It forgets the recorded interface of every pod that lists the
+// address, and marks the others as replaced, so that Settle takes the address from them.
 func (t *Tenancy) handOver(pods []Pod, addr netip.Addr, uid string) {
 	if t.gone == nil {
 		t.gone, t.addrs = map[Tenant]*absence{}, map[netip.Addr]bool{}

@@ -15,8 +15,8 @@ import (
 type UnknownPodRanges struct {
 	Ranges []netip.Prefix // sorted, none inside another
 	Known  []netip.Addr   // sorted
-	// Told lists the namespaces of the node's pods whose dropped packets get a counter of their own. It has at most
-	// ToldMost entries, sorted by name.
+	// Told lists the namespaces on the node that get their own counter of dropped packets. It has at most ToldMost entries,
+	// sorted by name.
 	Told []Resident
 }
 
@@ -115,8 +115,8 @@ func describeAddrs(addrs []netip.Addr) string {
 	return fmt.Sprintf("pod address %s (with %d others)", addrs[0], len(addrs)-1)
 }
 
-// Held returns a classifier for the packets that must wait until their pod is known: all those to a destination of a
-// route that fails closed.
+// Held returns a classifier for the packets that a node drops until it knows their pod: all those to a destination of a route
+// that fails closed.
 func Held(name string, plan Plan, value uint32) netfilter.Classifier {
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }

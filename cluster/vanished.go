@@ -15,7 +15,7 @@ import (
 // VanishedFor is how long a node blocks the destinations of a deleted route.
 const VanishedFor = 30 * time.Second
 
-// Vanished has one node's fail-closed routes that have left the view. It has the form of a Snapshot, so that it can be
+// Vanished has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it can be
 // saved like one:
 //
 //   - Routes have no VIPs, and addresses in place of hosts. Created is when the route vanished. FailOpen means that
@@ -54,7 +54,7 @@ func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
 	return v
 }
 
-// vanishedOf returns what has to be kept of a view for its routes that are gone.
+// vanishedOf returns the deleted fail-closed routes, with the hand-written Pods and their Namespaces, in the form of Vanished.
 func vanishedOf(gone []Route, view Snapshot, at time.Time) (v Vanished) {
 	view.Routes = filter(gone, func(r *Route) bool { return !r.FailOpen })
 	for _, r := range view.resolved() {
@@ -69,7 +69,7 @@ func vanishedOf(gone []Route, view Snapshot, at time.Time) (v Vanished) {
 	return v
 }
 
-// addressesOf returns resolved destinations without their origins.
+// addressesOf returns resolved destinations with only their CIDRs, exceptions and ports.
 func addressesOf(resolved []Destination) []Destination {
 	all := make([]Destination, len(resolved))
 	for i, d := range resolved {
@@ -112,8 +112,8 @@ func (v Vanished) blocking(now Snapshot) []Route {
 	})
 }
 
-// Guard returns the plan of the node's view with the vanished and the invalid routes added, which PlannedRoute.Blocks marks. Only the
-// node's rules are made from it.
+// Guard returns the plan of the node's view with the deleted and the invalid routes added. These have PlannedRoute.Blocks set,
+// so the node drops their traffic. Only the node's rules are built from this plan.
 func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 	routes := v.blocking(now)
 	for _, r := range now.Invalid {

@@ -12,7 +12,8 @@ const (
 	maxName  = 255
 )
 
-// DomainOffsets returns a host without its wildcard, and the offsets at which that can begin in a DNS question's name.
+// DomainOffsets returns a hostname without its wildcard, and the range of byte offsets at which that domain can begin in the
+// QNAME of a matching DNS query.
 func DomainOffsets(host string) (domain string, first, last int) {
 	switch domain, depth := CutWildcard(host); depth {
 	case OneLabel:
@@ -23,7 +24,7 @@ func DomainOffsets(host string) (domain string, first, last int) {
 	return host, 0, 0
 }
 
-// WildcardRules returns how many rules the wildcards among the hosts need: one for each offset.
+// WildcardRules returns how many nftables rules the wildcards among the hostnames need: one for each offset.
 func WildcardRules(hosts []string) (rules int) {
 	for _, host := range hosts {
 		if _, first, last := DomainOffsets(host); first > 0 {

@@ -18,7 +18,7 @@ type Kind string
 
 // The kinds.
 const (
-	Routes Kind = "routes" // the VIPs that each route's pods leave with
+	Routes Kind = "routes" // the VIPs that each route's pods are SNATed to
 	Nodes  Kind = "nodes"
 )
 
@@ -36,7 +36,7 @@ type List struct {
 type Entry struct {
 	Name      string       `json:"name"`
 	Addresses []netip.Addr `json:"addresses"`
-	// Hosts maps a route's partner host names to their addresses. Those partners see traffic from Addresses.
+	// Hosts maps a route's hostnames to their addresses. Those partners see traffic from Addresses.
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 }
 
@@ -120,7 +120,8 @@ func (l List) CheckNotEmpty() error {
 	return fmt.Errorf("the list of %s has no address, and is not marked as intentionally empty", l.Kind)
 }
 
-// Believe returns the list to use: came if it can be trusted, otherwise before and the reason.
+// Believe decides whether to trust a received list, came. It returns came if so, and otherwise the previous list and the
+// reason.
 func Believe(before *List, came List) (*List, error) {
 	var why error
 	switch {

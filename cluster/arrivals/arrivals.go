@@ -13,7 +13,7 @@ import (
 // ErrUnconfirmed means that the view did not confirm an arrival in time.
 var ErrUnconfirmed = errors.New("the cluster state does not show the pod on this node, or shows another pod with its address")
 
-// List is safe for concurrent use.
+// List has the reports of new pods' addresses that the API server does not show yet. It is safe for concurrent use.
 type List struct {
 	changed func()
 
@@ -90,7 +90,7 @@ func (l *List) prune() {
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.fate != cluster.Believed })
 }
 
-// Believed reports whether the arrival still stands in for the API.
+// Believed reports whether the arrival's addresses are still used in place of those that the API server has yet to report.
 func (l *List) Believed(a cluster.Arrival) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,12 +98,13 @@ func (l *List) Believed(a cluster.Arrival) bool {
 	return e != nil && e.fate == cluster.Believed
 }
 
-// Into returns the pods with the addresses that can be believed. Call Applied when their rules are in the kernel.
+// Into returns the pods with the addresses of the accepted arrivals filled in. Call Applied when their rules are in the kernel.
 func (l *List) Into(pods []cluster.Pod) []cluster.Pod {
 	return l.IntoView(func([]netip.Addr) []cluster.Pod { return pods })
 }
 
-// IntoView is Into for a view that lacks some pods. It must have those at the claimed addresses, which contradict an arrival.
+// IntoView is Into for a view that lacks some pods. view returns the pods. They must include any pod that has one of the
+// claimed addresses, because such a pod contradicts an arrival.
 func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Roster is safe for concurrent use. The methods that change it report whether View has to be called again.
+// Roster stores all pods, and selects those that the gateway's view needs. It is safe for concurrent use. The methods that
+// change it report whether View has to be called again.
 type Roster struct {
 	node string
 

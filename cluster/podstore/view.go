@@ -37,7 +37,7 @@ func (r *Roster) View(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	return slices.Clone(r.shown)
 }
 
-// witness is the pod that is in the view for a cluster.Fact.
+// witness is the example pod that the view keeps to show a cluster.Fact.
 type witness struct {
 	pod  *Entry
 	addr netip.Addr
@@ -59,7 +59,7 @@ func (w witness) beats(other witness, f cluster.Fact) bool {
 	return w.addr.Less(other.addr)
 }
 
-// judge shows the pod if the gateway needs it, and considers it as a witness.
+// judge adds the pod to the view if the gateway needs it, and considers it as the witness of each Fact that it shows.
 func (r *Roster) judge(e *Entry, buffer []netip.Addr) {
 	p := e.unpack(buffer)
 	extra := !r.isShown(e)
@@ -103,7 +103,7 @@ func (r *Roster) show(e *Entry) {
 	}
 }
 
-// showAt shows the pods with the address, and reports whether there are any.
+// showAt adds the pods with the address to the view, and reports whether there are any.
 func (r *Roster) showAt(addr address) bool {
 	pods := r.owners.of(addr)
 	for _, e := range pods {

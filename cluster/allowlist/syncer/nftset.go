@@ -53,7 +53,7 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 	return c, nil
 }
 
-// readNFT reads a set, and reports whether it is one of ranges.
+// readNFT reads a set. ranges is true if the set has the interval flag.
 func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Found, ranges bool, err error) {
 	sets, err := conn.Sets(table)
 	set, exists := sets[name]

@@ -70,7 +70,7 @@ type Keeper struct {
 // resyncEvery is how often the sets are checked, because ipset announces no changes.
 const resyncEvery = 10 * time.Second
 
-// New starts nothing.
+// New returns a Keeper. It starts nothing.
 func New(cfg Config, source Source, firewall Firewall, log *slog.Logger) *Keeper {
 	k := &Keeper{cfg: cfg, source: source, firewall: firewall, log: log, logged: map[string]string{}}
 	k.loop = reconcile.New("allowlist", log, k.apply)
