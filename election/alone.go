@@ -49,7 +49,7 @@ func (m *Machine) Alone() bool {
 	return slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.alone })
 }
 
-// rejoin ends RunAlone if it is no longer needed.
+// rejoin ends the effect of RunAlone on this VIP once there is a quorum or another holder.
 func (c *vipState) rejoin(now time.Duration) {
 	if !c.alone {
 		return

@@ -24,7 +24,7 @@ func digest(voters []string) uint32 {
 	return max(1, crc32.ChecksumIEEE([]byte(strings.Join(slices.Sorted(slices.Values(voters)), "\x00"))))
 }
 
-// change returns what this member's messages say about its voters.
+// change returns the value of Message.Change for this member's messages. It is zero unless Config.Previous is set.
 func (m *Machine) change() Change {
 	if len(m.cfg.Previous) == 0 {
 		return Change{}
@@ -47,7 +47,7 @@ func (m *Machine) agrees(msg Message) bool {
 	return msg.Replicas == m.cfg.Replicas || (len(m.cfg.Previous) > 0 && msg.Replicas == len(m.cfg.Previous))
 }
 
-// peer reports whether this member may vote for another one: that has a seat, or is about to get one.
+// peer reports whether this member may exchange votes with id: id is a voter, or takes part in the change of the voters.
 func (m *Machine) peer(id string) bool {
 	if m.seated(id) {
 		return true
@@ -61,7 +61,7 @@ func (m *Machine) outgoing(id string) bool {
 	return len(m.cfg.Previous) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
-// noteChange records whether a member still runs with the previous voters.
+// noteChange records from a message whether its sender runs with the previous list of voters or with the new one.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.change = msg.Change
 	if len(m.cfg.Previous) == 0 {

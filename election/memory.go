@@ -10,11 +10,12 @@ type Memory struct {
 	// Promise is how long a promise of this member may last; 0 if that is not known. Danger: before a run with a longer
 	// lease votes, the caller must have replaced or deleted what it has stored.
 	Promise time.Duration `json:"promise,omitempty"`
-	// Changed is the change of the voters whose first rollout is over. The voters that have left cannot say so again.
+	// Changed is the change of the voters whose first rollout is over. It is stored because the voters that have left cannot
+	// confirm it again.
 	Changed Change `json:"changed,omitzero"`
-	// Reach has the VIPs that are not Withheld.
+	// Reach has the Reach of each VIP, unless that is Withheld.
 	Reach map[string]Reach `json:"reach,omitempty"`
-	// Distrusted are the VIPs that this member has harmed as their holder. See Status.
+	// Distrusted are the VIPs for which this member has had a fault as the holder. See Status.Distrusted.
 	Distrusted []string `json:"distrusted,omitempty"`
 }
 
@@ -41,8 +42,8 @@ func (m *Machine) Memory() (memory Memory) {
 	return memory
 }
 
-// unsure reports whether this member may be bound by a promise of unknown length. No holder relies on a promise for
-// longer than its own lease, so hearing the timings of all voters settles that.
+// unsure reports whether this member's previous run may have made a promise of unknown length that still binds it. No holder
+// relies on a promise for longer than its own lease, so the doubt ends once the timings of all voters are known.
 func (m *Machine) unsure() bool {
 	if m.sure || m.cfg.Earlier.Promise != 0 || m.last >= m.started+m.cfg.Slowest {
 		return false

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// report is a list of addresses that another member's host has. The member repeats it with each hello, and sends none if
-// it is empty.
+// report is a list of VIP addresses that are configured on another member's host. That member is their "occupant". It repeats
+// the list with each hello, and sends nothing if the list is empty.
 type report struct {
 	addrs []string
 	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
 }
 
-// hear takes the list of a message, and reports whether the report has changed.
+// hear stores the list from a message, and reports whether it has changed. Most messages have no list, so an empty one clears
+// the report only after expiry.
 func (r *report) hear(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
 	if len(addrs) > 0 {
 		r.heard = now
@@ -32,8 +33,8 @@ func (m *Machine) SetAddresses(own, floating []string) {
 	m.floating = floating
 }
 
-// Occupants returns the members whose hosts have an address as their own, and as a floating one. The caller decides
-// whether a floating address bars a VIP.
+// Occupants returns the other members whose hosts have addr configured, or "". On own it is the host's own address. On
+// floating, other software has added it. The caller decides whether a floating address makes the gateways ineligible for a VIP.
 func (m *Machine) Occupants(addr string) (own, floating string) {
 	return m.owner(addr), m.occupant(addr, func(p *member) report { return p.floating })
 }

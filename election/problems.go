@@ -47,7 +47,7 @@ func (m *Machine) outnumbered() bool {
 	return against > with
 }
 
-// Problems returns what an operator has to put right, sorted. Each problem names the member and the cure.
+// Problems returns what an operator has to fix, sorted. Each problem names the member and says how to fix it.
 func (m *Machine) Problems() []string {
 	ms := &m.members
 	var problems []string

@@ -1,22 +1,24 @@
 package election
 
-// Reach is what the group's holders have found out about a VIP's network. Each heartbeat has it, so a successor knows it too.
+// Reach says whether a VIP has been announced on its network, and whether a router has replied to it. Each heartbeat carries
+// the value, so a successor knows it too.
 type Reach uint8
 
-// The reaches.
+// The values of Reach.
 const (
 	// Withheld means that no holder has announced the VIP yet, or that another host has its address. A holder must probe first.
 	Withheld Reach = iota
 	// Announced means that a successor announces the VIP without a probe.
 	Announced
-	// Answered also means that a router has answered the VIP's pings, so that its silence is evidence.
+	// Answered means Announced, and that a router has replied to pings from the VIP. Missing replies then indicate a fault.
 	Answered
 )
 
-// reachTexts go into the field Successor, because a member of 0.7.0 refuses a new field. Its heartbeats mean Announced.
+// reachTexts encode a Reach in Entry.Successor of a heartbeat, because version 0.7.0 rejects a message with a new field. That
+// version leaves the field empty, which means Announced.
 var reachTexts = [...]string{Withheld: "-", Announced: "", Answered: "+"}
 
-// SetReach records a finding of the holder. Its heartbeats overwrite that of the other members.
+// SetReach sets the VIP's Reach. Call it on the holder, whose heartbeats overwrite the value on the other members.
 func (m *Machine) SetReach(vip string, reach Reach) {
 	if c := m.vipState(vip); c != nil {
 		c.reach = reach

@@ -34,11 +34,11 @@ func (m *Machine) Overhear(now time.Duration, msg Message) Ready {
 	return m.flush()
 }
 
-// NameTaken makes this member abstain for a lease, from its next turn on, because an older member has its name. Nobody
-// hears such a member, but as a sole voter it would still elect itself.
+// NameTaken makes this member abstain for a lease, starting with the next Tick or Step, because an older member has the same
+// name. The others ignore such a member, but as a sole voter it would still elect itself.
 func (m *Machine) NameTaken() { m.namelessUntil = m.last + m.cfg.Timing.Lease }
 
-// countsOthers reports whether a known member counts other voters than this one.
+// countsOthers reports whether a known member has a different set of voters than this one.
 func (m *Machine) countsOthers(id string) bool {
 	ms := &m.members
 	p := ms.known[id]
@@ -51,6 +51,8 @@ func (m *Machine) countsOthers(id string) bool {
 	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.Previous) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
+// watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. foreign is true if
+// the sender has a different set of voters.
 func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 	if msg.From == m.cfg.ID {
 		return
@@ -74,6 +76,7 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 	}
 }
 
+// onRival processes a second holder's heartbeat. This member may give up the VIP, or object with a Refuse.
 func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool) {
 	other := leadership{msg.From, msg.Incarnation, e.Term}
 	r := &c.rival
@@ -104,7 +107,7 @@ func (c *vipState) takenUntil() time.Duration {
 	return 0
 }
 
-// outliveRival has the VIP announced when a rival has gone, because neighbours may have learnt the rival's MAC.
+// outliveRival adds a held VIP to Ready.Announce when a rival has gone, because neighbours may have learnt the rival's MAC.
 func (c *vipState) outliveRival(now time.Duration) {
 	if c.rival.until == 0 || now < c.rival.until {
 		return

@@ -13,7 +13,8 @@ func (s Selection) Admits(vip, member string) bool {
 	return !restricted || slices.Contains(members, member)
 }
 
-// Select sets the selection. This member gets no connections of a VIP that it may not hold.
+// Select sets the selection. Conntrack entries of a VIP that this member may not hold are not replicated to it, so Select
+// undoes Filled for such a VIP.
 func (m *Machine) Select(s Selection) {
 	m.selection = s
 	for _, c := range m.vipStates {

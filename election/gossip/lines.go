@@ -117,8 +117,8 @@ func kindOf(text string) string {
 	return text
 }
 
-// noteLine turns a memberlist warning that a user can cure into a Problem. It reports whether the line is known; a
-// known line is not logged as a warning.
+// noteLine turns a memberlist warning that a user can fix into a Problem. It reports whether the line is known. A known line is
+// not logged as a warning.
 func (g *Gossip) noteLine(text string) (known bool) {
 	from, hasFrom := fromOf(text)
 	switch {
