@@ -1,5 +1,5 @@
-// Package gateway runs one gateway. It takes part in the election, and claims the VIPs that it wins. It keeps its SNAT
-// rules, tunnel and kernel routes in sync with the view, so that it can take over at any moment. When it stops, it
+// Package gateway runs one gateway. It takes part in the election, and adds and announces the VIPs that it wins. It keeps its
+// SNAT rules, tunnel and kernel routes in sync with the view, so that it can take over at any moment. When it stops, it
 // releases its VIPs and leaves the rules in place.
 //
 // Conntrack entries contain a cloud VIP's anchor, and the fence leaves out the host's own addresses and its routers.

@@ -77,7 +77,8 @@ type Gateway struct {
 	cloud    *cloud.Announcer
 	splitter *splitter
 	nextHops *nexthop.Watch
-	// assess keeps the election informed of this host's faults. assessing keeps an older result from replacing a newer one.
+	// assess is the loop that checks this host for faults and tells the election. assessing keeps an older result from
+	// replacing a newer one.
 	assess    *reconcile.Loop
 	assessing sync.Mutex
 	stale     staleView

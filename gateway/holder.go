@@ -100,7 +100,7 @@ func (r *Gateway) Healthy() error {
 	return errors.Join(r.owner.Healthy(), r.loop.Stuck(), r.filter.Stuck())
 }
 
-// vips returns the state of each VIP. Status, trace and the Reporter all use it.
+// vips returns the state of each VIP, for Status, Trace and the Reporter.
 func (r *Gateway) vips() []status.VIP {
 	s := status.Status{Dropped: map[string]netfilter.Counts{}}
 	r.owner.Describe(&s)

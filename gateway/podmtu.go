@@ -8,9 +8,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// podMTU returns the pods' MTU if it is below the tunnel's, and 0 otherwise. A larger packet would be refused on the
-// pod's own node, which cannot tell the partner, since the partner knows only the VIP. A cluster's network gives all
-// pods the same MTU, so it is read from a pod of this host, whose tunnel end is end.
+// podMTU returns the pods' MTU if it is below the tunnel's, and 0 otherwise. The pod's own node would drop a larger packet, and
+// its ICMP error would be useless to the partner, which knows only the VIP. A cluster's network gives all pods the same MTU, so
+// it is read from a pod of this host. end is this host's VXLAN endpoint.
 func (a *applier) podMTU(plan cluster.Plan, end netip.Addr) int {
 	for _, m := range plan.Members {
 		if m.Node != end {

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// resolveAnchors finds this host's anchors, and the uplinks of cloud VIPs. Conntrack entries contain the anchors,
-// so a change needs a restart: see watchPremises.
+// resolveAnchors finds the uplinks of cloud VIPs, and their anchors: the private addresses of this host that the cloud maps the
+// VIPs to. Conntrack entries contain the anchors, so a change needs a restart: see watchPremises.
 func (c *Config) resolveAnchors(host *layer2.Host) error {
 	if c.VoteOnly {
 		return nil
@@ -35,8 +35,7 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	return nil
 }
 
-// reserveMarks reserves the VIPs' marks on this host, and sets the policy routes that the rest of the gateway relies
-// on.
+// reserveMarks reserves an fwmark for each VIP on this host, and sets c.policyRoutes, which the rest of the gateway relies on.
 func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
 	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {

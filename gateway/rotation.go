@@ -11,10 +11,10 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// The steps of a key rotation reach the gateways at different times. A gateway therefore puts off a step that would cut
-// another off. A file without any of the current keys is meant to do that, because a key has leaked.
+// The steps of a gossip key rotation reach the gateways at different times. A gateway therefore delays a step that would cut
+// another gateway off. A key file without any of the current keys is applied at once, because it means that a key has leaked.
 
-// othersKeys returns the news of the live gateways that have told their keys, by name.
+// othersKeys returns, by name, what each live gateway has advertised about its keys.
 func (r *Gateway) othersKeys() map[string]news.News {
 	all := map[string]news.News{}
 	for _, m := range r.gossip.Members() {
@@ -32,7 +32,8 @@ func fingerprints(keys [][]byte) (all []string) {
 	return all
 }
 
-// safeKeys returns the keys to use in place of the file's, and the gateways that need the difference, sorted.
+// safeKeys returns the keys to use: those of the file, changed so that no other gateway is cut off. It keeps encrypting with
+// the current key, or keeps accepting a removed one, while another gateway needs that. waitsFor names those gateways, sorted.
 func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byte, waitsFor []string) {
 	inFile := fingerprints(file)
 	if !slices.ContainsFunc(fingerprints(current), func(f string) bool { return slices.Contains(inFile, f) }) {

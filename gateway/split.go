@@ -15,7 +15,8 @@ import (
 
 const unsplit = "relayed uploads lose the packets that GRO has merged"
 
-// splitter keeps the tc filters that both relays need.
+// splitter maintains the tc filters that split GRO-merged packets. The relays between gateways, for handovers and for routed
+// VIPs, need them.
 type splitter struct {
 	grosplit.Filters
 	loop *reconcile.Loop

@@ -7,15 +7,15 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// The gateways notice an outage of the API server, and its end, at different times. So that neither moves a VIP, a holder has
-// the fault later than a standby, and a standby has it for longer.
+// The gateways notice an outage of the API server, and its end, at different times. Neither should move a VIP. So a holder
+// reports the fault StaleView later than a standby, and a standby reports it for longer.
 const (
 	// noticedWithin covers client-go's health check, which pings a silent server after 30 s.
 	noticedWithin    = 35 * time.Second
 	reconnectsWithin = time.Minute
 )
 
-// staleView follows whether the gateway's problems have the fault StaleView.
+// staleView tracks whether the gateway's problems include the fault StaleView, and when they first and last did.
 type staleView struct {
 	is          bool
 	first, last time.Time
@@ -31,6 +31,7 @@ func (s *staleView) note(now time.Time, problems []cluster.Problem) {
 	}
 }
 
+// fault returns StaleView if a holder, or a standby if holds is false, should report that fault now.
 func (s *staleView) fault(now time.Time, holds bool) cluster.Faults {
 	if holds && s.is && now.Sub(s.first) >= noticedWithin || !holds && now.Sub(s.last) < reconnectsWithin {
 		return cluster.StaleView

@@ -1,13 +1,13 @@
-// Package agents is a holder's exchange with the nodes' agents. The holder probes and notifies the nodes by pings
-// through the tunnel, and the agents report to a TCP port of the VIP. An agent's report outranks a ping that gets no
-// answer.
+// Package agents handles a holder's communication with the nodes' agents. The holder probes and notifies the nodes by pings
+// through the tunnel, and the agents report to a TCP port of the VIP. If an agent has reported, the holder ignores that its
+// node does not reply to a ping.
 //
 // # The hello
 //
-// An agent tells the holders of blocks and callbacks which VIPs and blocks its rules have. This hello is JSON over TCP
-// 7966, and both ends ignore unknown fields, so new facts about a node belong there. The answer lists the holder's
-// VIPs, so that an agent greets each gateway only once. The answer also sets the interval, from 5 s to a minute, which
-// keeps a holder at about 100 hellos a second.
+// An agent tells the holders of blocks and callbacks which VIPs and blocks its rules have. This "hello" is JSON over TCP 7966,
+// and both ends ignore unknown fields, so new facts about a node belong there. The response lists the holder's VIPs, so that an
+// agent sends only one hello to each gateway. The response also sets the interval, from 5 s to a minute, which keeps a holder
+// at about 100 hellos a second.
 //
 // A node without an agent sends no hello, nor does one whose firewall closes the port. So the holder pings a node that
 // has sent none, and waits one interval before it reports silence. An agent's rules answer a tunnelled ping whose

@@ -16,7 +16,8 @@ const (
 	hellosPerSecond = 80
 	// helloDelay allows for a hello that is late, as when its first SYN went to the previous holder.
 	helloDelay = 2 * time.Second
-	// helloLasts bridges an agent's restart, during which its rules stay.
+	// helloLasts is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
+	// rules stay.
 	helloLasts = time.Minute
 )
 
@@ -25,7 +26,7 @@ func helloEvery(nodes int) time.Duration {
 	return holderapi.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(holderapi.HelloEvery)
 }
 
-// hello is what an agent has last said about this gateway's VIPs.
+// hello is an agent's last report of which of this gateway's VIPs its rules have.
 type hello struct {
 	until time.Time
 	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
@@ -35,7 +36,7 @@ type hello struct {
 	stoppedUntil time.Time
 }
 
-// Greeted implements holderapi.Nodes.
+// Greeted implements holderapi.Nodes. It records an agent's hello, and returns the held VIPs and the time until the next hello.
 func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcome, error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
@@ -58,7 +59,7 @@ func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcom
 	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
 }
 
-// confirmed reports whether the node's agent has said that it has what the question is about.
+// confirmed reports whether the node's last hello has the question's VIP and, for a question about a block, one of blockIDs.
 func (p *Probe) confirmed(q question, blockIDs []uint16) bool {
 	last, _ := p.hellos.Load(q.node)
 	h, _ := last.(hello)

@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
-// A node that has booted asks for its pods' connections, and names those that it has lost.
+// After a node's reboot, its agent fetches its pods' connections from the holder, and reports those that the node has lost. The
+// holder then deletes their conntrack entries.
 
 const (
 	// mostListed limits the answer to one node.
@@ -27,7 +28,7 @@ const (
 
 var errBusy = errors.New("the holder is listing another node's connections: try again")
 
-// Connections implements holderapi.Nodes.
+// Connections implements holderapi.Nodes. It lists the open connections through the held VIPs of the pods on the node at from.
 func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err error) {
 	if !p.listing.TryLock() {
 		return nil, errBusy
@@ -51,7 +52,8 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 	return open, err
 }
 
-// Forget implements holderapi.Nodes. Replication deletes the connections on the standbys.
+// Forget implements holderapi.Nodes. It deletes the conntrack entries of connections that a node has lost. Replication deletes
+// them on the standbys.
 func (p *Probe) Forget(from netip.Addr, lost []holderapi.Connection) error {
 	pods, err := p.podsAt(from)
 	if err != nil {
@@ -72,7 +74,8 @@ func (p *Probe) Forget(from netip.Addr, lost []holderapi.Connection) error {
 	return table.Delete(entries)
 }
 
-// Lacking implements holderapi.Nodes. It tells nothing about the pods of other nodes. A pod that the view lacks has no entry.
+// Lacking implements holderapi.Nodes. It returns those of a node's open connections that have no conntrack entry here. It
+// reveals nothing about the pods of other nodes. A pod that the view lacks has no entry.
 func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking []holderapi.Connection, err error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)

@@ -39,7 +39,7 @@ type List struct {
 	last     atomic.Pointer[func() learnt] // nil before the first view
 }
 
-// learnt is the list of a plan, with the VIP that carries each of its addresses.
+// learnt is the allowlist of one plan. carriers maps each egress IP to its VIP, which differs for an address of a block.
 type learnt struct {
 	list     allowlist.List
 	carriers map[netip.Addr]netip.Addr
@@ -67,13 +67,13 @@ func (l *List) Handlers() map[string]http.Handler {
 	return map[string]http.Handler{"GET " + endpoint.Path: l.endpoint}
 }
 
-// Learn takes in the next plan, and the view that it was built from.
+// Learn sets the plan from which the list is computed, and the view that the plan was built from.
 func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
 	l.last.Store(new(sync.OnceValue(func() learnt { return listOf(snap, plan) })))
 	l.endpoint.Changed()
 }
 
-// listOf takes time for each route and hostname together, so it runs only when a client asks.
+// listOf computes the allowlist. Its cost grows with routes times hostnames, so it runs only when a client asks.
 func listOf(snap cluster.Snapshot, plan cluster.Plan) learnt {
 	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
 	carriers := map[netip.Addr]netip.Addr{}

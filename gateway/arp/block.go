@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/vip/announce"
 )
 
+// addBlocks creates an announcer for the block of egress IPs of each VIP that has one.
 func (a *Announcer) addBlocks() {
 	a.blocks = map[netip.Addr]*announce.Block{}
 	for _, v := range a.env.VIPs {
@@ -20,10 +21,10 @@ func (a *Announcer) addBlocks() {
 	}
 }
 
-// Block returns nil unless the VIP moves by ARP or NDP, and has a block.
+// Block returns the announcer of the VIP's block. It returns nil unless the VIP moves by ARP or NDP, and has a block.
 func (a *Announcer) Block(vip netip.Addr) *announce.Block { return a.blocks[vip] }
 
-// Learn takes note of the VIPs that routes use, and of the addresses that they name in blocks.
+// Learn records which VIPs the plan's routes use, and which addresses of each block.
 func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
 		b.Name(plan.InBlock(vip))
@@ -31,7 +32,7 @@ func (a *Announcer) Learn(plan cluster.Plan) {
 	a.spares.learn(plan.VIPs)
 }
 
-// Count takes note of the source addresses that have connections.
+// Count tells each block's announcer which source addresses have connections.
 func (a *Announcer) Count(sources []netip.Addr) {
 	for _, b := range a.blocks {
 		b.Count(sources)
@@ -46,7 +47,7 @@ func (a *Announcer) BlockProblems() (problems []cluster.Problem) {
 	return cluster.SortProblems(problems)
 }
 
-// Announcing reports whether neighbours may not have heard yet that this gateway has the VIP's block.
+// Announcing reports whether this gateway has taken the VIP so recently that it may not have announced the whole block yet.
 func (a *Announcer) Announcing(vip netip.Addr) bool {
 	since, held := a.env.Election.HeldSince(vip)
 	return held && boottime.Now()-since < a.blocks[vip].RoundTakes()

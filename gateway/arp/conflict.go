@@ -19,11 +19,12 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// conflictReportFor is how long another host's claim is reported after it was last seen.
+// conflictReportFor is how long an address conflict is reported after it was last seen.
 const conflictReportFor = time.Minute
 
-// conflicts tracks other hosts' claims to a VIP while this replica holds it. Our own replicas cause none: they claim
-// only after our lease has ended, and late frames of the previous holder are not counted.
+// conflicts tracks address conflicts: ARP or NDP packets in which another host uses a VIP that this gateway holds. Other
+// gateways cause none. They announce only after this gateway's lease has ended, and late frames of the previous holder are not
+// counted.
 type conflicts struct {
 	host *layer2.Host
 	vips []vip.VIP
@@ -43,7 +44,8 @@ type conflicts struct {
 	defences map[netip.Addr]*vip.Defence
 }
 
-// listen listens on the VIP's interfaces until the context ends. Moved signals that they may have changed.
+// listen watches the VIP's interfaces for conflicts until the context ends. moved signals that the VIP may be on other
+// interfaces now.
 func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-chan struct{}) {
 	var ears *layer2.Conflicts
 	var listening sync.WaitGroup
@@ -84,7 +86,8 @@ func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGro
 	return ears, stop
 }
 
-// probe asks the segment whether another host answers for a VIP just claimed, once the segment has learnt of the claim.
+// probe checks whether another host replies for a VIP that this gateway has just announced. It first waits for the network to
+// learn the announcement.
 func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
 	if !reconcile.Pause(ctx, vip.ProbeAfter) {
 		return
@@ -100,6 +103,7 @@ func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
 	}
 }
 
+// note records and logs a conflict for a held VIP, and may announce the VIP again to defend it.
 func (c *conflicts) note(found layer2.Conflict) {
 	since, held := c.since(found.Addr)
 	if !held {
@@ -127,6 +131,7 @@ func (c *conflicts) note(found layer2.Conflict) {
 	}
 }
 
+// judge reports whether the packet counts as another host's, and whether to announce the VIP again. It records the former.
 func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration) (foreign, announce bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// connections finds the VIPs that have open connections. A connection keeps its VIP when its route gets another.
+// connections finds the VIPs that have open connections in conntrack. A connection keeps its VIP when its route gets another.
 type connections struct {
 	zone uint16
 
@@ -35,7 +35,7 @@ func (c *connections) exist(v vip.VIP) bool {
 	return false
 }
 
-// dump ignores a failure, which only costs a VIP the time of a probe.
+// dump reads the connections' VIPs from conntrack. It ignores a failure, which only causes a needless probe.
 func (c *connections) dump() {
 	c.dumped = time.Now()
 	c.sources = map[netip.Addr]bool{}

@@ -16,12 +16,13 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Station is this host on the segment of its VIPs. It claims, announces and defends them.
+// Station does the layer 2 work for this host's VIPs. It adds their addresses, announces them, and announces them again if
+// another host uses them.
 type Station struct {
 	env       holder.Env
 	announcer *announce.Announcer
 	conflicts *conflicts
-	claimed   chan vip.VIP // wait for their probes
+	claimed   chan vip.VIP // newly added VIPs that wait for a conflict probe
 	listeners []task.Task  // for conflicts, one for each VIP
 }
 
@@ -48,7 +49,7 @@ func NewStation(env holder.Env, r announce.Relay) *Station {
 	return s
 }
 
-// Run follows the interfaces' MACs and other hosts' claims until the context ends.
+// Run watches for changes of the interfaces' MACs and for address conflicts until the context ends.
 func (s *Station) Run(ctx context.Context) error {
 	defer s.announcer.Close()
 	return task.RunTasks(ctx, append(s.listeners,
@@ -68,7 +69,7 @@ func (s *Station) probeClaimed(ctx context.Context) {
 	}
 }
 
-// Claim is Place, and lets the VIP's packets take the fast path.
+// Claim calls Place, and then lets the VIP's packets take the fast path.
 func (s *Station) Claim(v vip.VIP) error {
 	if err := s.Place(v); err != nil {
 		return err

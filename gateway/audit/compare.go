@@ -50,11 +50,12 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 	return out, missing
 }
 
-// Miss ends the missing connections that the tracker still has. Call it after all events from before the dump were seen.
+// Miss appends end records for the missing connections that the tracker still has. Call it after all events from before the
+// dump were seen.
 func (b *Tracker) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
-		// While the VIP is adrift, Holder decides about the ends.
+		// While this gateway has lost the VIP and knows no new holder, Holder decides about the ends.
 		if known && e.id == m.id && !e.state.adrift {
 			delete(b.open, m.key)
 			out = b.appendUnobserved(out, m.key, e, at, d)
@@ -72,8 +73,8 @@ func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d
 	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)
 }
 
-// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. The log then
-// does not vouch for the time until the next start, in which another gateway may hold the VIP.
+// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. The log then does
+// not count as complete for the time until the next start, in which another gateway may hold the VIP.
 func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 	for vip, p := range b.vips {
 		if p.held {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// History is what logs say about their own completeness.
+// History collects the time spans, holder records and lost records of audit logs. Gaps computes from them where the logs may be
+// incomplete.
 type History struct {
 	Spans   []Span   `json:"spans"`
 	Holders []Record `json:"holders"`
@@ -55,7 +56,8 @@ func (h *History) Add(r *Record) {
 	}
 }
 
-// EndLog ends a log. Its writer has noted that it is complete up to a time, which may be zero.
+// EndLog marks the end of one log. complete is the time up to which the writer's checkpoint says that the log is complete, or
+// zero.
 func (h *History) EndLog(writer string, complete time.Time) {
 	if i, known := h.reading[writer]; known {
 		h.Spans[i].To = laterOf(h.Spans[i].To, complete)
@@ -68,7 +70,7 @@ func (h *History) Merge(o History) {
 	h.Spans, h.Holders, h.Losses = append(h.Spans, o.Spans...), append(h.Holders, o.Holders...), append(h.Losses, o.Losses...)
 }
 
-// Gap is a time for which the logs cannot vouch.
+// Gap is a time range in which the logs may lack records.
 type Gap struct {
 	From    time.Time  `json:"from"`
 	To      time.Time  `json:"to"`
@@ -165,8 +167,8 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 	return joined(gaps)
 }
 
-// vouching returns the spans of the holder's logs, from its first claim of the VIP in the term. A gateway that has moved
-// has a log on each of its nodes, and only the one with the claim has the records.
+// vouching returns the time spans in which the holder's logs cover the term. Each begins at a record in which the holder names
+// itself. A gateway that has moved has a log on each of its nodes, and only the log with that record has the connections.
 func (h *History) vouching(t term, holders []Record) (spans []Span) {
 	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))

@@ -59,7 +59,7 @@ func connectionOf(r *Record) connection {
 	return c
 }
 
-// opened is a record of a connection that may have gone on. An end at or after until supersedes it.
+// opened is the record of a connection that may still have been open. An end record at or after until supersedes it.
 type opened struct {
 	until int64
 	line  string

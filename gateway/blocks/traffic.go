@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// traffic is a reading of a block's counters. They miss the fast path, but each direction of a busy connection leaves
-// that once a second.
+// traffic is a reading of the nftables counters of a block or VIP. They miss packets on the fast path, but each direction of a
+// busy connection passes through netfilter once a second.
 type traffic struct {
 	sent    uint64 // TCP segments other than resets; a datagram may need no reply
 	replies uint64
@@ -27,7 +27,8 @@ func counterNames(of string, vip netip.Addr) (sent, replies string) {
 	return fmt.Sprintf("%s_sent_%x", of, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", of, vip.AsSlice())
 }
 
-// Counting returns the chains that count the traffic of one address family's blocks and VIPs in doubt, for the gateway's table.
+// Counting returns the chains, for the gateway's table of one address family, that count the traffic of the blocks and of the
+// VIPs whose pings get no reply.
 func (w *Watch) Counting(v6 bool) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}

@@ -1,15 +1,16 @@
 package blocks
 
-// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop sees no fault. The
-// holder therefore tests each VIP as it tests a block, with the host's own address in the VIP's place.
+// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop sees no fault. The holder
+// therefore pings the routers from each VIP, as it does from a block. A ping from the host's own address is the control.
 //
-// A VIP is in doubt while its routers answer pings from the host, and nothing from the VIP. A router that filters pings may
-// still reject a datagram, as at the end of a traceroute, and that is an answer too. Rules count only the traffic of a VIP
-// in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the router
-// ignores the VIP, and its silence proves nothing from then on.
+// A VIP is "in doubt" while its routers reply to pings from the host, and to nothing from the VIP. A router that filters pings
+// may still reject a UDP datagram, as at the end of a traceroute, and that counts as a reply too. Rules count only the traffic
+// of a VIP in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the router
+// merely ignores the VIP's pings, and lost pings prove nothing from then on.
 //
-// Any reply outranks the pings too, until the next unanswered segment. A TCP segment counts only if it differs from
-// the connection's last one, because a partner's retransmissions and keepalives go on while the port drops the answers.
+// Any reply from a partner also outweighs lost pings, until the next unanswered segment. A TCP segment counts as a reply only
+// if it differs from the connection's last one. A partner's retransmissions and keepalives continue even while the switch port
+// drops the VIP's packets.
 //
 // Routed and cloud VIPs are not tested. Their replies may come through another gateway, or not at all from a first hop.
 

@@ -21,7 +21,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Announcer implements holder.Announcer.
+// Announcer implements holder.Announcer for cloud VIPs. It adds a VIP as the routed Announcer does, and has a mover (package
+// mover) reassign the address in the cloud. A VIP is "settled" once the cloud reliably delivers it to its holder. Until then,
+// the other gateways relay its packets in both directions.
 type Announcer struct {
 	env    holder.Env
 	routed *routed.Announcer
@@ -32,6 +34,7 @@ type Announcer struct {
 	states map[netip.Addr]*state
 }
 
+// state is this gateway's state of one cloud VIP.
 type state struct {
 	claimed  bool
 	settled  bool   // in the kernel
@@ -85,8 +88,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// lookEvery is how often a holder looks for relayed packets. If the address is moved away, its own packets are lost
-// until it notices.
+// lookEvery is how often a holder checks for relayed packets, which show that the cloud delivers the VIP elsewhere. If the
+// address is moved away, the holder's outgoing packets are lost until it notices.
 const lookEvery = 100 * time.Millisecond
 
 // follow tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
@@ -119,7 +122,7 @@ func (a *Announcer) follow() (holds bool) {
 	return holds
 }
 
-// settle needs mu.
+// settle turns the VIP's outbound relay off if settled is true, and on otherwise. The caller holds mu.
 func (a *Announcer) settle(v vip.VIP, settled bool) error {
 	s := a.states[v.Addr]
 	if s.settled == settled {
@@ -161,8 +164,8 @@ func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err erro
 	return a.routed.Relay(ctx, v)
 }
 
-// Drain implements holder.Announcer. It keeps a drained node until the addresses have left it, unless no gateway is there
-// to move them.
+// Drain implements holder.Announcer. It delays the shutdown, and so a node's drain, until the cloud has moved the addresses
+// away. It does not wait if no other gateway holds a VIP.
 func (a *Announcer) Drain(ctx context.Context) {
 	a.follow()
 	if slices.ContainsFunc(a.env.VIPs, func(v vip.VIP) bool {

@@ -1,5 +1,6 @@
-// Package cloud announces VIPs that a cloud's API moves. They are routed VIPs whose route a mover changes. The lease
-// alone decides who translates, and the gateways relay in both directions until the cloud has caught up.
+// Package cloud announces VIPs that a cloud's API moves. They are routed VIPs, and a helper program, the "mover", changes their
+// route in the cloud. The lease alone decides which gateway SNATs. The gateways relay packets in both directions until the
+// cloud has caught up.
 //
 // The nodes join the gateways' segment, because they cannot reach a public address inside a VPC. Each host's MAC
 // follows from its address, so the holder can send to a node without ARP. The outbound relay copies frames at the

@@ -22,13 +22,15 @@ import (
 const (
 	// mostFormer limits the former partners, because each costs a kernel route and its lookups.
 	mostFormer = 4096
-	// pruneEvery also gives a standby the time to get its connections after a boot.
+	// pruneEvery is how often former partners without connections are removed. It also gives a standby the time to receive its
+	// conntrack entries after a boot.
 	pruneEvery = time.Minute
 	// heldEvery is how often inheritAll looks for a VIP that the gateway has begun to hold.
 	heldEvery = 250 * time.Millisecond
 )
 
-// former is a partner to which a VIP's connections have outlived their destination.
+// former is a "former partner": an address that is no longer a destination of any route, but to which a VIP still has
+// connections.
 type former struct {
 	VIP     netip.Addr `json:"vip"`
 	Partner netip.Addr `json:"partner"`
@@ -41,8 +43,9 @@ func (f former) in(routes []cluster.PlannedRoute) bool {
 	})
 }
 
-// formerPartners keeps the ways of such connections. The host's own routes would lead them into another network, or its
-// reverse-path filter would drop their replies. It has single addresses, because a removed CIDR can contain the cluster's.
+// formerPartners keeps kernel routes for the former partners. The host's own routes would send their connections into another
+// network, or its reverse-path filter would drop the replies. It keeps single addresses, because a removed CIDR can contain the
+// cluster's own addresses.
 type formerPartners struct {
 	file string
 	// connected returns the partners of the outbound connections.
@@ -52,10 +55,10 @@ type formerPartners struct {
 
 	kept   []former
 	pruned time.Time
-	routes map[bool][]sourceroute.Route // by address family, the shared ways of the last plan
+	routes map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
 }
 
-// restore takes over from the previous gateway.
+// restore loads the former partners that the previous gateway process has saved.
 func (p *formerPartners) restore() error {
 	p.pruned, p.routes = time.Now(), map[bool][]sourceroute.Route{}
 	text, err := safefile.Read(p.file, savedview.Most)
@@ -68,7 +71,8 @@ func (p *formerPartners) restore() error {
 	return json.Unmarshal(text, &p.kept)
 }
 
-// follow takes in the shared ways of an address family's next plan.
+// follow is given the shared table's new routes for one address family. It records the partners that have lost their route but
+// still have connections, prunes those without connections, and saves the list.
 func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Time) error {
 	lost := sourceroute.Lost(p.routes[v6], routes)
 	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
@@ -150,7 +154,8 @@ func (o *Routes) inheritAll(ctx context.Context) {
 	})
 }
 
-// inherit takes the VIPs with their interfaces. Only a partner that the host's routes lead elsewhere needs a way.
+// inherit finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a partner that
+// the host's routes send out of another interface needs a route.
 func (o *Routes) inherit(interfaces map[netip.Addr]string) {
 	connected, err := o.connected()
 	if err != nil {

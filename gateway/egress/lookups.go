@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// lookups remembers what the host's own routes have answered during one apply, to find out later whether they changed.
+// lookups caches the results of the kernel route lookups of one apply, so that outdated can later detect a change.
 type lookups struct {
 	lookUpDevice func(to netip.Addr) string // "" if there is no route
 
@@ -19,7 +19,7 @@ func newLookups(lookUpDevice func(netip.Addr) string) lookups {
 	return lookups{lookUpDevice: lookUpDevice, devices: map[netip.Addr]string{}, routers: map[netip.Addr][]netip.Addr{}}
 }
 
-// leaves is sourceroute.Host.Leaves.
+// leaves returns the interface by which the host routes to an address. It implements sourceroute.Host.Leaves.
 func (l lookups) leaves(to netip.Addr) string {
 	if _, known := l.devices[to]; !known {
 		l.devices[to] = l.lookUpDevice(to)
@@ -27,7 +27,7 @@ func (l lookups) leaves(to netip.Addr) string {
 	return l.devices[to]
 }
 
-// nextHops is sourceroute.Host.NextHops.
+// nextHops returns the routers by which the host routes to an address. It implements sourceroute.Host.NextHops.
 func (l lookups) nextHops(to netip.Addr) []netip.Addr {
 	if _, known := l.routers[to]; !known {
 		l.routers[to] = lookUpRouters(to)

@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
-// unnumbered returns the VIPs' interfaces that need sourceroute.ThroughUnnumbered. It returns none beside a strict reverse-path
-// filter, which needs the usual shared table.
+// unnumbered returns those of the VIPs' interfaces that have no IPv4 address, so that rp_filter is strict on them. They need
+// sourceroute.ThroughUnnumbered. It returns none if a sysctl makes any of the interfaces strict, because that needs the usual
+// shared table.
 func (o *Routes) unnumbered(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Announcer is one way of making the network deliver a VIP's packets to its holder. The lease and the fence decide who
-// translates, so a late or failing Announcer can delay packets but cannot cause two holders.
+// Announcer is one way of making the network deliver a VIP's packets to its holder, such as ARP or a cloud's API. The lease and
+// the fence decide who SNATs, so a late or failing Announcer can delay packets but cannot cause two holders.
 type Announcer interface {
 	// Start prepares the host. The fence is installed and closed, and the election has not begun.
 	Start(ctx context.Context) error
@@ -24,7 +24,8 @@ type Announcer interface {
 	Run(ctx context.Context) error
 	// Unfit returns why this host cannot announce the VIP now, or "". Env.Changed reports a change.
 	Unfit(v vip.VIP) string
-	// Claim puts the VIP on this host. It must return within a second, and so leaves slow work to Run. See also ErrWithheld.
+	// Claim adds the VIP to this host and announces it. It must return within a second, and so leaves slow work to Run. See
+	// also ErrWithheld.
 	Claim(v vip.VIP) error
 	// Release undoes Claim, also a failed one.
 	Release(v vip.VIP) error
@@ -36,7 +37,8 @@ type Announcer interface {
 	Describe(s *status.Status)
 }
 
-// ErrWithheld is the result of a Claim that has left the VIP off this host on purpose. It is no failure: the lease goes on.
+// ErrWithheld is returned by a Claim that has deliberately not added the VIP, because another host may have the address. It is
+// not a failure, and the lease continues.
 var ErrWithheld = errors.New("the VIP is withheld")
 
 // Election is what an Announcer may know of the election, and ask of it.
@@ -60,12 +62,12 @@ type Env struct {
 	Fence    *fence.Fence
 	Election Election
 	Lease    time.Duration
-	Changed  func()               // tells the election that the answer of Unfit has changed
+	Changed  func()               // tells the election that the result of Unfit has changed
 	Reclaim  func(vip netip.Addr) // has Claim called again if the VIP is held; it does not block
 	Log      *slog.Logger
 }
 
-// Announce makes an Announcer for the VIPs that takes selects. Call it before Run.
+// Announce builds and registers an Announcer for the VIPs for which takes is true. Call it before Run.
 func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
 	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !takes(v) })
 	a, err := build(Env{

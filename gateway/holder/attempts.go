@@ -8,13 +8,15 @@ const (
 	// claimPatience is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
 	// that time.
 	claimPatience = time.Second
-	// hangLeases is for how many leases a claim may go without an answer, if that is longer than claimPatience.
+	// hangLeases is how many leases a Claim may take before it counts as hung, if that is longer than claimPatience.
 	hangLeases = 3
-	barMin     = 2 * time.Second
-	barMax     = time.Minute
+	// barMin and barMax bound how long a gateway stays ineligible for a VIP that it has failed to add.
+	barMin = 2 * time.Second
+	barMax = time.Minute
 )
 
-// attempts tracks the consecutive failed claims of one VIP, across leases. All times are of one monotonic clock.
+// attempts tracks the consecutive failures to add one VIP to this host (Announcer.Claim), across leases. It sets the retry
+// backoff, and when to leave the VIP to other gateways. All times are of one monotonic clock.
 type attempts struct {
 	begun time.Duration // time of the first failure in this lease
 	next  time.Duration // earliest time of the next try
@@ -25,8 +27,8 @@ type attempts struct {
 // due reports whether to try now.
 func (a *attempts) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
 
-// fail records a failed try. Once claimPatience has run out, it returns how long to bar this replica from the VIP,
-// longer each time. Before that it returns 0.
+// fail records a failed try. Once claimPatience has run out, it returns how long this gateway should stay ineligible for the
+// VIP, longer each time. Before that it returns 0.
 func (a *attempts) fail(now time.Duration) (bar time.Duration) {
 	if a.pause == 0 {
 		a.begun, a.pause = now, claimRetryMin
@@ -52,7 +54,7 @@ func (a *attempts) barIfOverdue(now time.Duration) time.Duration {
 	return a.giveUp(now)
 }
 
-// giveUp returns how long to bar this replica from the VIP.
+// giveUp returns how long this gateway should stay ineligible for the VIP. The time doubles with each call, up to barMax.
 func (a *attempts) giveUp(now time.Duration) time.Duration {
 	a.begun = now // report only once, though the lease may take a moment to end
 	a.bar = min(max(barMin, 2*a.bar), barMax)

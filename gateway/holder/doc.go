@@ -1,5 +1,6 @@
-// Package holder decides which VIPs a gateway holds, and applies that to the kernel. It runs the election, opens the
-// fence for each lease, has an Announcer claim the VIP, and hands VIPs over.
+// Package holder decides which VIPs a gateway holds, and applies that to the kernel. It runs the election and hands VIPs over.
+// For each lease it opens the fence, the nftables rules that otherwise drop the VIP's packets. It then has an Announcer "claim"
+// the VIP: add the address and announce it.
 //
 // A lease is useless if the claim fails. A gateway therefore leaves the VIP to another one if its claim keeps failing
 // for one second. It also does if the kernel does not answer for three leases, and for at least one second. The wait

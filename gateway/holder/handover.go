@@ -73,14 +73,14 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (statu
 	return o.grant(ctx, addr, wish{to: to})
 }
 
-// wish says which successor a handover may choose.
+// wish has the constraints on the successor in a handover.
 type wish struct {
 	to string // "": any
 	// leaving is true if this gateway stops, so that an impaired successor is better than none.
 	leaving bool
 }
 
-// grant checks a wish, and hands the VIP over.
+// grant checks that a requested handover is possible, and carries it out.
 func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done status.Handover, err error) {
 	done = status.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (status.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }

@@ -72,7 +72,7 @@ type Config struct {
 
 func (c Config) longestLease() time.Duration { return max(c.Timing.Lease, c.Longest) }
 
-// Owner owns a gateway's VIPs.
+// Owner runs a gateway's part in the election, and adds, removes and hands over its VIPs.
 type Owner struct {
 	cfg     Config
 	log     *slog.Logger
@@ -283,8 +283,8 @@ func (o *Owner) leave(ctx context.Context) {
 	all.Wait()
 }
 
-// guard extends the fence to the announcements on an interface. It runs at ordinary priority, so that the
-// transaction does not take the CPU from packets.
+// guard makes the fence also filter outgoing announcements on an interface. It runs at normal thread priority, so that the
+// nftables transaction does not take the CPU from packets.
 func (o *Owner) guard(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
 	return err
@@ -303,8 +303,9 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 	o.watch.changed()
 }
 
-// OnMove has tell called when a VIP's interface has come, gone or changed. Tell must not block. Call OnMove before Run.
+// OnMove registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not block. Call
+// OnMove before Run.
 func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
 
-// Translated reports whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
+// Translated tells the Owner whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
 func (o *Owner) Translated(addr netip.Addr, is bool) { o.watch.translated(addr, is) }

@@ -46,7 +46,7 @@ func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
 	return notes
 }
 
-// HolderFaults returns the faults of which other holders have told this standby, by VIP.
+// HolderFaults returns, by VIP, the faults that its holder has reported to this standby.
 func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 	e := o.electionLoop
 	e.mu.Lock()
@@ -58,13 +58,13 @@ func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 	return told
 }
 
-// Filled tells the election that this host has received the VIP's connections.
+// Filled tells the election that this host has received the VIP's conntrack entries.
 func (o *Owner) Filled(addr netip.Addr) {
 	o.electionLoop.ask(func(now time.Duration) election.Ready { return o.electionLoop.machine.Filled(now, addr.String()) })
 }
 
-// retreat hands the VIPs that this gateway harms to healthier gateways. It returns when stop ends, but first finishes the
-// handovers that have begun.
+// retreat hands VIPs to healthier gateways while faults of this host harm their traffic. It returns when stop ends, but first
+// finishes the handovers that have begun.
 func (o *Owner) retreat(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
@@ -94,9 +94,9 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 	_ = o.retreats.RunNow(stop) // it has no error
 }
 
-// confirmedRetreats returns the possible successors of each VIP to hand over now. It returns them only if the faults were
-// assessed since its last call, and otherwise asks for that. Routine assessments are further apart than the election's
-// patience, so one of them would move a VIP for a fault that had lasted a millisecond.
+// confirmedRetreats returns the possible successors of each VIP to hand over now. It returns them only if SetFaults was called
+// since its last call, and otherwise requests a new health check. Routine checks are further apart than the time for which the
+// election tolerates a fault. Without this confirmation, a fault of a millisecond could move a VIP.
 func (o *Owner) confirmedRetreats() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}

@@ -54,8 +54,8 @@ func newLeaseApplier(f opener, c claimer, now func() time.Duration, log *slog.Lo
 	return &leaseApplier{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: make(chan struct{}, 1)}
 }
 
-// lease sets until when the VIP may be held; 0 ends the lease. When a call with 0 returns, the VIP is silent and the
-// other members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
+// lease sets until when the VIP may be held. 0 ends the lease: when that call returns, the fence is closed and the other
+// members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
 func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
 	k.fenceMu.Lock()
 	defer k.fenceMu.Unlock()
@@ -122,8 +122,8 @@ func (k *leaseApplier) run(ctx context.Context) error {
 	}
 }
 
-// reconcile starts the claims and releases that the leases call for, and gives up the leases that the kernel does not
-// follow. It reports whether a claim or release is in progress.
+// reconcile starts to add or remove the VIPs' addresses as their leases require. It gives up a VIP if renewing its fence fails,
+// or if a change of its address hangs. It reports whether an address is being added or removed.
 func (k *leaseApplier) reconcile() (busy bool) {
 	var told []func()
 	k.mu.Lock()
@@ -234,7 +234,7 @@ func (k *leaseApplier) restore(v vip.VIP) {
 	k.kick()
 }
 
-// kickUnlessSettled spares the loop a wake-up for each routine renewal.
+// kickUnlessSettled wakes the loop, except after a routine renewal, which needs no further work.
 func (k *leaseApplier) kickUnlessSettled(p *vipState, now time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

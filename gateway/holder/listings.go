@@ -10,9 +10,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// nodeListings distinguishes a VIP that is a Node's own address from one that the Node lists only because a gateway on
-// it held the VIP: cloud providers list whatever they find on a host's interfaces. A kubelet can even list a VIP in
-// place of the node's address, as that of Talos does with a routed IPv6 VIP.
+// nodeListings tracks the VIPs that appear in a Node's status.addresses. It distinguishes a VIP that is the Node's own address
+// from one that is listed only because a gateway there held it: cloud providers list every address that they find on a host's
+// interfaces. A kubelet can even list a VIP in place of the node's address, as that of Talos does with a routed IPv6 VIP.
 type nodeListings struct {
 	// holds reports whether a gateway on the node holds the VIP now.
 	holds func(vip netip.Addr, n cluster.Node) bool
@@ -70,8 +70,8 @@ func (l *nodeListings) owner(vip netip.Addr) string {
 	return n.Name
 }
 
-// isNodeOf reports whether a Node that lists the VIP is the host with the address. A Node whose address the VIP has
-// replaced no longer says so, but then no Node lists that address.
+// isNodeOf reports whether n, which lists the VIP, is the Node of the host with address host. If the VIP has replaced the
+// Node's address, n no longer lists host. It then counts if no other Node lists host.
 func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
 	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
 	l.mu.Lock()

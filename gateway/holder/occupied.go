@@ -22,7 +22,7 @@ import (
 //   - A *floating* address, which software such as keepalived has added beside the own one, is occupied unless a
 //     route uses it and the gateways have announced it. Then it must not stop the route's traffic.
 
-// occupied is the one list of those addresses.
+// occupied is the list of occupied addresses.
 type occupied struct {
 	addrs []netip.Addr // of all VIPs
 	// why returns what occupies an address, or "".
@@ -39,7 +39,8 @@ type occupied struct {
 	list map[netip.Addr]string
 }
 
-// update brings the list and the fence up to date. An address leaves the list only when it is fenced again.
+// update recomputes the list, and exempts its addresses from the fence. An address leaves the list only when it is fenced
+// again.
 func (o *occupied) update() {
 	o.updating.Lock()
 	defer o.updating.Unlock()
@@ -125,8 +126,9 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 	return own, floating
 }
 
-// occupant implements occupied.why. Each gateway judges by its own view whether a route uses a floating address, so a
-// standby with an outdated view cannot stop the holder. Before the first view, no route does.
+// occupant returns who else has the address, for a message, or "". It implements occupied.why. Each gateway judges by its own
+// view whether a route uses a floating address, so a standby with an outdated view cannot stop the holder. Before the first
+// view, no route uses any.
 func (o *Owner) occupant(addr netip.Addr) string {
 	own, floating := o.hostAddresses()
 	o.electionLoop.mu.Lock()
@@ -164,7 +166,7 @@ func (o *Owner) setAnnounced(addr netip.Addr, announced bool) {
 	}
 }
 
-// SetReach records what the holder has found out about a VIP's network.
+// SetReach records whether the VIP has been announced, and whether a router has replied to it. See election.Reach.
 func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()

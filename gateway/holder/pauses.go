@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
-// pauseLog logs each pause of the election that is nearly long enough for a failover, with its cause. The kernel's
-// counters only grow, so a cause needs a reading from shortly before the pause: the baseline. The election's turns start
-// the readings, and do not wait for them.
+// pauseLog logs each stall of the election loop that is nearly long enough for a failover, with its cause, such as page faults
+// or CPU throttling. The kernel's counters only grow, so finding the cause needs a reading from shortly before the stall: the
+// baseline. The loop's turns (steps) start the readings, and do not wait for them.
 type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
@@ -52,8 +52,8 @@ func (p *pauseLog) noteTurn(now, lease time.Duration) {
 // mostPauses limits the pauses that a gateway remembers.
 const mostPauses = 64
 
-// notePause records the time since the last turn, if the VIPs may have moved unseen in it. The pause counts for one more
-// lease, in which the gateway catches up. The caller holds e.mu.
+// notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed. The
+// pause is extended by one lease, in which the gateway catches up. The caller holds e.mu.
 func (e *electionLoop) notePause(now time.Duration) {
 	gap := now - e.lastTurn
 	if e.lastTurn == 0 || gap < time.Second {

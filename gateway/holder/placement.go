@@ -66,7 +66,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 		if same {
 			continue
 		}
-		// Guard before the election can grant a VIP: the interface may have been recreated since it was last up.
+		// Fence the interface before the election can grant a VIP: it may have been recreated since it was last up.
 		if now.Fault == "" && guarded[name] {
 			w.guardOne(ctx, name)
 		}

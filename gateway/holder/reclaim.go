@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// reclaimMissing is given the VIP addresses that the host has, and puts back those missing from a held VIP. A network
-// manager or an "ip addr flush" may have removed them, or the agent while the fence was closed.
+// reclaimMissing adds the addresses of held VIPs again if they are missing from addrs, the VIP addresses that the host has. A
+// network manager or "ip addr flush" may have removed them, or the agent while the fence was closed.
 func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -24,7 +24,7 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 	}
 }
 
-// announce claims a held VIP again, which repeats its announcements.
+// announce has a held VIP added and announced again, unless it is withdrawn for a handover.
 func (k *leaseApplier) announce(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -13,12 +13,13 @@ import (
 // roster lists the gateways that could hold a VIP, alive or not, with their nodes.
 type roster []stationed
 
+// stationed is a gateway and the node that it runs on.
 type stationed struct {
 	name string // "" for a --join address that has never answered
 	node cluster.Node
 }
 
-// roster returns nothing if no VIP has node= or prefer=.
+// roster returns the gateways that are not vote-only. It returns nil if no VIP has the option node= or prefer= in --vip.
 func (o *Owner) roster() roster {
 	if !slices.ContainsFunc(o.cfg.VIPs, vip.VIP.SelectsNodes) {
 		return nil
@@ -28,7 +29,8 @@ func (o *Owner) roster() roster {
 	return newRoster(o.cfg.Gossip.Members(), own, view.Nodes, o.cfg.VoteOnlyNodes)
 }
 
-// newRoster counts a gateway that has moved only where it was last heard, and a node with several addresses only once.
+// newRoster builds the roster from the gossip's members. It lists a gateway that has moved only where it was last heard, and a
+// node with several addresses only once.
 func newRoster(members []gossip.Member, own cluster.Node, nodes []cluster.Node, voteOnly []string) (all roster) {
 	slices.SortStableFunc(members, func(a, b gossip.Member) int { return b.LastHeard.Compare(a.LastHeard) })
 	for _, m := range members {
@@ -66,7 +68,8 @@ func (r roster) nodes() (names []string) {
 	return names
 }
 
-// mistyped implements Owner.Mistyped.
+// mistyped returns an error if the terms of a node= option match fewer than two gateways, unless they are the name of one
+// gateway's node.
 func (r roster) mistyped(terms cluster.NodeTerms) error {
 	const cure = "correct node=, or run gateways on two nodes that match"
 	switch nodes := r.matching(terms).nodes(); {
@@ -78,7 +81,7 @@ func (r roster) mistyped(terms cluster.NodeTerms) error {
 	return nil
 }
 
-// describe returns nil for a VIP without node= and prefer=.
+// describe returns the nodes that match the VIP's node= and prefer= options, for the status, or nil if it has neither.
 func (r roster) describe(v vip.VIP) *status.Nodes {
 	if !v.SelectsNodes() {
 		return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// A VIP's node= *excludes* the gateways of all other nodes. They vote, but neither stand for the VIP nor receive its
-// connections. Each gateway excludes only itself, so views that differ cannot cause two holders.
+// The option node= of a --vip flag *excludes* the gateways of all other nodes. They vote, but are not candidates for the VIP
+// and do not receive its conntrack entries. Each gateway excludes only itself, so views that differ cannot cause two holders.
 //
 // A lost label must stop no traffic. The gateway that last held a VIP is therefore not excluded until another one holds
 // it, even if its lease lapses meanwhile.

@@ -100,8 +100,8 @@ func (o *Owner) layout() election.Layout {
 	return l
 }
 
-// chooseSuccessor returns the best of the gateways that could take a VIP. It counts the VIPs that are on their way to an
-// successor, so that a gateway that stops divides its VIPs among the others.
+// chooseSuccessor returns the candidate that leaves the VIPs most evenly spread. It counts the handovers in progress as done,
+// so that a gateway that stops divides its VIPs among the others.
 func (o *Owner) chooseSuccessor(addr netip.Addr, candidates []string) string {
 	h := &o.handovers
 	h.mu.Lock()

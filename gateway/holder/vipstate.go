@@ -15,7 +15,8 @@ type vipState struct {
 	span      time.Duration // length of the last lease
 	openUntil time.Duration // when the fence closes
 
-	renewErr      error // why renewing the fence fails; nil while it works
+	renewErr error // why renewing the fence fails; nil while it works
+	// yieldAt is when to give the VIP up if renewing the fence still fails.
 	yieldAt       time.Duration
 	renewFailures attempts
 
@@ -51,8 +52,8 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool)
 	return false
 }
 
-// mustYield returns why and for how long to leave the VIP to another replica, if the lease goes on but the kernel does
-// not follow it. Otherwise pause is 0.
+// mustYield returns why and for how long to leave the VIP to another gateway. That is needed if the lease continues, but
+// renewing the fence fails or a change of the address hangs. Otherwise pause is 0.
 func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration) {
 	if p.until <= now {
 		p.renewErr = nil

@@ -16,9 +16,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// watch follows whether this host can hold each VIP. That takes an interface that has a link and whose subnet contains
-// the address, and the translation rules in the kernel. Without the rules, packets from the tunnel would leave with the
-// host's address, like those of its own pods.
+// watch tracks whether this host is eligible to hold each VIP. It needs an interface that has a link and whose subnet contains
+// the address, and the SNAT rules in the kernel. Without the rules, packets from the tunnel would leave with the host's
+// address, like those of its own pods.
 type watch struct {
 	host    *layer2.Host
 	changes chan eligibility
@@ -155,6 +155,7 @@ func (w *watch) setUnfit(name, why string) {
 	w.changed()
 }
 
+// judge returns whether this gateway is eligible for the named VIP now, and if not, why.
 func (w *watch) judge(name string) eligibility {
 	w.mu.Lock()
 	v := w.resolved[name]

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// yield leaves a VIP that the lease applier cannot put in place to the other gateways. A kernel that is only slow may be as slow
-// on the other hosts, so the last eligible gateway keeps the VIP. The lease applier reports a hang again after claimPatience.
+// yield returns the callback for a VIP that the lease applier cannot add. The callback calls bar, which leaves the VIP to the
+// other gateways. If the kernel merely hangs, it does so only if another gateway would take the VIP, because that host may be
+// just as slow. The lease applier reports a hang again after claimPatience.
 func (e *electionLoop) yield(bar func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
 	return func(v vip.VIP, why string, pause time.Duration) {
 		if why != hangReason {

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// fullTable lets a nearly full conntrack table impair the gateway only after it has dropped a packet.
+// fullTable decides whether a nearly full conntrack table counts as a fault in the election. It does only after the kernel has
+// dropped a packet for lack of room.
 type fullTable struct {
 	drops func() (uint32, error)
 
@@ -16,6 +17,7 @@ type fullTable struct {
 	withRoom *uint32
 }
 
+// judge clears the Harm of the problem about a full conntrack table, unless packets have been dropped since the table filled.
 func (f *fullTable) judge(problems []cluster.Problem) []cluster.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()

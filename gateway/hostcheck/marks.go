@@ -19,11 +19,13 @@ import (
 
 const (
 	countUnmarkedEvery = 5 * time.Second
-	// unmarkedLasts keeps the VIP from returning at once, because only a holder can see the fault.
+	// unmarkedLasts is how long the problem is reported after the last drop. It keeps the VIP from returning at once, because
+	// only a holder can see the fault.
 	unmarkedLasts = 5 * time.Minute
 )
 
-// lastingDrops tells a rule, which drops every retransmission too, from a packet that was on its way during an edit.
+// lastingDrops watches a drop counter. A bad firewall rule makes it grow steadily, because retransmissions are dropped too. A
+// packet that was in flight during a change of the rules makes it grow only once.
 type lastingDrops struct {
 	read    bool // the first reading may have the drops of an earlier process
 	packets uint64

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// rpFilterSamples limits how many nodes, and how many partners, are checked per VIP: those of one kind fare alike.
+// rpFilterSamples limits how many nodes, and how many partners, are checked per VIP. The others usually give the same result.
 const rpFilterSamples = 50
 
 // rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. That hits tunnel packets if
@@ -58,7 +58,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 			check(towardsNodes(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
-		// Check partners' packets with a pod as their destination: only then does the kernel consult the way-out table.
+		// Check partners' packets with a pod as their destination: only then does the kernel consult package sourceroute's
+		// table.
 		partner := func(within netip.Prefix, pod netip.Addr, mark uint32) {
 			if asked++; asked > rpFilterSamples {
 				return

@@ -1,6 +1,6 @@
-// Package news carries the facts that a gateway tells the others outside the election, such as its failing partners.
-// They follow the blocks in the answers to memberlist's probes, so they need no packet of their own, and arrive within
-// a few seconds.
+// Package news carries the facts that a gateway tells the others outside the election, such as its failing partners. They are
+// appended to the advertised blocks of egress IPs in the acks to memberlist's probes. So they need no packet of their own, and
+// arrive within a few seconds.
 package news
 
 import (
@@ -45,7 +45,7 @@ type Board struct {
 	own News
 }
 
-// NewBoard publishes nothing yet.
+// NewBoard returns a Board that has published nothing yet. publish receives the encoded blocks and news.
 func NewBoard(blocks cluster.Blocks, publish func(advert []byte)) *Board {
 	return &Board{blocks: blocks.Advert(), publish: publish}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A claim asks all next hops of a VIP at once, so their number is limited.
+// When a VIP is added, all its next hops get an ARP or NDP request at once, so their number is limited.
 const (
 	maxRouters  = 8
 	maxPartners = 4 // on the link
@@ -131,8 +131,9 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	return flows
 }
 
-// hopsOf asks the kernel how it forwards the flow, which takes ip rules and the VIP's table into account. The kernel
-// cannot tell without a pod, or if its reverse-path filter objects. The choice of package sourceroute then applies.
+// hopsOf returns the flow's next hops. It asks the kernel how it would forward the flow, which takes ip rules and the VIP's
+// table into account. That lookup fails without a pod, or if the reverse-path filter rejects it. hopsOf then chooses as package
+// sourceroute does.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.Anywhere(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// need has all next hops of a route's traffic through one VIP. Some of that traffic flows while one of them works.
+// need lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
 type need struct {
 	route string
 	hops  []uplink.Hop
@@ -41,7 +41,7 @@ func (f *finder) needs(v vip.VIP) (needs []need) {
 	return needs
 }
 
-// neededBy gives each path the needs that begin with its next hop.
+// neededBy attaches each need to the path of its first next hop, so that Outages checks it once. It returns paths.
 func neededBy(needs []need, paths []path) []path {
 	for i, p := range paths {
 		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n need) bool { return n.hops[0] != p.hop() })
@@ -75,8 +75,8 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 	return outages
 }
 
-// fails reports whether a path with a problem is known to carry nothing. Silence does not prove that if the kernel needs
-// no answer, or if connections have worked despite it.
+// fails reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
+// next hop has a static neighbour entry, or if connections have recently worked despite them.
 func (w *Watch) fails(p path, verdict vip.Verdict) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
 	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)

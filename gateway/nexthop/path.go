@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// path is a next hop that a VIP's traffic needs.
+// path is one next hop of one VIP, with the source addresses from which to send it ARP or NDP requests.
 type path struct {
 	link
 	vip.Request // From is the zero Addr if the VIP cannot ask this next hop itself
@@ -17,11 +17,13 @@ type path struct {
 	iface       string
 	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
 	own6        netip.Addr // a global IPv6 address of this host on the interface, if the next hop has IPv6
-	// A working next hop is certain to answer this host's own address, and the VIP.
+	// answersOwn and answersVIP are true if a working next hop is certain to reply to a request from this host's own address,
+	// and from the VIP.
 	answersOwn, answersVIP bool
 	// needed is true if no traffic passes unless the next hop answers one of the two.
 	needed bool
-	// aside is true for a partner on the link if the VIP also has routers. Their answers show whether this host is heard.
+	// aside is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
+	// gateway, because the routers' replies show whether this host can reach the network.
 	aside  bool
 	static string // the MAC of the next hop's static neighbour entry, or ""
 
@@ -37,7 +39,7 @@ type link struct {
 	v6    bool
 }
 
-// paths returns the paths from one address of a VIP to those of the next hops that can be asked.
+// paths returns a path from one address of a VIP to each of the next hops whose interface uses ARP or NDP.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
 	sendsItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }

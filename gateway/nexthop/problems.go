@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Problems returns the next hops that do not hear this gateway.
+// Problems returns a Problem for each next hop that does not reply to this gateway's ARP or NDP requests as it should.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
 
 // Notes returns the next hops that do not answer, and yet carry traffic.
@@ -28,6 +28,7 @@ func (w *Watch) publish(problems []cluster.Problem) {
 // the election wait again, which must not delay the handover when one cut hits several next hops.
 const secondHopAfter = int(5 * time.Second / vip.AskEvery)
 
+// judge turns the state of each path into a problem or a note, and records the failed paths for Outages.
 func (w *Watch) judge() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

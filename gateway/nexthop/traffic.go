@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// progressLasts is for how many ticks a connection's progress outranks unanswered requests.
+// progressLasts is for how many ticks an advancing TCP acknowledgement outweighs unanswered ARP or NDP requests.
 const progressLasts = int(2 * time.Second / vip.AskEvery)
 
 // trustLasts is for how many ticks that progress keeps the routes Ready, so that they do not flap with sparse traffic.
@@ -63,8 +63,8 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 	}
 }
 
-// doubted returns the paths of the held VIPs, for the links on which no next hop answers them. A next hop that answers
-// would explain all traffic.
+// doubted returns the paths of the held VIPs on those links where no next hop replies. If one next hop of a link replies, all
+// sampled traffic may have come through it, and so proves nothing about the others.
 func (w *Watch) doubted() map[vipLink][]path {
 	w.mu.Lock()
 	defer w.mu.Unlock()

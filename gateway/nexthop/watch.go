@@ -31,7 +31,7 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Watch asks the next hops, and reports those that do not answer.
+// Watch sends ARP and NDP requests to the VIPs' next hops, and reports those that do not reply.
 type Watch struct {
 	cfg    Config
 	search *reconcile.Loop
@@ -114,7 +114,8 @@ func (w *Watch) Ask(ctx context.Context) error {
 	return nil
 }
 
-// Claim asks the next hops from a VIP that was just added to this host, and from then on until Release.
+// Claim sends each next hop a request with the VIP as its source, and keeps doing so until Release. Call it when the VIP was
+// just added to this host.
 func (w *Watch) Claim(v vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -129,7 +130,8 @@ func (w *Watch) Claim(v vip.VIP) {
 	}
 }
 
-// Release returns when no further request can come from the VIP. A late one would take the router from the next holder.
+// Release stops the requests from the VIP, and returns when no more can be sent. A late one would point the router's neighbour
+// entry away from the next holder.
 func (w *Watch) Release(v vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -138,7 +140,7 @@ func (w *Watch) Release(v vip.VIP) {
 	}
 }
 
-// holds needs mu.
+// holds reports whether the address is on this host and its lease is valid. The caller holds mu.
 func (w *Watch) holds(addr netip.Addr) bool { return w.claimed[addr] && w.cfg.Leased(addr) }
 
 func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
@@ -166,6 +168,7 @@ func (w *Watch) exchange(answers *layer2.Answers) {
 	}
 }
 
+// follow replaces the paths with the result of a new search, and updates the probers' requests.
 func (w *Watch) follow(paths []path) {
 	w.paths = paths
 	w.searched = true

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// A destination fails after leastAttempts without an answer, if the first and the last are failsAfter apart.
+	// A destination is failing after leastAttempts new connections without a reply, if the first and the last are failsAfter
+	// apart.
 	leastAttempts = 3
 	failsAfter    = 30 * time.Second
 	// doubtAfter is how long an attempt may lack its answer before the route no longer counts as answered.
@@ -40,7 +41,7 @@ type destination struct {
 	ports  string
 }
 
-// history is what is known of a destination.
+// history has the recent replies and unanswered connection attempts of one destination.
 type history struct {
 	known    map[netip.AddrPort]time.Time // the last answer of each target
 	answered time.Time                    // the last answer that this gateway saw as the holder
@@ -59,7 +60,7 @@ func (h *history) know(to netip.AddrPort, at time.Time) {
 
 func (h *history) clear() { h.attempts, h.failing = 0, false }
 
-// ledger judges the destinations. It reads no clock.
+// ledger records connection attempts and replies, and decides from them which destinations are failing. It reads no clock.
 type ledger struct {
 	routes    map[uint16]*cluster.PlannedRoute
 	histories map[destination]*history
@@ -137,7 +138,8 @@ func (l *ledger) try(t target, n int, now time.Time) {
 	}
 }
 
-// judge gives the verdicts, and forgets what is old. Call it before try, so that each attempt has had time for its answer.
+// judge marks the destinations that are failing, and removes old records. Call it before try, so that each attempt has had time
+// for its reply.
 func (l *ledger) judge(now time.Time) {
 	l.known = make(map[target]time.Time, len(l.known))
 	for d, h := range l.histories {
@@ -162,7 +164,8 @@ func (l *ledger) judge(now time.Time) {
 	}
 }
 
-// adopt replaces the verdicts of the egress IPs that another gateway holds with that gateway's.
+// adopt copies another gateway's list of failing partners, told, for the egress IPs for which holds is true. It replaces this
+// gateway's own results for those IPs.
 func (l *ledger) adopt(holds func(source netip.Addr) bool, told []news.Failing, now time.Time) {
 	for d, h := range l.histories {
 		if holds(d.source) {

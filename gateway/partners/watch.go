@@ -40,7 +40,8 @@ func (t tally) add(to target) {
 	}
 }
 
-// Watch follows the partners of all routes. The zero value takes Answered and Replicated.
+// Watch tracks whether the partners of all routes accept new connections. Answered and Replicated may be called on the zero
+// value.
 type Watch struct {
 	mu                  sync.Mutex
 	answers, replicated tally // since the last period
@@ -49,10 +50,10 @@ type Watch struct {
 	totals              map[uint16]status.Connects
 }
 
-// Answered takes a connection that a partner has just accepted from this holder.
+// Answered records a connection that a partner has just accepted from this holder.
 func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.note(&w.answers, vip, f) }
 
-// Replicated takes a connection that a partner has accepted from another holder.
+// Replicated records a connection that a partner has accepted from another holder.
 func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.note(&w.replicated, vip, f) }
 
 func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
@@ -166,7 +167,7 @@ func (j *judge) period(now time.Time) {
 	j.totals = totals
 }
 
-// drain returns the new connections of the last period. Only a holder has the kernel build their events.
+// drain returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
 func (j *judge) drain(holder bool) tally {
 	tried := tally{}
 	if !holder {
@@ -179,7 +180,7 @@ func (j *judge) drain(holder bool) tally {
 	return tried
 }
 
-// adopt takes the verdicts of the other holders.
+// adopt copies the failing partners that the other holders have advertised.
 func (j *judge) adopt(now time.Time) {
 	holders := map[netip.Addr]string{}
 	for _, s := range j.env.States() {
@@ -194,6 +195,7 @@ func (j *judge) adopt(now time.Time) {
 	}
 }
 
+// tell advertises the failing partners of the held VIPs to the other gateways.
 func (j *judge) tell(failures []failure, holds func(netip.Addr) bool) {
 	var own []news.Failing
 	for _, f := range failures {

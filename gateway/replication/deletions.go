@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// The holder does not send an entry twice, so a standby needs a snapshot after another program has deleted one. A snapshot
-// costs the holder a dump, so each kind of deletion has its own answer:
+// The holder does not send a conntrack entry twice, so a standby needs a new snapshot of all entries after other software has
+// deleted one. A snapshot costs the holder a conntrack dump, so the reaction depends on the kind of deletion:
 //
 //   - This gateway's own sweeps, and entries that expire, cause none.
 //   - A CNI deletes the entries of its node's pods when they end, and kube-proxy those of UDP Services. That is routine,
@@ -23,7 +23,7 @@ const (
 	flushTakes   = 200 * time.Millisecond
 )
 
-// deletions is what other programs have done to a standby's entries.
+// deletions tracks when other software has deleted a standby's conntrack entries, and when to fetch them again.
 type deletions struct {
 	damaged     bool // no snapshot has arrived since the last damage
 	damagedAt   time.Time
@@ -89,7 +89,7 @@ func (p *replicator) noteDamage() {
 	d.damagedAt = time.Now()
 }
 
-// endStream needs p.mu.
+// endStream interrupts the current replication stream from the holder. The caller holds p.mu.
 func (p *replicator) endStream() {
 	if p.interrupt != nil {
 		p.interrupt()

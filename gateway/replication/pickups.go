@@ -8,12 +8,13 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 )
 
-// A new holder picks up a TCP connection that it never got from the pod's next packet, such as the answer to a prompt.
-// Until the partner sends, that entry is unreplied: it lasts only minutes, and is not replicated. So the holder confirms
-// the entries that it has picked up soon after a VIP's arrival. Later ones are more likely stray packets.
+// After a failover, the new holder may lack the conntrack entry of a TCP connection. The kernel "picks it up": it creates an
+// entry from the pod's next packet, which the agent may have provoked. Until the partner sends, that entry is unreplied, so it
+// lasts only minutes and is not replicated. The holder therefore "confirms" the entries picked up soon after it got the VIP, by
+// marking them as replied and assured. Later ones are more likely stray packets.
 
-// confirmPauses are the waits before each search for picked-up connections. The first search comes between the agents'
-// two rounds of prompts, so that the second round reaches a successor that got the VIP before the search.
+// confirmPauses are the waits before each search for picked-up connections. The agents provoke packets in two rounds. The first
+// search comes between them, so that the second round reaches a successor that got the VIP before the search.
 var confirmPauses = []time.Duration{3 * time.Second, 7 * time.Second}
 
 // confirmPickups confirms the picked-up connections after each arrival of a VIP, until ctx ends.

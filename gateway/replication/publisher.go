@@ -27,6 +27,7 @@ type publisher struct {
 	diverged bool // the table had a change that was never published
 }
 
+// earlyBatch has changes that the kernel reported while there was no feed.
 type earlyBatch struct {
 	at      time.Duration
 	changes []flows.Change
@@ -91,8 +92,8 @@ func (p *publisher) markLost() {
 	p.diverged = true
 }
 
-// begin starts publishing, with the early events since came, the time at which the VIP arrived. It calls lead to create
-// the feed, passing whether the table had diverged before that time.
+// begin starts publishing, including the early events since came, the time at which this gateway got the VIP. It calls lead to
+// create the feed, passing whether the table had diverged before that time.
 func (p *publisher) begin(came time.Duration, lead func(diverged bool) *stream.Feed) *stream.Feed {
 	p.mu.Lock()
 	defer p.mu.Unlock()

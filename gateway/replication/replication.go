@@ -25,7 +25,7 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Holds says who holds the VIPs.
+// Holds gives replication access to the election: who holds each VIP.
 type Holds interface {
 	State(vip netip.Addr) election.Status
 	// Changed returns a channel that is closed when the holder or term of any VIP changes.
@@ -46,9 +46,9 @@ type Config struct {
 	Zone         uint16               // the conntrack zone of the connections
 	PolicyRoutes []tunnel.PolicyRoute // one for each VIP
 	Blocks       cluster.Blocks
-	Mask         uint32 // the mask of the ways' marks
+	Mask         uint32 // the mask of the marks in PolicyRoutes
 
-	// OwnEnd returns this node's tunnel end in an address family.
+	// OwnEnd returns this node's VXLAN endpoint address in an address family.
 	OwnEnd func(v6 bool) netip.Addr
 
 	Holds   Holds
@@ -64,7 +64,7 @@ type Config struct {
 	Recorder *recorder.Config
 }
 
-// Mirror replicates the connections of all VIPs on one gateway.
+// Mirror replicates the conntrack entries of all VIPs on one gateway.
 type Mirror struct {
 	Config
 	log *slog.Logger
@@ -84,7 +84,7 @@ type Mirror struct {
 	listener atomic.Pointer[conntrack.Listener]
 }
 
-// New starts nothing.
+// New returns a Mirror. It starts nothing.
 func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	credentials, err := stream.NewCredentials(cfg.Keys)
 	if err != nil {
@@ -126,7 +126,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 // sends no event for that.
 const readTimeoutsEvery = 5 * time.Second
 
-// readTimeouts keeps the former timeouts if it fails.
+// readTimeouts reads the conntrack timeouts from their sysctls. It keeps the former values if that fails.
 func (m *Mirror) readTimeouts(context.Context) {
 	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
 		m.timeouts.Store(&timeouts)
@@ -281,8 +281,8 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// Unfit returns a Harm for each VIP whose copies this standby's kernel rejects, so that no handover chooses it. Problems
-// reports them.
+// Unfit returns a Problem with only a Harm for each VIP whose replicated entries this standby's kernel rejects, so that no
+// handover chooses this gateway. Problems has the message for the user.
 func (m *Mirror) Unfit() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
@@ -301,8 +301,8 @@ func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End records what has gone since the previous view: the addresses of deleted pods, routes and callbacks. When it
-// returns, no write of their connections to the kernel is in progress, and none will follow.
+// End records what has gone since the previous view: routes, callbacks, and the addresses of deleted pods, which are in over.
+// When it returns, no write of their connections to the kernel is in progress, and none will follow.
 func (m *Mirror) End(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	if m.tombstones.update(over, now, before, plan) {
 		m.Compare()

@@ -110,7 +110,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	var running sync.WaitGroup
 	if r.holder == p.mirror.Name {
 		wait := time.Duration(0)
-		if p.clearKept() { // no hurry: a standby's entries are liberal already, only their timeouts are too long
+		if p.clearKept() { // no hurry: a standby's entries already skip TCP window checks, only their timeouts are too long
 			wait = restoreDelay
 		}
 		// Events are published from here on; snapshots cover the earlier ones.
@@ -189,7 +189,7 @@ func (p *replicator) position() (have flows.Position, exact bool) {
 	return p.have, p.exact && !p.lacking
 }
 
-// clearKept marks the entries as a holder's, and reports whether they were a standby's until now.
+// clearKept records that the entries no longer have a standby's long timeouts, and reports whether they had them until now.
 func (p *replicator) clearKept() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +198,7 @@ func (p *replicator) clearKept() bool {
 	return !keptAt.IsZero()
 }
 
-// takeOver gives the VIP's entries the timeouts of a holder, and makes them liberal.
+// takeOver gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
 func (p *replicator) takeOver(ctx context.Context) {
 	began := time.Now()
 	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
@@ -375,6 +375,7 @@ func (p *replicator) problem() string {
 	return ""
 }
 
+// refuse records that the kernel has rejected replicated entries.
 func (p *replicator) refuse(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -406,7 +407,7 @@ func (p *replicator) replication() status.Replication {
 	return r
 }
 
-// restore gives a standby's entries the timeouts of a holder and makes them liberal. It returns how many it had to
+// restore gives a standby's entries the normal timeouts, and exempts them from TCP window checks. It returns how many it had to
 // change, and stops early if the context ends.
 func restore(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
 	w, err := conntrack.NewWriter()

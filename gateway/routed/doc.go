@@ -1,6 +1,6 @@
-// Package routed announces VIPs that the network delivers by a route. The holder has such a VIP on the gateways' own
-// segment, where a BGP speaker can see it. The network may deliver its packets to any gateway, which relays them to the
-// holder.
+// Package routed announces VIPs that the network delivers by a route. The holder has such a VIP on the "segment", a VXLAN
+// network between the gateways, where a BGP speaker can see it. The network may deliver the VIP's packets to any gateway, which
+// relays them to the holder.
 //
 // The VIP is an address of sally-vip, the device of package vip/segment. The relay is a netdev rule that stays in the
 // kernel: if the VIP is no local address, it forwards the packet to the VIP's neighbour on the segment. It acts before

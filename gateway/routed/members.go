@@ -98,7 +98,7 @@ func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, viewed b
 	return cloudMembers{all, macs}
 }
 
-// heard records the greetings of other gateways.
+// heard records the gateways whose hello frames, with these source MACs, have arrived on the segment.
 func (m *members) heard(macs []net.HardwareAddr, now time.Time) {
 	for addr, g := range m.gateways {
 		if slices.ContainsFunc(macs, func(mac net.HardwareAddr) bool { return bytes.Equal(mac, segment.MACOf(addr)) }) {

@@ -45,7 +45,7 @@ type Config struct {
 	Members func() []gossip.Member
 }
 
-// Announcer implements holder.Announcer.
+// Announcer implements holder.Announcer for routed VIPs. It also maintains the segment's device and the relay rules.
 type Announcer struct {
 	*arp.Station
 	cfg     Config
@@ -131,7 +131,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// SendCopiesIf sets whether this gateway may send packets of a cloud VIP now. With Config.Copies, call it before Start.
+// SendCopiesIf sets the function that says whether this gateway may now send out the copies that a cloud VIP's holder makes of
+// its outgoing packets. With Config.Copies, call it before Start.
 func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
 
 // Learn takes note of the cluster's nodes.
@@ -156,7 +157,8 @@ const (
 	tendPause = 20 * time.Millisecond
 )
 
-// tend brings segment and relay up to date, and takes note of what they show.
+// tend brings the segment's device and the relay rules up to date. It records the relayed packets, the silent gateways and the
+// faults of the uplinks.
 func (a *Announcer) tend() error {
 	now := time.Now()
 	a.mu.Lock()
@@ -212,7 +214,8 @@ func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.L
 	return l
 }
 
-// findExit keeps the former exit while the host has no route.
+// findExit records the interface and router by which a cloud VIP's packets leave this host. It keeps the former ones while the
+// host has no default route.
 func (a *Announcer) findExit(v vip.VIP) {
 	hop, iface, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink)
 	if v.Gateway.IsValid() {
@@ -223,6 +226,7 @@ func (a *Announcer) findExit(v vip.VIP) {
 	}
 }
 
+// resolveHolders keeps the neighbour entries of the VIPs that other gateways hold resolved, because the relay needs them.
 func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 	for _, v := range a.cfg.VIPs {
 		if s := a.env.Election.State(v.Addr); s.Holder != "" && s.Role != election.Holder {
@@ -284,12 +288,13 @@ func (a *Announcer) Relay(context.Context, vip.VIP) (done func(), err error) { r
 // Drain implements holder.Announcer. The relay goes on without this process.
 func (a *Announcer) Drain(context.Context) {}
 
-// Settle ends or restarts the copies of a cloud VIP's packets. The fast path makes none, so it is open only without them.
+// Settle stops or restarts copying a cloud VIP's outgoing packets to the other gateways. The copies are needed until the cloud
+// delivers the VIP here. The fast path makes no copies, so the VIP may use it only when settled is true.
 func (a *Announcer) Settle(v vip.VIP, settled bool) error {
 	return errors.Join(a.env.Fence.AllowPass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
 }
 
-// Counts returns how many packets of each VIP have taken a detour.
+// Counts returns how many packets of each VIP have been relayed.
 func (a *Announcer) Counts() (map[netip.Addr]relay.Counts, error) { return a.relay.Counts() }
 
 // Pending returns how the kernel differs from the relay and the segment.

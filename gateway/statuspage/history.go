@@ -12,8 +12,8 @@ type Period struct {
 	Unknown bool `json:"unknown,omitempty"` // this gateway did not run
 }
 
-// history cuts the pauses out of the periods. A gateway dates a change when it notices it, which is too late after a pause.
-// The pauses are in order, and do not overlap.
+// history returns the periods with this gateway's pauses cut out and marked as unknown. A gateway dates a change when it
+// notices it, which is too late after a pause. The pauses must be in order, and must not overlap.
 func history(periods []election.Period, pauses []status.Pause) []Period {
 	all := make([]Period, 0, len(periods))
 	for _, s := range periods {

@@ -8,10 +8,10 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// In a rolling update, a new pod sends from a fixed UDP port while the old pod still has that port of the VIP. It gets another
-// port, and would keep it, although its peer answers only to the fixed one.
+// In a rolling update, a new pod may send from a fixed UDP source port while the old pod's flow still has that port of the VIP.
+// SNAT then gives the new flow another port. The flow would keep that port, although the partner replies only to the fixed one.
 
-// freedPorts has the reply tuples of the ended UDP streams that had kept their pod's port.
+// freedPorts has the reply tuples of the deleted UDP flows whose source port SNAT had left unchanged.
 type freedPorts map[conntrack.Tuple]bool
 
 func (f freedPorts) add(e *conntrack.Entry) {
@@ -20,7 +20,8 @@ func (f freedPorts) add(e *conntrack.Entry) {
 	}
 }
 
-// offer ends the unanswered flows that had wanted one of the ports, and adds their pods to moved. Their next datagram gets it.
+// offer deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to moved. The
+// next datagram of such a flow then gets the port.
 func (f freedPorts) offer(zone uint16, moved map[netip.Addr]bool) error {
 	if len(f) == 0 {
 		return nil

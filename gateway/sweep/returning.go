@@ -25,17 +25,18 @@ import (
 //
 // A connection whose reset was dropped meanwhile looks the same. Its entry stays until the other end closes.
 
-// returnsWithin is how long an agent spares a deleted route's connections, plus the time by which a holder may lag.
+// returnsWithin is how long an agent waits before it resets a deleted route's connections, plus the time by which a holder may
+// lag.
 const returnsWithin = 8 * time.Second
 
-// remapped is a deleted entry.
+// remapped is a deleted conntrack entry whose source port SNAT had changed.
 type remapped struct {
 	entry   conntrack.Entry
 	pod     cluster.Owner
 	deleted time.Time
 }
 
-// remember takes in an entry that has lost its route.
+// remember saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) remember(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
@@ -74,9 +75,10 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 	return table.Put(admitted)
 }
 
-// A connection on which the pod only reads sends no next packet. An agent prompts it if it has seen the route go, or if the
-// route has another creationTimestamp. But a manifest may have been missing only on the holder's host. That gateway
-// therefore tells the agents when the same route returns, even if it has restarted or handed the VIP over since.
+// A connection on which the pod only reads sends no packet that would recreate its entry. An agent makes the pod send one
+// ("prompts" the connection) if it has seen the route go, or if the route has another creationTimestamp. But a manifest may
+// have been missing only on the holder's host. That gateway therefore tells the agents when the same route returns, even if it
+// has restarted or handed the VIP over since.
 
 // goneFor is how long a deleted route is remembered.
 const goneFor = 24 * time.Hour
@@ -89,7 +91,7 @@ type goneRoute struct {
 	Held []netip.Addr `json:"held,omitempty"`
 }
 
-// restoreGone takes over from the previous gateway.
+// restoreGone loads the deleted routes that the previous gateway process has saved.
 func (s *Sweeper) restoreGone() {
 	text, err := safefile.Read(s.goneFile, savedview.Most)
 	if err == nil {
@@ -111,7 +113,7 @@ func (s *Sweeper) saveGone() {
 	}
 }
 
-// noteGone takes in the IDs of such routes.
+// noteGone records the deleted routes that had open connections. orphaned has their IDs.
 func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
 	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.Deleted) > goneFor })
 	for _, r := range s.routes {
@@ -126,7 +128,7 @@ func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
 	}
 }
 
-// reportReturns has the connections of the routes that are back prompted.
+// reportReturns notifies the agents of each deleted route that is back unchanged, so that they prompt its connections.
 func (s *Sweeper) reportReturns(plan cluster.Plan) {
 	for _, r := range plan.Routes {
 		g, was := s.gone[r.Name]

@@ -16,7 +16,7 @@ type verdict string
 const (
 	keep     verdict = "keep"
 	renumber verdict = "renumber" // the entry gets the new ID of its route, or that of the route's successor
-	end      verdict = "end"      // it is deleted, because its pod, its VIP or the consent to its caller is gone
+	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its caller is no longer allowed
 	restart  verdict = "restart"  // it is deleted, and the pod's next packet is classified again
 	orphan   verdict = "orphan"   // it is deleted and remembered, because its route may return
 )

@@ -1,4 +1,5 @@
-// Package usage counts a gateway's connections and source ports, and keeps namespaces and pods to their shares and limits.
+// Package usage counts a gateway's connections and source ports. It limits each namespace to its fair "share" of the source
+// ports and conntrack entries, and each pod to its route's connectionsPerPod.
 //
 // Each gateway works out shares and limits from its own conntrack table, so nothing more has to be replicated. The
 // kernel's "ct count" would forget the connections at a handover, and gets slower with each open one. No rule exists

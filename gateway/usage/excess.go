@@ -65,7 +65,8 @@ func (c *Census) reviewExcess() (problems, notes []cluster.Problem) {
 	})
 }
 
-// excessProblems must be a watched source, which keeps the readings recent.
+// excessProblems returns the routes that drop far more than their bandwidth limit. It must be in Part.Watched, whose periodic
+// calls keep the counter readings recent.
 func (c *Census) excessProblems() []cluster.Problem {
 	problems, _ := c.reviewExcess()
 	return problems

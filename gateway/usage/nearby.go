@@ -16,8 +16,9 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 	return subnets
 }
 
-// adviceForNodes ends the note about a silent partner that may be a floating address of a node. A gateway's node cannot
-// pass a VIP's packets on to a published port: a standby's fence drops them, and a holder can miss the replies.
+// adviceForNodes returns advice for the note about an unresponsive partner, if the partner is in one of this host's subnets and
+// so may be a floating address of a node. A gateway's node cannot pass a VIP's packets on to a published port: a standby's
+// fence drops them, and a holder can miss the replies.
 func adviceForNodes(partner netip.Addr, subnets []netip.Prefix) string {
 	if !cidrs.Contain(subnets, partner) {
 		return ""

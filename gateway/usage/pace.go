@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// The census makes a gateway's only periodic dump, so it also refreshes the entries (see conntrack.Refresh). While few
-// connections begin, it counts a large table less often.
+// The Census makes a gateway's only periodic conntrack dump, so it also refreshes the entries' timeouts (see
+// conntrack.Refresh). While few connections begin, it is "calm", and counts a large table less often.
 
 const (
 	// A calm census rests for calmFactor times the CPU time of a count, and at most for longestRest.
@@ -22,7 +22,8 @@ const (
 	fewConnections = 4096
 )
 
-// calmFor returns how long after a count of that cost the next one may come, if at most begun connections have begun since.
+// calmFor returns how long the next count may be put off, or 0 if it may not. cost is the CPU time of the last count, and begun
+// is an upper bound of the connections that have begun since.
 func (v verdict) calmFor(cost time.Duration, begun int) time.Duration {
 	if len(v.restrictions) > 0 || begun >= min(v.shareRoom, v.limitRoom, fewConnections) {
 		return 0
@@ -55,7 +56,8 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 	return slices.ContainsFunc(c.env.States(), func(s election.Status) bool { return s.Role == election.Holder && s.Since > t })
 }
 
-// walk shows the entries of the gateway's zone to see, and refreshes them if half of the time until that is due has passed.
+// walk dumps the conntrack entries of the gateway's zone and passes each to see. It also refreshes their timeouts if half of
+// the refresh interval has passed, or if last is true because the gateway exits.
 func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) error {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, Last: last}

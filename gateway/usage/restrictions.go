@@ -19,8 +19,8 @@ import (
 // retellAfter is the least time between two Events about one restriction, which may come and go every second.
 const retellAfter = 10 * time.Minute
 
-// restrictions returns the restrictions that affect a VIP which this replica holds: those that reject all new
-// connections, and those that only pace them.
+// restrictions returns the restrictions that affect a VIP which this gateway holds: those that reject all new connections, and
+// those that only limit their rate.
 func (c *Census) restrictions() (rejecting, pacing []snat.Restriction) {
 	all := c.tenants.verdict().restrictions
 	if len(all) == 0 {

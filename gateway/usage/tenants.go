@@ -26,8 +26,8 @@ const (
 	restFactor = 20
 )
 
-// tenants turns each count of the census into usage and restrictions, and says when it needs an early count. Standbys do
-// the same with their copies of the connections, so their rules are ready for a failover.
+// tenants turns each count of the connections into usage and restrictions by namespace and pod, and says when an early count is
+// needed. Standbys do the same with their replicated entries, so their rules are ready for a failover.
 type tenants struct {
 	fair bool          // see Config.FairShares
 	wake chan struct{} // tells a resting census that the tenants have changed
@@ -42,10 +42,12 @@ type tenants struct {
 
 // verdict is the result of one count.
 type verdict struct {
-	namespaces, pods     []snat.User
-	restrictions         []snat.Restriction
-	restricts            bool // see snat.Config.Restricts
-	hidesGrowth          bool // see snat.Usage.HidesGrowth
+	namespaces, pods []snat.User
+	restrictions     []snat.Restriction
+	restricts        bool // see snat.Config.Restricts
+	hidesGrowth      bool // see snat.Usage.HidesGrowth
+	// shareRoom and limitRoom are by how many entries conntrack may grow before the shares, and the pods' limits, need a new
+	// count.
 	shareRoom, limitRoom int
 }
 
@@ -67,7 +69,7 @@ func (t *tenants) learn(plan cluster.Plan) {
 	}
 }
 
-// judge takes in a count, and reports whether the rules must change.
+// judge computes the usage and the restrictions from a count, and reports whether the rules must change.
 func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
 	t.mu.Lock()
 	plan := t.plan
@@ -109,8 +111,8 @@ func (t *tenants) glance(growing bool) time.Duration {
 	return countEvery
 }
 
-// due reports whether to count early. The last count took cost of CPU time. Since then the census has rested, and the
-// conntrack table has grown.
+// due reports whether to count early. cost is the CPU time of the last count, rested is the time since then, and grown is the
+// number of conntrack entries added since.
 func (t *tenants) due(cost, rested time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -45,8 +45,8 @@ type Config struct {
 	Tell      func([]conditions.Event) // may be nil
 }
 
-// Census counts the connections and the source ports of the VIPs, whether this
-// replica holds them or only keeps a copy: a forecast outlives a failover.
+// Census periodically dumps conntrack, and counts the connections and source ports of each VIP. It does so on standbys too,
+// from the replicated entries, so that a forecast of port exhaustion survives a failover.
 type Census struct {
 	env     part.Env
 	cfg     Config
@@ -58,7 +58,7 @@ type Census struct {
 	tenants tenants
 	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
 	nextRegular time.Duration
-	// refreshed is when the entries were last refreshed. nextTending is zero until then.
+	// refreshed is when the entries' timeouts were last refreshed. nextRefresh is zero until the first dump.
 	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
@@ -270,7 +270,7 @@ func (c *Census) setCrowds(crowded []snat.Crowded) (changed bool) {
 	return changed
 }
 
-// crowds returns the destinations that were crowded at the last count.
+// crowds returns the destinations for which source ports were running short at the last count.
 func (c *Census) crowds() []snat.Crowded {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -64,7 +64,8 @@ func (j *Journal) Begin(now time.Time) {
 	j.checkpoint.write(now, running, os.O_TRUNC|os.O_SYNC)
 }
 
-// Vouch notes that the journal has all records up to now, unless a loss is not on record yet.
+// Vouch writes to the checkpoint that the journal has all records up to now. It does nothing while records are buffered, or a
+// loss is not on record yet.
 func (j *Journal) Vouch(now time.Time) {
 	if j.complete() {
 		j.setBusySince(now)

@@ -12,11 +12,12 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit"
 )
 
-// An excerpt takes one host's part of an answer to the host that asks. It has the lines of the connections, and then a
-// Reading as one line, which also proves that nothing was cut off.
+// An excerpt is one host's search result, in the form in which it is sent to the host that asked. It has the lines of the
+// matching connections, and then a Reading as one line, which also proves that nothing was cut off.
 const readingPrefix = `{"history":`
 
-// WriteExcerpt searches the journals at the paths. A journal that does not exist is empty, as on most nodes.
+// WriteExcerpt searches the journals at the paths, and writes the excerpt. A journal that does not exist counts as empty, as on
+// most nodes.
 func WriteExcerpt(to io.Writer, q audit.Question, paths []string) error {
 	w := bufio.NewWriterSize(to, maxLineBytes)
 	search := audit.Search{Question: q, Partial: true, Found: func(_ *audit.Record, line string) {

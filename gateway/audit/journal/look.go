@@ -28,7 +28,7 @@ type Looked struct {
 	Damaged int `json:"damaged"`
 }
 
-// Reading is what journals have besides their connections.
+// Reading is the result of reading journals, apart from the connections: which files were read, and how complete they are.
 type Reading struct {
 	History audit.History `json:"history"`
 	Looked  []Looked      `json:"looked"`

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// Hear queues the events of audited routes. It never waits for the disk.
+// Hear queues the conntrack events of audited routes. It never waits for the disk.
 func (a *Recorder) Hear(batch []conntrack.Event) {
 	if a == nil {
 		return
@@ -97,8 +97,8 @@ func (a *Recorder) Adrift(vip netip.Addr) {
 	}
 }
 
-// Settled records that this kernel has all of the holder's connections. It returns at once, and takes effect after the
-// events of those connections have been queued.
+// Settled records that this kernel has all of the holder's conntrack entries. It returns at once, and takes effect after the
+// events of those entries have been queued.
 func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
@@ -111,7 +111,7 @@ func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	}()
 }
 
-// Unsettled records that this kernel may lack connections of the holder again.
+// Unsettled records that this kernel may again lack some of the holder's conntrack entries.
 func (a *Recorder) Unsettled(vip netip.Addr) {
 	if a != nil {
 		a.queue.unsettle(vip)

@@ -1,5 +1,6 @@
-// Package mover has a cloud deliver VIPs to their holder. It runs the program in --mover, on the schedule of
-// vip.Delivery. The program never decides who holds a VIP, and a failover does not wait for it.
+// Package mover makes a cloud deliver VIPs to their holder. It runs the "mover", the helper program in --mover, on the schedule
+// of vip.Delivery. The program has two verbs, check and move. It never decides who holds a VIP, and a failover does not wait
+// for it.
 //
 // The mover is a separate program so that it can be killed when the lease ends. It also shares no heap or priority with
 // the election, and keeps the clouds' SDKs out of the agent.

@@ -101,7 +101,8 @@ func (m *Mover) Barred() string {
 	return "the mover's check has not passed on this node" // constant, because it can become a metric's label
 }
 
-// step changes the schedule, and then tells those who follow it.
+// step applies a change to the vip.Delivery under the lock. It then wakes run, and calls Config.Changed if Settled or Barred
+// has changed.
 func (m *Mover) step(change func(now time.Duration)) {
 	m.mu.Lock()
 	d, now := m.delivery, m.now()

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// mostAtOnce is the number of prompt runs, and also that of slow runs. It limits the memory that a failover of many
-	// VIPs takes.
+	// mostAtOnce is how many normal runs of the mover program may be in progress, and also how many slow ones. It limits the
+	// memory that a failover of many VIPs takes.
 	mostAtOnce = 4
 	// slowAfter is when a run counts as slow.
 	slowAfter = 2 * time.Second
