@@ -9,9 +9,10 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop, or with NoAnchor. The node's
-// own address is never an anchor: all of its masqueraded traffic would use the VIP, and the VIP's traffic would leave
-// with the node's public address while the VIP is elsewhere.
+// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop filled in, or with the reason in
+// NoAnchor. An anchor is the private address that a cloud maps the VIP to. The node's own address is never an anchor: all of
+// its masqueraded traffic would use the VIP, and the VIP's traffic would leave with the node's public address while the VIP is
+// elsewhere.
 func ResolveAnchors(vips []VIP, nodeIP netip.Addr, seen []Interface) []VIP {
 	vips = slices.Clone(vips)
 	for i, v := range vips {

@@ -8,7 +8,8 @@ import (
 // sampleSize keeps the ARP frames that a sample causes below the usual limit of ARP inspection.
 const sampleSize = 5
 
-// BlockSampler chooses the addresses of a block to test. They take turns, and one that comes into use goes first.
+// BlockSampler chooses which addresses of a block of egress IPs to test next. It goes through them in rotation, and an address
+// that has just come into use goes first.
 type BlockSampler struct {
 	used  []netip.Addr // sorted
 	queue []netip.Addr

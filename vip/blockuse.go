@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// keepUnnamed outlasts the time between two counts of the connections.
+// keepUnnamed is how long an address stays in use after its last route or connection. It is longer than the time between two
+// counts of the connections.
 const keepUnnamed = time.Minute
 
 // BlockUse knows which addresses of an on-link block are in use. A connection keeps its address when its route gets another.
@@ -17,7 +18,7 @@ type BlockUse struct {
 	connected map[netip.Addr]time.Duration // when each last had connections, or may have had
 }
 
-// Name takes in the sorted addresses that routes name, and reports whether they have changed.
+// Name sets the addresses that routes use, which must be sorted. It reports whether they have changed.
 func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
 	before := u.named
 	u.named = addrs
@@ -29,7 +30,7 @@ func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
 	return !slices.Equal(before, addrs)
 }
 
-// Count takes in the addresses that have connections.
+// Count records the addresses that have connections now, and forgets those that have had none for keepUnnamed.
 func (u *BlockUse) Count(addrs []netip.Addr, now time.Duration) {
 	maps.DeleteFunc(u.connected, func(_ netip.Addr, at time.Duration) bool { return now-at > keepUnnamed })
 	for _, a := range addrs {

@@ -4,10 +4,11 @@ import "time"
 
 // CloudTimes are the intervals of a Delivery.
 type CloudTimes struct {
-	// Soonest is the first pause between two checks. The pause doubles up to Unsettled on a new holder, and up to Settled
-	// for each of the gateway's VIPs on a settled holder. Standby is the pause on other gateways.
+	// Soonest is the first pause between two checks. The pause doubles up to Unsettled on a new holder. On a holder that the
+	// cloud reliably delivers to, it doubles up to Settled times the number of VIPs. Standby is the pause on other gateways.
 	Soonest, Unsettled, Settled, Standby time.Duration
-	// Settle outlasts a former holder's last call, and the time by which a cloud's packets lag behind its API.
+	// Settle is how long the cloud must deliver to a holder before that counts as reliable. It outlasts a former holder's last
+	// call, and the time by which a cloud's packets lag behind its API.
 	Settle time.Duration
 	// Patience is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
 	Patience time.Duration
@@ -30,8 +31,8 @@ var LabCloudTimes = CloudTimes{
 	Settle: 2 * time.Second, Patience: 10 * time.Second, Memory: 2 * time.Minute, CallCost: 200 * time.Millisecond,
 }
 
-// A gateway's movers may run allBursts times ahead of their budget, which for three gateways also fits into Hetzner's
-// limit. Each VIP gets its share, but at least the calls of a few failovers.
+// A gateway's movers may make a burst of allBursts calls beyond their average rate, which for three gateways also fits into
+// Hetzner's limit. Each VIP gets an equal part, between leastBurst, which is enough for a few failovers, and mostBurst.
 const allBursts, leastBurst, mostBurst = 280, 20, 40
 
 // budget limits the rate of one VIP's calls, as a token bucket does.

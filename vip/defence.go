@@ -5,8 +5,8 @@ import "time"
 const (
 	// DefendInterval is the shortest time between two defences of an address (RFC 5227, section 1.1).
 	DefendInterval = 10 * time.Second
-	// Moving is how long after a claim another host's announcement may still be the last holder's: a busy segment or
-	// machine reorders frames.
+	// Moving is how long after this host has added a VIP another host's announcement may still be the last holder's. A busy
+	// network or machine reorders frames.
 	Moving = time.Second
 	// ProbeAfter is how long after a claim the holder probes for another owner. Until then, a switch that suppresses ARP
 	// may still answer with the last holder's MAC.
@@ -21,8 +21,8 @@ type Defence struct {
 	announced bool
 }
 
-// Heard judges a claim that is heard at now, for a VIP that this host has held from since on. It reports whether the
-// claim is a foreign host's, and whether to announce the VIP.
+// Heard judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became the
+// holder. It reports whether the packet is a real conflict, not a late one of the last holder, and whether to announce the VIP.
 func (d *Defence) Heard(now, since time.Duration) (foreign, announce bool) {
 	if now-since < Moving {
 		return false, false

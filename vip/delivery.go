@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Verb is the argument with which a mover is run.
+// Verb is the argument with which a mover is run. A mover is the helper program that reassigns a VIP through a cloud's API.
 type Verb string
 
 // The verbs of a mover.
@@ -55,7 +55,7 @@ type Delivery struct {
 	retaken []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
 }
 
-// tenure is what a holder has learnt during one lease.
+// tenure is what a holder has learnt about the cloud's delivery during one lease.
 type tenure struct {
 	began     time.Duration
 	checked   time.Duration // when the last check ended
@@ -82,6 +82,7 @@ type moment struct {
 	set bool
 }
 
+// mark sets the moment to now, unless it is set already.
 func (m *moment) mark(now time.Duration) {
 	if !m.set {
 		*m = moment{now, true}
@@ -101,7 +102,8 @@ func NewDelivery(now time.Duration, times CloudTimes, vips int, passed bool) *De
 	}
 }
 
-// Hold begins a new lease. The caller must kill a running call, and must not report its answer.
+// Hold records that this gateway has become the holder, and schedules a move. The caller must kill a running call, and must not
+// report its answer.
 func (d *Delivery) Hold(now time.Duration) {
 	d.lease = &tenure{began: now, astray: moment{now, true}}
 	d.restart(Move, now)
@@ -222,7 +224,8 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 	return answer == Elsewhere || answer == Failed && l.astray.set
 }
 
-// noteRetaken ignores the answers that follow a move closely, because the API's reads may be stale for that long.
+// noteRetaken records that the address was moved away from this holder. It ignores a report that closely follows a move,
+// because the API's reads may be stale for that long.
 func (d *Delivery) noteRetaken(now time.Duration) {
 	d.retaken = slices.DeleteFunc(d.retaken, func(at time.Duration) bool { return now-at > d.times.Memory })
 	last := d.lease.began

@@ -14,7 +14,8 @@ const AskEvery = 250 * time.Millisecond
 // VIP, so a gateway that forgot this at once would get the VIP back.
 const RefusalLasts = 5 * time.Minute
 
-// A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, and so misses no answers.
+// A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, so a stall does not count as missed
+// replies.
 const (
 	calmTicks    = 4 // between two requests that are answered
 	refusalTicks = int(RefusalLasts / AskEvery)
@@ -54,6 +55,7 @@ type NextHopProber struct {
 	refused map[Request]int // until which tick
 }
 
+// hop is the state of one next hop, over all source addresses.
 type hop struct {
 	addr     netip.Addr
 	lines    []*line // the host's own address first
@@ -66,14 +68,14 @@ type hop struct {
 	lossy    int // until this tick
 }
 
-// line is the state of one Request.
+// line is the state of one Request: one next hop, asked from one source address.
 type line struct {
 	Request
 	hop      *hop
 	expected bool // a missing answer is a fault
 	checked  int  // when it was last asked or answered
 	answered bool // since the claim
-	missed   bool // since the hop's last answer
+	missed   bool // unanswered since the next hop's last reply to any address
 	strikes  int
 }
 
@@ -126,7 +128,8 @@ func (h *NextHopProber) line(r Request) *line {
 	return nil
 }
 
-// Claimed notes that the caller has claimed a VIP and sent this request. Without an answer it is repeated first.
+// Claimed records that the caller has added a VIP and sent this request from it. If no reply comes, this request is repeated
+// first.
 func (h *NextHopProber) Claimed(r Request) {
 	if l := h.line(r); l != nil {
 		*l = line{Request: r, hop: l.hop, expected: l.expected}
@@ -225,15 +228,17 @@ func (h *NextHopProber) next() *line {
 	return nil
 }
 
-// counts reports whether a missing answer to the request counts against its next hop.
+// counts reports whether a missing reply to the request counts against its next hop.
 func (h *NextHopProber) counts(l *line) bool {
 	isHeld := func(other *line) bool { return other.From.IsValid() && h.holds(other.From) }
 	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.lines, isHeld))
 }
 
+// usable reports whether this host may send from the request's source address now.
 func (h *NextHopProber) usable(l *line) bool { return !l.From.IsValid() || h.holds(l.From) }
 
-// silent forgets misses after RefusalLasts. A host whose own address is never answered cannot disprove them.
+// silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts, because
+// a host whose own address never gets a reply could not disprove them.
 func (h *NextHopProber) silent(o *hop, misses int) bool {
 	return o.misses >= misses && h.now-o.missedAt < refusalTicks
 }

@@ -3,20 +3,20 @@ package vip
 import "time"
 
 const (
-	// RecheckEvery is how often a holder asks whether another host still has a spare VIP.
+	// RecheckEvery is how often a holder probes whether another host still has a VIP's address.
 	RecheckEvery = 10 * time.Second
 	// VacantAfter is how long that host must be silent before the VIP is announced. A host that reboots must find its
 	// address free, or its duplicate address detection fails (RFC 5227, section 2.1.1; RFC 4862, section 5.4.5).
 	VacantAfter = 10 * time.Minute
 )
 
-// Occupancy judges the probes for a spare VIP, which is one that no route or connection uses.
+// Occupancy decides from ARP or NDP probes whether another host has a VIP's address, and so whether the VIP may be announced.
 type Occupancy struct {
 	answers int
 	last    time.Duration // of the last answer
 }
 
-// Probed takes in a probe's result. It returns the time until the next probe, or 0 if the VIP may be announced.
+// Probed records a probe's result. It returns the time until the next probe, or 0 if the VIP may be announced.
 func (o *Occupancy) Probed(now time.Duration, answered bool) (next time.Duration) {
 	if answered {
 		o.answers++

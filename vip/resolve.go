@@ -50,8 +50,9 @@ func (v VIP) LacksSubnet(seen []Interface) (lacks bool) {
 	return lacks
 }
 
-// MayBeElsewhere reports whether a VIP without node= seems to be on other gateways' network: this host lacks its subnet,
-// and that of a gateway. This proves nothing, because one segment may carry several subnets.
+// MayBeElsewhere reports whether a VIP without node= seems to belong to a network that only other gateways are on. That is so
+// if this host is neither in the VIP's subnet nor in the subnet of some gateway. It proves nothing, because one layer 2 network
+// may carry several subnets.
 func (v VIP) MayBeElsewhere(seen []Interface, gateways []netip.Addr) bool {
 	offLink := func(addr netip.Addr) bool {
 		return !slices.ContainsFunc(seen, func(i Interface) bool {

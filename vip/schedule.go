@@ -2,10 +2,10 @@ package vip
 
 import "time"
 
-// Schedule is when a claim is announced, counted from the claim. The first announcement moves all traffic. The early
-// repeats cover frames lost in the rush of a takeover, and a switch port or bond that only now starts to forward. The
-// repeats up to 5 s outlast a neighbour that locks its entry against changes (locktime, 1 s) and a host that was busy.
-// The repeats of many VIPs come later, because they wait for their turn on the interface.
+// Schedule has the times at which a VIP is announced, counted from when this host adds it. The first announcement moves all
+// traffic. The early repeats cover frames lost in the rush of a takeover, and a switch port or bond that only now starts to
+// forward. The repeats up to 5 s outlast a neighbour that locks its entry against changes (locktime, 1 s) and a host that was
+// busy. With many VIPs the repeats come later, because they wait for the interface's ARP rate limit.
 var Schedule = []time.Duration{
 	0,
 	100 * time.Millisecond,

@@ -68,7 +68,7 @@ func (b *Block) Run(ctx context.Context) error {
 	return b.loop.RunOn(ctx, b.announcer.host.Changes(ctx, layer2.Links|layer2.Addresses))
 }
 
-// Name takes in the sorted addresses that routes name.
+// Name sets the addresses of the block that routes use. They must be sorted.
 func (b *Block) Name(addrs []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,7 +77,7 @@ func (b *Block) Name(addrs []netip.Addr) {
 	}
 }
 
-// Count takes in the source addresses of all connections.
+// Count records which addresses of the block have connections. sources are the source addresses of all connections.
 func (b *Block) Count(sources []netip.Addr) {
 	own := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
 	b.mu.Lock()
@@ -98,8 +98,9 @@ func (b *Block) OnLink() bool {
 	return b.onLink
 }
 
-// Probe makes quiet rivals speak. It asks for each address of a sample only once (RFC 5227, section 2.1), and always for
-// the suspect and for the first known rival's. Only one goroutine may call it.
+// Probe sends ARP or NDP probes, so that other hosts that use the block's addresses reveal themselves. It probes each address
+// of a sample only once (RFC 5227, section 2.1). It always probes suspect, and the lowest address with a known conflict. Only
+// one goroutine may call it.
 func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Addr) {
 	if !b.OnLink() {
 		return
@@ -122,7 +123,7 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 }
 
-// inUse returns the addresses to speak for.
+// inUse returns the addresses to announce and to reply for.
 func (b *Block) inUse() []netip.Addr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -191,7 +192,8 @@ func (b *Block) answer(l *layer2.BlockListener) {
 	}
 }
 
-// hear takes note of a rival, and returns the VIP's end if the query needs an answer.
+// hear records a conflict if the frame's sender uses an address of the block. It returns the VIP's address and interface if the
+// frame needs a reply, and otherwise nil.
 func (b *Block) hear(q layer2.Query) *layer2.InterfaceAddr {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,7 +17,7 @@ type responder struct {
 	interfaceAddr *layer2.InterfaceAddr // nil unless the address is claimed
 }
 
-// startAnswering answers for the end until stopAnswering. The caller holds mu.
+// startAnswering replies to ARP or NDP requests for the address until stopAnswering. The caller holds mu.
 func (a *Announcer) startAnswering(e layer2.InterfaceAddr) (err error) {
 	if len(e.MAC) != 6 {
 		return nil // no Ethernet: no neighbour asks on such a link
@@ -42,7 +42,7 @@ func (a *Announcer) stopAnswering(addrs []netip.Addr) {
 	}
 }
 
-// openResponder replaces the responder of the end's address.
+// openResponder opens a responder for the address, and closes any earlier one.
 func (a *Announcer) openResponder(e layer2.InterfaceAddr) (*responder, error) {
 	listener, err := a.host.ListenBlock(e, netip.PrefixFrom(e.Addr, e.Addr.BitLen()))
 	if err != nil {

@@ -50,7 +50,8 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 	}
 }
 
-// announceNew announces the addresses in use that are not among the sorted told. It returns all in use, sorted.
+// announceNew announces the addresses in use that are not in told, the sorted list of those announced already. It returns all
+// addresses in use, sorted.
 func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round int, told []netip.Addr) []netip.Addr {
 	all := b.inUse()
 	var failure error

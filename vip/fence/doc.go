@@ -1,4 +1,5 @@
-// Package fence makes the kernel silence a VIP on a host that does not hold it, whatever happens to the process.
+// Package fence makes the kernel drop a VIP's packets and ARP on a host that does not hold it, whatever happens to the process.
+// The fence is "open" for a VIP while its packets may pass, and "closed" otherwise.
 //
 // The fence is open for a VIP while the VIP is in two nftables sets, whose elements expire. rules.go has the
 // rules, and renew.go sends the packets that renew an element. A rule's timeout is a constant, so there is one rule for

@@ -42,7 +42,7 @@ func (f *Fence) followSpeakers(ctx context.Context) {
 	}
 }
 
-// closedEarly returns the addresses that a table has lost although their renewals last.
+// closedEarly returns the addresses that are missing from a table's timer sets although their last renewal has not expired.
 func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 	f.rulesMu.Lock() // a table that is being replaced is closed for a moment
 	defer f.rulesMu.Unlock()

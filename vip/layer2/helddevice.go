@@ -34,7 +34,7 @@ func heldDeviceName(vrf int) string {
 	return fmt.Sprintf("%s%x", tunnel.HeldPrefix, vrf)
 }
 
-// placed returns the end with the device that gets its address.
+// placed returns e with its interface replaced by the device that gets the address, which is usually HeldDevice.
 func (h *Host) placed(e InterfaceAddr) (InterfaceAddr, error) {
 	if e.PrefixRoute {
 		return e, nil // BGP speakers watch that interface
@@ -89,7 +89,8 @@ func (h *Host) keepHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
 	return link.Attrs(), nil
 }
 
-// isHeldDevice goes by the port, and by the VNI, which is the VRF's index.
+// isHeldDevice reports whether the link is the HeldDevice of a VRF, whatever its name. It compares the UDP port, and the VNI,
+// which is the VRF's index.
 func isHeldDevice(link netlink.Link, vrf int) bool {
 	device, is := link.(*netlink.Vxlan)
 	return is && device.FlowBased && device.Port == heldPort && device.VxlanId == vrf

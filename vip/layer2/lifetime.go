@@ -28,7 +28,7 @@ func (h *Host) lifetime(e InterfaceAddr) (seconds uint32) {
 	return layer2Lifetime
 }
 
-// ProlongEvery returns how often the end needs Prolong.
+// ProlongEvery returns how often Prolong must be called for the address.
 func (e InterfaceAddr) ProlongEvery() time.Duration {
 	if e.Routed {
 		return 500 * time.Millisecond

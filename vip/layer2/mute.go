@@ -32,8 +32,9 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 	return "", nil
 }
 
-// NeedsAnswer reports whether a neighbour's request for the end's address is left to this process. By default the kernel
-// answers ARP for the addresses of all devices. With strict ARP, and in IPv6, it answers only for the interface's own.
+// NeedsAnswer reports whether this process must reply to ARP or NDP requests for the address, because the kernel will not. By
+// default the kernel answers ARP for the addresses of all devices. With strict ARP, and in IPv6, it answers only for the
+// interface's own.
 func (h *Host) NeedsAnswer(e InterfaceAddr) bool {
 	if e.Addr.Is6() {
 		return !e.PrefixRoute

@@ -46,7 +46,7 @@ type onInterface struct {
 	index  int
 }
 
-// Left is a VIP on an interface of this host that no program of ours put there.
+// Left is a VIP address that other software has put on an interface of this host.
 type Left struct {
 	Addr      netip.Addr
 	Bits      int

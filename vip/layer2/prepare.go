@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Prepare keeps HeldDevice, which the VIPs need before a claim, until ctx is done.
+// Prepare creates HeldDevice and keeps it in shape until ctx is done, so that it exists before a VIP is added.
 func (h *Host) Prepare(ctx context.Context, vips []vip.VIP, log *slog.Logger) error {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return !v.Routed || v.Cloud }) {
 		<-ctx.Done()

@@ -15,8 +15,8 @@ import (
 // ProbeOptions are the options of ProbeWith.
 type ProbeOptions struct {
 	Wait time.Duration
-	// Ordinary asks from this host's own address, if it has one in the subnet. A host that is just probing for the address
-	// would take an ARP probe for a conflict (RFC 5227, section 2.1.1).
+	// Ordinary sends a normal ARP request from this host's own address, if it has one in the subnet, instead of a probe from
+	// 0.0.0.0. A host that is itself probing for the address would treat an ARP probe as a conflict (RFC 5227, section 2.1.1).
 	Ordinary bool
 	// Except are neighbours whose MACs do not count in an answer.
 	Except []netip.Addr
@@ -34,7 +34,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 	})
 }
 
-// addressBeside returns this host's IPv4 address in the subnet of the end, or 0.0.0.0.
+// addressBeside returns this host's IPv4 address in the subnet of e.Addr, or 0.0.0.0.
 func (h *Host) addressBeside(e InterfaceAddr) netip.Addr {
 	all, _ := h.Interfaces() // 0.0.0.0 works too
 	for _, i := range all {

@@ -70,7 +70,7 @@ func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 	return append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K})
 }
 
-// Close waits for an RCU grace period.
+// Close closes the socket. That blocks for an RCU grace period.
 func (s *Sample) Close() { _ = unix.Close(s.socket) }
 
 // Read returns what has arrived since the last call. It does not wait.

@@ -16,7 +16,7 @@ func toBlock(block netip.Prefix) wire.Statement {
 	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Within(block))
 }
 
-// relayBlock adds the handover's rule for the block of an end, if it has one.
+// relayBlock adds the handover relay's rule for the block of e's VIP, if it has one.
 func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e end) {
 	if block, has := vip.Blocks(f.vips)[e.Addr]; has {
 		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Always(e.Addr))

@@ -59,7 +59,8 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 	}
 }
 
-// relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment they carry the VIP, not an anchor.
+// relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment their destination is the VIP, not an
+// anchor. unlessHere adds rules that apply a statement if this host does not have the VIP.
 func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain string, then wire.Statement)) {
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.Carries(v.ip()), v.Anchor.IsValid()
 	partners := r.chain(v.name("of-partner"), wire.Hook{})

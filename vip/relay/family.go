@@ -87,14 +87,14 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	return nil
 }
 
-// end is an address of a VIP on its interface.
+// end is a VIP or its inside address, with its interface.
 type end struct {
 	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
-// ends returns the ends of the family's VIPs. It leaves out a VIP whose interface is missing or has no address, and fails
-// only if that is the VIP with the address needed.
+// ends returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing or has
+// no address, and fails only if that VIP is the one in needed.
 func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
 	here, err := f.host.Interfaces()
 	if err != nil {
@@ -185,8 +185,8 @@ const (
 	longestPostponement = 30 * time.Second
 )
 
-// postponeRemoval spares the DNS responses that an agent on this host is holding: they would be dropped with the table's
-// hooks. The caller holds f.mu.
+// postponeRemoval removes the table in the background, once no packet is in an NFQUEUE. Removing its hooks earlier would drop
+// the DNS responses that an agent on this host has queued. The caller holds f.mu.
 func (f *familyRelay) postponeRemoval() {
 	ctx, cancel := context.WithTimeout(context.Background(), longestPostponement)
 	f.removeNow = cancel

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Layout is what the rules of a RoutedRelay depend on.
+// Layout has all inputs of a RoutedRelay's rules. The "segment" is the VXLAN network between the gateways (package segment).
 type Layout struct {
 	VIPs      []Routed
 	Device    string   // of the segment

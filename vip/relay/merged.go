@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// The kernel cannot send a tunnel packet that GRO has merged, so both relays take tunnel packets through package grosplit.
-// Unmerged ones go the same way, which keeps a connection's packets in order.
+// The kernel cannot send a tunnel packet that GRO has merged. So both relays send tunnel packets on a detour through package
+// grosplit, which splits them again. Unmerged packets take the detour too, which keeps a connection's packets in order.
 
 const splitChain = "split"
 

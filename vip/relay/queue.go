@@ -31,7 +31,7 @@ type neighbourTable struct{ *layer2.Family }
 func (neighbourTable) Len() int            { return 4 }
 func (t neighbourTable) Serialize() []byte { return []byte{t.Number, 0, 0, 0} }
 
-// queueSizes returns the current size in bytes of the neighbour queue of each end's interface.
+// queueSizes returns the size in bytes of the queue for unresolved neighbours, by the interface index of each address in ends.
 func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
 	all, err := f.allQueueSizes()
 	if err != nil {

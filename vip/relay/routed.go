@@ -142,7 +142,8 @@ func (s *RoutedRelay) Leave(addr netip.Addr) error {
 	return nil
 }
 
-// Settle ends or restarts the copies of the packets that leave from a VIP's source address.
+// Settle stops copying a cloud VIP's outgoing packets to the other gateways if settled is true, and restarts it otherwise.
+// source is the address that this host SNATs to.
 func (s *RoutedRelay) Settle(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -153,7 +154,7 @@ func (s *RoutedRelay) Settle(source netip.Addr, settled bool) error {
 	return s.nft.SetElement(routedRelayTable, settledOf(source), wire.Element{Key: wire.Addr(source)}, settled)
 }
 
-// Counts are the packets of one VIP that have taken a detour.
+// Counts are the numbers of relayed packets of one VIP.
 type Counts struct {
 	Sent     uint64 // that this gateway relayed to the holder
 	Received uint64 // that other gateways relayed to this one while it had the VIP

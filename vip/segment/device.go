@@ -131,8 +131,9 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	return found
 }
 
-// othersMTU reports whether the host's other program may have chosen an MTU, because it knows a narrower underlay. It
-// takes that for true from then on, until this program's own value changes.
+// othersMTU reports whether a smaller MTU on the device may have been set by the other Sallyport process on this host (agent or
+// gateway), which may know a narrower underlay. Once it has accepted an MTU, it keeps doing so until this process's own value
+// changes.
 func (s *Segment) othersMTU(mtu int) bool {
 	if mtu == s.tolerated {
 		return true

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// MACOf returns the MAC of the host whose end is addr. Every host can thus address every other without asking.
+// MACOf returns the segment MAC of the host whose VXLAN endpoint is addr. Every host can thus address every other without ARP.
 func MACOf(addr netip.Addr) net.HardwareAddr {
 	if addr.Is4() {
 		return append(net.HardwareAddr{0x02, 0x53}, addr.AsSlice()...)
@@ -26,7 +26,7 @@ func MACOf(addr netip.Addr) net.HardwareAddr {
 // AllGateways is the multicast address of the gateways. Only gateways may send to it.
 var AllGateways = net.HardwareAddr{0x03, 0x53, 0, 0, 0, 1}
 
-// everybody is the MAC of the entries that get broadcasts.
+// everybody is the all-zero MAC of the FDB entries to which the VXLAN device floods broadcasts.
 var everybody = make(net.HardwareAddr, 6)
 
 // entry of the device's forwarding database.
@@ -35,7 +35,8 @@ type entry struct {
 	to  netip.Addr
 }
 
-// wantedEntries returns the program's entries. An agent's broadcasts only look for the holder. A gateway's tell everybody.
+// wantedEntries returns the FDB entries that this process needs. An agent's broadcasts only look for a VIP's holder, so they go
+// to the gateways. A gateway's broadcasts go to all hosts.
 func (s *Segment) wantedEntries(m Members) map[entry]bool {
 	wanted := map[entry]bool{}
 	for _, g := range m.Gateways {
@@ -52,7 +53,8 @@ func (s *Segment) wantedEntries(m Members) map[entry]bool {
 	return wanted
 }
 
-// keepEntries adds the program's entries. It keeps those that the host's other program may have added.
+// keepEntries adds the missing FDB entries, and removes those of hosts that have left. It keeps those that the other Sallyport
+// process on this host may have added.
 func (s *Segment) keepEntries(index int, m Members) error {
 	have, err := s.entries(index)
 	if err != nil {
@@ -90,7 +92,7 @@ func (e entry) on(index int) *netlink.Neigh {
 	}
 }
 
-// entries returns the device's entries, without the learnt ones.
+// entries returns the device's static FDB entries.
 func (s *Segment) entries(index int) (static []entry, err error) {
 	all, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
 	if err != nil {

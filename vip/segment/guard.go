@@ -14,14 +14,14 @@ import (
 // Refused is the drop reason for packets to the segment's port that came from no member.
 const Refused = "refused_segment"
 
-// guard is what the nftables rules depend on.
+// guard has the inputs of the nftables rules that restrict the segment's UDP port to its members.
 type guard struct {
 	Members
 	underlays []string
 	mtu       int
 }
 
-// keepGuard makes the kernel's tables equal to the guard.
+// keepGuard writes the nftables tables for g, unless the kernel has them already.
 func (s *Segment) keepGuard(g guard) error {
 	var tx wire.Transaction
 	for _, t := range s.tables() {

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to, so the device hides as the tunnel's
-// does. The gateway and the agent share the device and restart at different times. A device therefore keeps its name.
+// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to. Beside Cilium, the segment's device
+// therefore gets a name that Cilium ignores, as the tunnel's device does. The gateway and the agent share the device and
+// restart at different times, so an existing device usually keeps its name.
 
-// ChooseName sets the Interface of the routed VIPs.
+// ChooseName chooses the name of the segment's device, and sets it as the Interface of the routed VIPs.
 func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	name := vip.SegmentDevice
 	switch link, err := Find(); {
@@ -43,7 +44,8 @@ func Find() (netlink.Link, error) {
 	return netlink.LinkByName(vip.SegmentDevice)
 }
 
-// Replaced reports whether the host's other program has given the device its other name, which this one must then take.
+// Replaced reports whether the other Sallyport process on this host (agent or gateway) has recreated the device under its other
+// name, which this process must then use too.
 func Replaced(vips []vip.VIP) bool {
 	link, err := Find()
 	return err == nil && link.Attrs().Name != vip.SegmentOf(vips) && !needsSpeaker(vips)

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// NodesOf returns Members.Nodes and Members.Sources for the node that has the given name and end. It also returns the
-// end of each other node, by that node's tunnel ends of both address families.
+// NodesOf returns Members.Nodes and Members.Sources for the node with the given name and the VXLAN endpoint local. ends maps
+// each other node's endpoint addresses, of both families, to the one that it uses on the segment.
 func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, ends map[netip.Addr]netip.Addr) {
 	ends = map[netip.Addr]netip.Addr{}
 	for _, n := range snap.Nodes {

@@ -29,8 +29,8 @@ type underlays struct {
 	headerless []string // of the last find
 }
 
-// find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's end, the
-// VIPs' named uplinks, and the interfaces of the default routes and of the routes to the gateways.
+// find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's VXLAN
+// endpoint, the VIPs' named uplinks, and the interfaces of the default routes and of the routes to the gateways.
 func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu int, err error) {
 	if len(u.known) == 0 {
 		if err := u.addInterfaceOf(cfg.Local); err != nil {

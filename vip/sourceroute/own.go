@@ -38,8 +38,9 @@ func (h Host) onlyGiven(iface string) (only netip.Addr) {
 	return only
 }
 
-// NeedOwn reports whether the shared ways, which Plan has returned, cannot serve all VIPs. For VIPs on several networks
-// the answer does not depend on the routes, so that no tenant's edit changes how another tenant's packets are routed.
+// NeedOwn reports whether each VIP needs its own routing table, because the shared routes, which Plan has returned, cannot
+// serve all VIPs. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit changes
+// how another tenant's packets are routed.
 func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
 	for vip, iface := range h.Awaited {
@@ -71,9 +72,9 @@ func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 	return false
 }
 
-// MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them.
-// That happens when a connection outlives its destination, and when the VIP's interface goes down. Own tables cost each
-// packet of the host some ip rules, so a host with one way out does without them.
+// MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them. That
+// happens when a connection outlives its destination, and when the VIP's interface goes down. A table for each VIP costs every
+// packet of the host some ip rules, so a host with a single uplink does without them.
 func MayStray(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
 		if iface != "" && (h.Given[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
@@ -101,7 +102,8 @@ func (h Host) givenExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 	}
 }
 
-// leavesOutPartners reports whether the shared ways leave a partner to the host's routes, to spare the cluster's addresses.
+// leavesOutPartners reports whether the shared table leaves a partner to the host's routes, to keep clear of the cluster's
+// addresses.
 func leavesOutPartners(plan cluster.Plan) bool {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, c := range lists {
@@ -129,8 +131,9 @@ func leavesOutPartners(plan cluster.Plan) bool {
 	return false
 }
 
-// PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
-// exceptions. They also cover all other addresses, because a connection can outlive its destination.
+// PlanOwn returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the rules have
+// allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can outlive its
+// destination.
 func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
 		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.onlyGiven(e.iface), e.router)}
@@ -168,8 +171,8 @@ func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	return withoutIdleThrows(t.routes), strays
 }
 
-// withoutIdleThrows removes the ways without an interface that are no exception from a wider way. In IPv6, the fast path's lookup
-// ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
+// withoutIdleThrows removes the throw routes (those without an interface) that are not an exception from a wider route. In
+// IPv6, the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
 func withoutIdleThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {

@@ -36,8 +36,8 @@ func (h Host) onSegment(iface string, dst netip.Prefix) bool {
 	return slices.ContainsFunc(h.Segments[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
 }
 
-// Stray is a destination whose packets leave by another interface than the VIP's, because there is no way by that
-// interface. If Leaves is "", the host has no route to it.
+// Stray is a destination whose packets leave by another interface than the VIP's, because no route to it can use that
+// interface. Leaves is the interface that they use, or "" if the host has no route to it.
 type Stray struct {
 	Route     string
 	VIP       netip.Addr
@@ -48,9 +48,9 @@ type Stray struct {
 	Total     bool // the host has no route to any part of any destination of the EgressRoute
 }
 
-// Plan returns the shared ways to the routes' destinations in one address family, in the routes' precedence: if two routes
-// have the same destination, the first decides. The ways to the callers of callbacks follow. Plan returns no ways if
-// the host's own routes already use the right interfaces.
+// Plan returns the shared table's kernel routes to the EgressRoutes' destinations in one address family. If two EgressRoutes
+// have the same destination, the first by precedence decides. The routes to the callers of callbacks follow. Plan returns no
+// routes if the host's own already use the right interfaces.
 func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	t, strays := planDestinations(plan, h)
 	if !slices.ContainsFunc(t.routes, func(w Route) bool { return w.Interface != "" }) {
@@ -62,13 +62,14 @@ func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	return t.routes, strays
 }
 
-// table collects the first way to each destination.
+// table collects the first kernel route to each destination.
 type table struct {
 	routes []Route
 	by     map[netip.Prefix]string // the interface that each destination leaves by
 	except []netip.Prefix          // of the destinations
 }
 
+// lead adds a route unless its destination has one. leaves is the interface that its packets use.
 func (t *table) lead(w Route, leaves string) {
 	if _, taken := t.by[w.Dst]; !taken {
 		t.by[w.Dst] = leaves
@@ -76,7 +77,7 @@ func (t *table) lead(w Route, leaves string) {
 	}
 }
 
-// planDestinations leads the destinations and the callers of the VIPs in h.Interfaces.
+// planDestinations plans the routes to the destinations and the callers of the VIPs in h.Interfaces.
 func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	t = &table{by: map[netip.Prefix]string{}}
 	routes := plan.RoutesByVIP()
@@ -165,7 +166,7 @@ func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)
 }
 
-// To returns the interface by which the ways send to an address, or "" if the host's own routes decide.
+// To returns the interface by which the routes send to an address, or "" if the host's own routes decide.
 func To(routes []Route, dst netip.Addr) string {
 	longest, iface := -1, ""
 	for _, w := range routes {
@@ -176,7 +177,7 @@ func To(routes []Route, dst netip.Addr) string {
 	return iface
 }
 
-// Lost returns the earlier ways with an interface whose destination has no way now.
+// Lost returns the earlier routes with an interface whose destination has no route now.
 func Lost(earlier, now []Route) []Route {
 	has := make(map[netip.Prefix]bool, len(now))
 	for _, w := range now {

@@ -9,11 +9,12 @@ import (
 )
 
 // An unnumbered interface has no IPv4 address. Even a loose reverse-path filter accepts a packet there only if the route back
-// to its source uses that interface. On all other interfaces, any route will do. So the shared table leads everything but the
+// to its source uses that interface. On all other interfaces, any route will do. So the shared table routes everything but the
 // pods through the unnumbered interface. If there are several, each gets its own destinations.
 
-// ThroughUnnumbered returns such shared ways. It also returns the VIPs on the interface of their default route, whose own
-// packets must use them too: see Routes. If the host has VIPs on other networks, they need their own tables.
+// ThroughUnnumbered returns such routes for the shared table. It also returns the VIPs on the interface of that table's default
+// route, whose own packets must use the table too: see Routes. If the host has VIPs on other networks, they need their own
+// tables.
 func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
 	var order []netip.Addr // the first VIP gets the default route
 	for _, r := range plan.Routes {
