@@ -222,7 +222,7 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageLasts
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
-		case l.of[inZone].steady(time.Now()):
+		case l.of[inZone].steady(time.Now()) || l.of[fromPods].steady(time.Now()): // a partner's keepalives may still pass
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
 				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.whenPassed[counter] {
@@ -295,7 +295,7 @@ func (w *firewall) count(ctx context.Context) {
 		if !l.of[received].blocked() {
 			l.arrived = l.counts[snat.Arrived]
 		}
-		if !l.of[inZone].blocked() {
+		if !l.of[inZone].blocked() && !l.of[fromPods].blocked() {
 			l.whenPassed = l.counts
 		}
 	}

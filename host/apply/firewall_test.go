@@ -176,6 +176,7 @@ func TestIntendedDropsAreNoOutage(t *testing.T) {
 		"long ago":                {received, snat.Arrived, ".x....x" + strings.Repeat(".", 31), false},
 		"one denied connection":   {inZone, snat.RouteCounter(1), ".xxxxxx.x...x", false},
 		"all connections":         {inZone, snat.RouteCounter(1), ".xxxxxxxxxx", true},
+		"all requests":            {fromPods, snat.RouteCounter(1), ".xxxxxxxxxx", true},
 	} {
 		w := newFirewall(hostfirewall.Accepts{Table: snat.TableName}, nil, slog.New(slog.DiscardHandler))
 		l := w.losses[false]
