@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -122,10 +123,13 @@ func TestLeaksThroughAListedClusterIPAreRejected(t *testing.T) {
 	if as, err := w.connect(selected(2), listed, await.Limit); !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.EHOSTUNREACH) {
 		t.Fatalf("the Service's endpoint sees %q: %v", as, err)
 	}
-	w.must(w.toolsSay("list the addresses of the Service's endpoints"))
+	said, _ := w.Exec("n2", w.Options.Binary, "status", "--http", "127.0.0.1:9872") // doctor has no notes
+	if advice := "list the addresses of the Service's endpoints"; !strings.Contains(strings.Join(strings.Fields(said), " "), advice) {
+		t.Errorf("status does not say %q: %s", advice, said)
+	}
 	w.connectsAs(unselected(2), listed, w.NodeIP(2))
 	w.connectsAs(selected(2), unlisted, w.NodeIP(2))
-	w.connectsAs(selected(2), inCluster, w.NodeIP(2))
+	w.answers(selected(2), "http://"+netip.AddrPortFrom(inCluster, movingPort).String(), w.NodeIP(2))
 
 	route(fmt.Sprintf("{cidr: %s/32}", lab.PublicAddr))
 	w.seenEventually(selected(2), lab.PublicAddr, theVIP)
