@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	// unreadyWithin is how long a route may drop all traffic and be Ready.
-	unreadyWithin = 10 * time.Second
+	// unreadyWithin is how long a route may drop all traffic and be Ready. A firewall takes longest: 8.5 s of drops tell it
+	// from one denied connection, and the reading, the write and this oracle each add up to a second.
+	unreadyWithin = 12 * time.Second
 	// readyWithin is how long a route may carry all traffic and say that it drops it.
 	readyWithin = 25 * time.Second
 	// outageWatched is how long an outage lasts at least. It covers the moves of a VIP that tries each gateway.
