@@ -3,7 +3,9 @@ package usage
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
@@ -16,12 +18,16 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 	return subnets
 }
 
-// adviceForNodes returns advice for the note about an unresponsive partner, if the partner is in one of this host's subnets and
-// so may be a floating address of a node. A gateway's node cannot pass a VIP's packets on to a published port: a standby's
-// fence drops them, and a holder can miss the replies.
-func adviceForNodes(partner netip.Addr, subnets []netip.Prefix) string {
-	if !cidrs.Contain(subnets, partner) {
-		return ""
+// mostAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
+const mostAdvised = 4
+
+// adviceForNodes returns advice for the note about unresponsive partners. It names those that are in one of this host's
+// subnets, and so may be floating addresses of nodes. A gateway's node cannot pass a VIP's packets on to a published port: a
+// standby's fence drops them, and a holder can miss the replies.
+func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
+	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
+	for _, partner := range near[:min(len(near), mostAdvised)] {
+		advice += fmt.Sprintf("; if a node has %s, add %s to the destination's except", partner, netip.PrefixFrom(partner, partner.BitLen()))
 	}
-	return fmt.Sprintf("; if a node has that address, add %s to the destination's except", netip.PrefixFrom(partner, partner.BitLen()))
+	return advice
 }

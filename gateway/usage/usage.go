@@ -296,6 +296,10 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 		worst := slices.MaxFunc(all, func(a, b partner) int {
 			return cmp.Or(cmp.Compare(c.silent[a].tried, c.silent[b].tried), b.to.Addr.Compare(a.to.Addr), cmp.Compare(b.to.Port, a.to.Port), b.vip.Compare(a.vip))
 		})
+		var dialled []netip.Addr
+		for _, f := range all {
+			dialled = append(dialled, c.silent[f].dialled)
+		}
 		s, others := c.silent[worst], ""
 		if len(all) > 1 {
 			others = fmt.Sprintf(", nor from %d other addresses or ports", len(all)-1)
@@ -303,7 +307,7 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 		notes = append(notes, cluster.Problem{
 			Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Unanswered, Effect: cluster.Drop,
 			Message: fmt.Sprintf("no reply from %s on any of %d connections%s: the partner is down, or its firewall does not allow %s%s",
-				worst.to, s.tried, others, worst.vip, adviceForNodes(s.dialled, subnets())),
+				worst.to, s.tried, others, worst.vip, adviceForNodes(dialled, subnets())),
 		})
 	}
 	return cluster.SortProblems(notes)
