@@ -276,7 +276,7 @@ var misfits = []misfit{
 	},
 	{
 		name:  "other --replicas",
-		args:  func(*world) []string { return []string{"--replicas", "5"} },
+		args:  func(*world) []string { return []string{"--replicas", "5", "--join", "192.0.2.4,192.0.2.5"} },
 		heard: []string{"member n3", "has replicas 5, n1 has 3", "give every member the same --replicas"},
 		own:   []string{"member n3", "it abstains", "correct its configuration"},
 	},
