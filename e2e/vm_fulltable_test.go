@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/internal/sysctl"
@@ -25,8 +27,8 @@ func TestVMASoleTenantLeavesRoomInEachTable(t *testing.T) {
 	limit := func(n int) {
 		w.must(os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_max", []byte(strconv.Itoa(n)), 0))
 	}
+	w.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 1 << 14, Max: 1 << 14})) // the partner's sockets are in this process
 	limit(size)
-	w.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 1 << 16, Max: 1 << 16})) // the partner's sockets are in this process
 	defer limit(before)
 	for j := 1; j <= 3; j++ {
 		w.sh(lab.NodeName(j), "sysctl -qw net.netfilter.nf_conntrack_udp_timeout=900 net.netfilter.nf_conntrack_udp_timeout_stream=900")
@@ -50,17 +52,25 @@ func TestVMASoleTenantLeavesRoomInEachTable(t *testing.T) {
 				if err != nil {
 					break
 				}
-				abandon(c)
+				t.Cleanup(func() { c.Close() }) // an open socket also keeps its port from the next connection
 			}
 			return nil
 		})
 		return opened
 	}
-	leak(lab.NodeName(busy), lab.PublicAddr, size/2) // that node's own work
+	w.in(lab.NodeName(busy), func() (err error) { // that node's own work
+		for port := uint16(1); port <= size/2 && err == nil; port++ {
+			own := conntrack.Tuple{Protocol: syscall.IPPROTO_TCP, Src: w.NodeIP(busy), SrcPort: port, Dst: lab.PublicAddr, DstPort: 1}
+			err = conntrack.Insert(conntrack.Entry{
+				Original: own, Reply: own.Inverse(), Timeout: time.Hour, Status: conntrack.SeenReply | conntrack.Assured, TCPState: conntrack.TCPEstablished,
+			})
+		}
+		return err
+	})
 	opened := 0
 	await.True(t, "the tenant is rejected", func() bool {
-		w.sh(lab.NodeName(worker), "conntrack -F")
-		more := leak(selected(worker), partner, size/6)
+		more := leak(selected(worker), partner, size/60)
+		time.Sleep(time.Second / 2) // a burst can fill the table between two counts
 		opened += more
 		return more == 0 && opened > size/2
 	})
@@ -71,4 +81,12 @@ func TestVMASoleTenantLeavesRoomInEachTable(t *testing.T) {
 		}
 	}
 	w.says(lab.Gateway, busy, "90% full")
+	limit(4 * size)
+	w.await(func() error {
+		if has, all := count(busy), count(holder)+size/2; has < all-size/10 {
+			return fmt.Errorf("with room again, n%d has %d entries of about %d", busy, has, all)
+		}
+		return nil
+	})
+	w.content(lab.Gateway, busy)
 }

@@ -218,7 +218,7 @@ func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Du
 		return err
 	}
 	if fit := w.roomFor(len(put)); fit < len(put) {
-		return errors.Join(errNoRoom, w.Put(put[:fit]), w.Update(put[fit:]))
+		return errors.Join(ErrNoRoom, w.Put(put[:fit]), w.Update(put[fit:]))
 	}
 	return w.Put(put)
 }

@@ -6,10 +6,9 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// errNoRoom means that replicated entries were left out. A standby's table may be smaller or fuller than the holder's, and must
+// ErrNoRoom means that replicated entries were left out. A standby's table may be smaller or fuller than the holder's, and must
 // keep room for the host's own connections.
-
-var errNoRoom = errors.New("the conntrack table is 90% full, and the rest is left to this host: raise net.netfilter.nf_conntrack_max")
+var ErrNoRoom = errors.New("the conntrack table is 90% full, and the rest is left to this host: raise net.netfilter.nf_conntrack_max")
 
 // recountAfter is how many entries are written before the table's size is read again.
 const recountAfter = 256

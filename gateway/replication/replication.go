@@ -156,7 +156,12 @@ func (m *Mirror) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error {
-		reconcile.Every(ctx, readTimeoutsEvery, m.readTimeouts)
+		reconcile.Every(ctx, readTimeoutsEvery, func(ctx context.Context) {
+			m.readTimeouts(ctx)
+			for _, p := range m.replicators {
+				p.refill()
+			}
+		})
 		return nil
 	})
 	g.Go(func() error {
@@ -286,7 +291,7 @@ func (m *Mirror) Problems() []cluster.Problem {
 func (m *Mirror) Unfit() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
-		refuses := !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
+		refuses := p.refuses()
 		p.mu.Unlock()
 		if refuses && p.publisher.feed.Load() == nil {
 			problems = append(problems, cluster.Problem{Repeat: true, Harm: cluster.Conntrack.Of(p.scope.VIP)})

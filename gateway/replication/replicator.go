@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -39,6 +40,7 @@ type replicator struct {
 	have         flows.Position // this kernel's position in the holders' streams
 	exact        bool           // this kernel has nothing beyond that position
 	whole        bool           // this kernel had all flows of the last holder
+	crowded      bool           // it refused some for lack of room, and has not fetched them since
 	lacking      bool           // this kernel refused some flows
 	keptAt       time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
 	refused      uint64         // entries that this kernel did not take
@@ -249,7 +251,7 @@ const (
 func (p *replicator) follow(ctx context.Context, r role) {
 	p.mu.Lock()
 	whole := p.whole && !p.lacking
-	p.exact, p.lacking = p.exact && !p.lacking, false
+	p.exact, p.lacking, p.crowded = p.exact && !p.lacking, false, false
 	p.streamError, p.failingSince, p.whole = "the first snapshot has not arrived", time.Now(), false
 	p.mu.Unlock()
 	reconcile.Pause(ctx, followDelay)
@@ -369,10 +371,31 @@ func (p *replicator) problem() string {
 		return "another program keeps deleting its replicated conntrack entries on this host: find and stop what runs conntrack -F or -D"
 	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:
 		return "its connections are not replicated to this gateway: " + p.streamError
-	case !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow:
+	case p.refuses():
 		return fmt.Sprintf("this kernel rejected %d replicated conntrack entries, most recently: %s", p.refused, p.refusal)
 	}
 	return ""
+}
+
+// refuses reports whether the kernel has just rejected entries, or still lacks those for which it had no room. The caller
+// holds p.mu.
+func (p *replicator) refuses() bool {
+	return p.crowded && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
+}
+
+// refill fetches the entries for which the table had no room, once it is less than 80% full.
+func (p *replicator) refill() {
+	p.mu.Lock()
+	due := p.crowded
+	if due {
+		count, most, err := conntrack.Size()
+		due = err == nil && count < most*8/10
+		p.crowded = !due
+	}
+	p.mu.Unlock()
+	if due {
+		p.resync()
+	}
 }
 
 // refuse records that the kernel has rejected replicated entries.
@@ -380,7 +403,7 @@ func (p *replicator) refuse(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.refused += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
-	p.lacking = true
+	p.lacking, p.crowded = true, p.crowded || errors.Is(err, conntrack.ErrNoRoom)
 	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
 	if time.Since(p.refusedAt) > problemWindow {
 		p.log.Warn("the kernel rejects replicated conntrack entries", "error", p.refusal)
