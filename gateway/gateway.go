@@ -167,8 +167,8 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	r.pods = podstore.New(cfg.NodeName)
 	r.view.Narrow(r.pods)
 	saved, _ := r.view.Saved()
-	r.arrivals = arrivals.New(r.loop.Kick)
-	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Kick, Log: log})
+	r.arrivals = arrivals.New(r.loop.Hurry)
+	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Hurry, Log: log})
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}

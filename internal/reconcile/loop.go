@@ -29,7 +29,7 @@ type Loop struct {
 	Failure      string
 	FailureLevel slog.Level
 
-	kick chan struct{}
+	kick, hurry chan struct{}
 
 	mu         sync.Mutex
 	progressed time.Time     // when the current run began or last made progress; zero between runs
@@ -55,7 +55,7 @@ const logAgainAfter = 30 * time.Second
 // New returns a loop that is ready for Kick and Run.
 func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 	return &Loop{
-		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1),
+		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
 		Settle: 2 * time.Millisecond, Retry: 200 * time.Millisecond, Resync: 30 * time.Second,
 		Failure: "apply failed, will be retried", FailureLevel: slog.LevelError,
 	}
@@ -67,6 +67,15 @@ func (l *Loop) Kick() {
 	case l.kick <- struct{}{}:
 	default:
 	}
+}
+
+// Hurry is a Kick whose run does not wait for the pace, because a new pod or a DNS response waits for it.
+func (l *Loop) Hurry() {
+	select {
+	case l.hurry <- struct{}{}:
+	default:
+	}
+	l.Kick()
 }
 
 // KickOn asks for a run now and after each change, until the context ends. changed returns a channel that the next
@@ -105,10 +114,8 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 			l.Kick()
 			continue
 		case <-l.kick:
-			select {
-			case <-ctx.Done():
+			if !l.awaitTurn(ctx, pace) {
 				return nil
-			case <-time.After(max(l.Settle, pace.Reserve().Delay())):
 			}
 			select { // this run also serves the kicks that came meanwhile
 			case <-l.kick:
@@ -131,6 +138,30 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 		}
 		next = time.After(l.endRun(err))
 	}
+}
+
+// awaitTurn waits for Settle, and for the pace unless Hurry is called. It returns false if the context ends first.
+func (l *Loop) awaitTurn(ctx context.Context, pace *rate.Limiter) bool {
+	turn := pace.Reserve()
+	if !Pause(ctx, l.Settle) {
+		return false
+	}
+	select { // also without a wait, or this Hurry would speed up a later run
+	case <-l.hurry:
+		turn.Cancel()
+		return true
+	default:
+	}
+	if wait := turn.Delay(); wait > 0 {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-l.hurry:
+			turn.Cancel()
+		case <-time.After(wait):
+		}
+	}
+	return true
 }
 
 // beginRun records that a run starts. A change that Repair reports from now on needs another run.

@@ -236,11 +236,19 @@ func TestConstantKicksTakeLittleOfTheTimeOfAPacedLoop(t *testing.T) {
 			l.Kick()
 			time.Sleep(2 * run)
 		}
+		hurried := len(*runs)
+		for range 3 {
+			l.Hurry()
+			time.Sleep(3 * run)
+		}
+		if hurried = len(*runs) - hurried; hurried != 3 {
+			t.Errorf("%d of 3 hurried runs have begun", hurried)
+		}
 		time.Sleep(time.Second)
 		if got := (*runs)[paceBurst-1]; got != (paceBurst-1)*2*run+l.Settle {
 			t.Errorf("the last run of the burst is at %v", got)
 		}
-		if n := len(*runs); n < 66 || n > 69+paceBurst || (*runs)[n-1] < 499*2*run {
+		if n := len(*runs); n < 66 || n > 72+paceBurst || (*runs)[n-1] < 499*2*run {
 			t.Errorf("%d runs in 10 s, the last at %v; want about 70, and one after the last kick", n, (*runs)[n-1])
 		}
 	})
