@@ -32,7 +32,8 @@ var scaleFigures = []scaleFigure{
 		of: func(c *largeCluster) float64 { return 100 * c.churnCPU[lab.Gateway] }},
 	{title: "gateway: peak memory, MB", format: "%.0f", below: 250, of: func(c *largeCluster) float64 { return c.peak[lab.Gateway] }},
 	{title: "agent: CPU until ready, s", format: "%.2f", atTenTimes: mostGrowth, of: func(c *largeCluster) float64 { return c.startCPU[lab.Agent] }},
-	{title: "agent: CPU under churn, % of one", format: "%.1f", atTenTimes: mostGrowth, atSameSize: 2,
+	// An agent sees little of this churn, so its figure is mostly periodic work. The section pairs puts all churn on one node.
+	{title: "agent: CPU under churn, % of one", format: "%.1f", atTenTimes: mostGrowth,
 		of: func(c *largeCluster) float64 { return 100 * c.churnCPU[lab.Agent] }},
 	{title: "agent: peak memory, MB", format: "%.0f", below: 96, of: func(c *largeCluster) float64 { return c.peak[lab.Agent] }},
 	{title: "gateways' applies for unselected pods", format: "%.0f", below: 1, of: func(c *largeCluster) float64 { return c.needlessApplies }},
