@@ -298,12 +298,15 @@ func idleConnections(t *testing.T, s side, failovers int) {
 	}
 	w.stillWait(idle)
 
-	count := w.prompts(active)
-	for range 2 {
+	restartLongAfter := func() {
 		w.restartAgents(func(j int) {
 			w.forget(j, func(e *conntrack.Entry) bool { return e.Original.ICMPID != 0 }) // the last failover is long past
 		})
 	}
+	restartLongAfter() // the running agents began soon after a failover, and may be about to prompt for it
+	count := w.prompts(active)
+	restartLongAfter()
+	restartLongAfter()
 	if most := slices.Max(count()); most > 0 {
 		t.Errorf("restarts without a failover have prompted a connection %d times", most)
 	}
