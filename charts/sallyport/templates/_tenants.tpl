@@ -40,6 +40,9 @@
     {{- fail (printf "tenants: %q cannot be part of a role's name: use lower-case letters, digits and hyphens" $name) }}
   {{- end }}
   {{- $value := printf "tenants.%s.vips" $name }}
+  {{- /* A tenant may own addresses that are not served yet. If none is served, that is a typo. */}}
+  {{- $found := false }}
+  {{- $missing := "" }}
   {{- range $cidr := include "sallyport.tenant.cidrs" (list $value $t) | fromJsonArray }}
     {{- $bits := include "sallyport.address.bits" (list $value (dir $cidr)) }}
     {{- $length := base $cidr | atoi | add1 | int }}
@@ -51,14 +54,14 @@
     {{- if and $other (ne $other $name) }}
       {{- fail (printf "%s: %s belongs to tenant %s too: give each address one owner" $value (regexReplaceAll "/(32|128)$" $cidr "") $other) }}
     {{- end }}
-    {{- $found := false }}
     {{- range $served }}{{ if or (hasPrefix . $prefix) (hasPrefix $prefix .) }}{{ $found = true }}{{ break }}{{ end }}{{ end }}
     {{- if not $found }}
-      {{- $unserved = printf "%s: %s is not in gateway.vips: correct the address, or add it there" $value (regexReplaceAll "/(32|128)$" $cidr "") }}
+      {{- $missing = printf "%s: %s is not in gateway.vips: correct the address, or add it there" $value (regexReplaceAll "/(32|128)$" $cidr "") }}
     {{- end }}
     {{- $_ := set $owners $prefix $name }}
     {{- if ne $prefix $bits }}{{ $_ := set $wide $prefix $cidr }}{{ end }}
   {{- end }}
+  {{- if and $missing (not $found) }}{{ $unserved = $missing }}{{ end }}
   {{- range $t.routes }}
     {{- with get $named (print "route " .) }}{{ fail (printf "tenants.%s.routes: tenant %s lists one of them too: give each route one owner" $name .) }}{{ end }}
     {{- $_ := set $named (print "route " .) $name }}
