@@ -89,7 +89,7 @@ func hasManifests(dir string) bool {
 	return err == nil && len(files) > 0
 }
 
-// markUnreadable records that the directory cannot be read. All its objects stay in force.
+// markUnreadable records that the directory cannot be read. All its objects stay in effect.
 func (s *Source) markUnreadable(err error) {
 	s.root, s.refillHash = nil, 0
 	top := s.folder(s.dir)
