@@ -276,8 +276,16 @@ func idleConnections(t *testing.T, s side, failovers int) {
 	w.keeps(lab.NodeName(w.holder()), idle)
 	passNotices()
 
+	restartLongAfter := func() {
+		w.restartAgents(func(j int) {
+			w.forget(j, func(e *conntrack.Entry) bool { return e.Original.ICMPID != 0 }) // the last failover is long past
+		})
+	}
 	for i := range failovers {
 		t.Log("failover", i+1)
+		if i > 0 { // a late prompt for the last failover would use up one of the two that a connection gets
+			restartLongAfter()
+		}
 		holder := w.holder()
 		rest := others(nodes, holder)
 		young := w.openWaiting(hosts, s.partner)
@@ -298,11 +306,6 @@ func idleConnections(t *testing.T, s side, failovers int) {
 	}
 	w.stillWait(idle)
 
-	restartLongAfter := func() {
-		w.restartAgents(func(j int) {
-			w.forget(j, func(e *conntrack.Entry) bool { return e.Original.ICMPID != 0 }) // the last failover is long past
-		})
-	}
 	restartLongAfter() // the running agents began soon after a failover, and may be about to prompt for it
 	count := w.prompts(active)
 	restartLongAfter()
