@@ -1,0 +1,120 @@
+package tcx
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"sync"
+
+	"github.com/cilium/ebpf"
+)
+
+// A gateway must remove a deleted pod's connections from its BPF maps. A walk through the maps costs as much as all other
+// pods' connections, so the gateway remembers the keys that it has added for each pod.
+
+const (
+	// mostKeysPerPod limits the keys that are listed for one pod and route.
+	mostKeysPerPod = 1024
+	// mostKeys limits all lists together to about 4 MB.
+	mostKeys = 1 << 16
+)
+
+// Known describes a connection on the fast path, for the caller of End to decide on.
+type Known struct {
+	Pod, Node netip.Addr
+	Counter   int
+}
+
+// known describes the connection whose half for replies is h.
+func (h half) known() Known {
+	return Known{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
+}
+
+// End immediately removes the connections for which over returns true. A connection that is added meanwhile is harmless: the
+// slow path no longer passes its packets, so it never gets permission to bypass netfilter.
+func (p *Gateway) End(over func(Known) bool) error {
+	type pair struct{ inside, outside key }
+	var gone []pair
+	see := func(outside key, h half) {
+		if h.Open != 0 && over(h.known()) {
+			gone = append(gone, pair{h.other(outside), outside})
+		}
+	}
+	ended, keys, complete := p.added.take(over)
+	var errs []error
+	if !complete {
+		keys, errs = nil, append(errs, each(p.kernel.SallyHome, see))
+	}
+	for _, outside := range keys {
+		var h half
+		if err := p.kernel.SallyHome.Lookup(outside, &h); err == nil {
+			see(outside, h)
+		} else if !errors.Is(err, ebpf.ErrKeyNotExist) {
+			errs = append(errs, fmt.Errorf("look up a flow of the fast path: %w", err))
+		}
+	}
+	for _, g := range gone {
+		errs = append(errs, p.forget(g.inside, g.outside))
+	}
+	err := errors.Join(errs...)
+	if err != nil {
+		p.added.needWalk(ended)
+	}
+	return err
+}
+
+// addedFlows lists the keys that the gateway has added to the map of replies. A key may since have been evicted, or given to
+// another pod.
+type addedFlows struct {
+	mu    sync.Mutex
+	lists map[Known][]key // a nil list has grown too long, and only a walk finds its keys
+	size  int             // of all lists
+}
+
+func (a *addedFlows) add(to Known, outside key) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.lists == nil {
+		a.lists = map[Known][]key{}
+	}
+	if a.size == mostKeys { // old pods make room for those to come
+		for known := range a.lists {
+			a.unlist(known)
+		}
+	}
+	if list, has := a.lists[to]; has && list == nil || len(list) == mostKeysPerPod {
+		a.unlist(to)
+	} else {
+		a.lists[to] = append(list, outside)
+		a.size++
+	}
+}
+
+func (a *addedFlows) unlist(known Known) {
+	a.size -= len(a.lists[known])
+	a.lists[known] = nil
+}
+
+// take removes the lists for which over returns true. complete is false if keys may lack some of their connections.
+func (a *addedFlows) take(over func(Known) bool) (ended []Known, keys []key, complete bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	complete = true
+	for known, list := range a.lists {
+		if over(known) {
+			ended, keys, complete = append(ended, known), append(keys, list...), complete && list != nil
+			a.size -= len(list)
+			delete(a.lists, known)
+		}
+	}
+	return ended, keys, complete
+}
+
+// needWalk undoes take after a failure, so that a retry finds the connections.
+func (a *addedFlows) needWalk(ended []Known) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, known := range ended {
+		a.unlist(known)
+	}
+}
