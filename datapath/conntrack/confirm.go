@@ -23,7 +23,7 @@ const (
 func (x *Index) confirm() {
 	x.mu.Lock()
 	pods := x.unconfirmed
-	if len(pods) == 0 || time.Now().Before(x.confirmAt) {
+	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) {
 		x.mu.Unlock()
 		return
 	}
@@ -42,7 +42,7 @@ func (x *Index) confirm() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.confirmAt = time.Now().Add(confirmFactor * time.Since(began))
-	if x.listener == nil || !x.listener.drain(x.add) || x.overrun() { // the lists are incomplete for a known reason
+	if x.listener == nil || x.listener.drain(x.add) != nil || x.overrun() { // the lists are incomplete for a known reason
 		x.drop()
 		return
 	}

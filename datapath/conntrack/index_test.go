@@ -89,6 +89,7 @@ func TestASmallTableIsIndexedOnlyUnderChurn(t *testing.T) {
 	x := newIndexed(t)
 	x.finds("the other pod", bystander, true, largeTable, false)
 	x.wantedUntil, x.restUntil = time.Time{}, time.Time{}
+	x.confirm()
 	x.refresh()
 	for range oftenAsked {
 		x.finds("a quiet node", indexedPod, false, 2, true)
@@ -105,7 +106,7 @@ func TestABusyPodIsMutedAndFoundByAWalk(t *testing.T) {
 			x.open(busy, mostPerPod+1)
 			x.refresh()
 			x.open(busy, 1)
-			x.listener.drain(func(e *Entry) { t.Errorf("the kernel has sent an event about %s", e.Original) })
+			x.must(x.listener.drain(func(e *Entry) { t.Errorf("the kernel has sent an event about %s", e.Original) }))
 			x.open(similar, 1)
 			x.open(indexedPod, 1)
 			x.finds("a pod with a similar address", similar, true, 1, false)
@@ -168,6 +169,7 @@ func TestOldPodsMakeRoomInAnIndex(t *testing.T) {
 	x.finds("a new pod", indexedPod.Next(), true, 1, false)
 	x.finds("an old pod", indexedPod, true, 2, true)
 	x.restUntil = time.Time{}
+	x.confirm()
 	x.refresh()
 	x.finds("the next old pod", bystander, false, largeTable, false)
 }
@@ -180,7 +182,7 @@ func TestAWalkRemovesWhatTheIndexHasMissedUnnoticed(t *testing.T) {
 	x.finds("after a walk that found all listed", indexedPod, false, 1, false)
 
 	unheard := x.open(indexedPod, 2)
-	x.listener.drain(func(*Entry) {})
+	x.must(x.listener.drain(func(*Entry) {}))
 	x.Ours = func(e *Entry) bool { return e.Original == unheard[0].Original }
 	x.finds("while events were suppressed", indexedPod, true, 1, false)
 	x.open(indexedPod, 1)
@@ -188,6 +190,26 @@ func TestAWalkRemovesWhatTheIndexHasMissedUnnoticed(t *testing.T) {
 	x.confirm()
 	x.refresh()
 	x.finds("the successor's entry, and the one that is not ours", indexedPod, true, 2, true)
+}
+
+func TestAnIndexIsConfirmedBeforeItGoes(t *testing.T) {
+	for why, end := range map[string]func(*indexed){
+		"the suppressing rule is noticed": func(x *indexed) { x.deaf = true },
+		"it is no longer wanted":          func(x *indexed) { x.Idle, x.wantedUntil = func() bool { return true }, time.Time{} },
+		"it is built again":               func(x *indexed) { x.missed, x.restUntil = true, time.Time{} },
+	} {
+		t.Run(why, func(t *testing.T) {
+			x := newIndexed(t)
+			x.open(indexedPod, 1)
+			x.must(x.listener.drain(func(*Entry) {}))
+			x.finds("while events were suppressed", indexedPod, true, 2, false)
+			x.confirmAt = time.Now().Add(time.Hour)
+			end(x)
+			x.refresh()
+			x.confirm()
+			x.finds("what the successor would inherit", indexedPod, true, 0, true)
+		})
+	}
 }
 
 func TestAnIdleNodeHasNoIndex(t *testing.T) {

@@ -60,7 +60,7 @@ func (o *Openings) Drain(see func(*Entry)) (complete bool) {
 	complete = o.listener.drain(func(e *Entry) {
 		o.proven = true
 		see(e)
-	}) && complete
+	}) == nil && complete
 	if on, _ := sysctl.Int("net/netfilter/nf_conntrack_events"); on == 0 {
 		o.proven = false
 	}
