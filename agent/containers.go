@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
 
+// On a host without Kubernetes, an administrator writes Pod manifests by hand to select Docker or Podman containers. This file
+// checks those Pods against the host's container networks.
+
 // describeContainers reports mismatches between the container networks of a host without Kubernetes and its hand-written Pods.
 func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
@@ -32,7 +35,7 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 	return shieldedContainers(pods[i:i+1], device)
 }
 
-// shieldedContainers returns a problem if Docker's rule against direct routing drops the replies to one of the pods. That rule
+// dockerDropProblems returns a problem if Docker's rule against direct routing drops the replies to one of the pods. That rule
 // drops at prerouting, where no counter of Sallyport sees it.
 func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Problem {
 	shielded, err := nft.Shielded(device)
@@ -50,7 +53,8 @@ func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Prob
 	}}
 }
 
-// absentSubnets returns notes rather than problems, because Podman has a bridge only while a container uses it.
+// absentSubnetNotes returns a note for each Pod whose subnet is on no interface of this host. That is not a problem, because
+// Podman has a bridge only while a container uses it.
 func absentSubnets(pods []status.Pod) (notes []cluster.Problem) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Doctor implements server.Program. It also probes the path to each VIP.
+// Doctor collects this node's facts for `sallyport doctor`, and probes the path to each VIP. It implements server.Program.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := check.CollectFacts(ctx, a.conflict, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths.all(ctx, a.paths.replies.Dump)

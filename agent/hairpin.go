@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// hairpins tracks the connections from this node's pods to a VIP's callback. The node DNATs those itself, without a gateway.
+// hairpins tracks hairpin connections: those from this node's pods to a port of a VIP that a Service answers (a callback). The
+// node DNATs them itself, without a gateway.
 type hairpins struct {
 	node      string
 	podRanges []netip.Prefix
@@ -34,7 +35,7 @@ func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluste
 	return nil
 }
 
-// of returns the callbacks that this node DNATs for its own pods, in both address families.
+// allowedCallbacks returns the callbacks that this node DNATs for its own pods, in both address families.
 func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
 	for _, v6 := range []bool{false, true} {
 		if family := plan.Of(v6); len(family.Callbacks) > 0 {

@@ -23,8 +23,8 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	return a.former.Needed(plan, a.marks)
 }
 
-// followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. inherited has the VIPs' fwmark
-// slots from before the apply.
+// followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. inherited has the fwmark value
+// (slot) of each VIP from before the apply.
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
 	if !a.ctMarks.Begun() {

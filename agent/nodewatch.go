@@ -12,10 +12,11 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// nodeWatch is a source of cluster state that may watch only some of the Nodes. HeardStranger tells it that packets have come
-// from an address of no known Node.
+// nodeWatch is a source of cluster state that may watch only some of the Nodes. The rules accept tunnel packets only from known
+// Nodes, so the source must learn when it has missed a gateway's Node.
 type nodeWatch interface {
 	AlwaysWatchesAllNodes() bool
+	// HeardStranger tells the source that packets have come from an address of no known Node.
 	HeardStranger()
 }
 

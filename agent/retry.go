@@ -12,8 +12,9 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Retry makes connections retransmit sooner what was lost while a VIP moved. It ends with the agent: connections opened
-// after that have the kernel's ordinary timeouts.
+// Retry configures shorter TCP retransmission timeouts for steered connections (--syn-retry, --request-retry), so that a packet
+// lost while a VIP moved is sent again sooner. It ends with the agent: connections opened after that have the kernel's ordinary
+// timeouts.
 type Retry struct {
 	sockops.Waits
 	CGroup string // where the node's cgroup v2 is mounted

@@ -35,7 +35,7 @@ type Peers interface {
 	Problems() []cluster.Problem
 }
 
-// segmentEnd keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so
+// segmentEndpoint keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so
 // a failover needs no agent.
 type segmentEnd struct {
 	cfg     Config

@@ -15,20 +15,20 @@ import (
 
 const (
 	countStrangersEvery = 10 * time.Second
-	// lastingRounds is how many readings of the counter must show new drops before those are a problem.
+	// persistentRounds is how many readings of the counter must show new drops before those are a problem.
 	lastingRounds = 3
 	// quietRounds is how many readings in a row must show no new drop to clear the problem.
 	quietRounds = 6
 )
 
-// strangers watches a drop counter to notice that the node keeps dropping packets from unknown source addresses. The first
+// dropWatch watches a drop counter to notice that the node keeps dropping packets from unknown source addresses. The first
 // packets of a new pod are dropped too, so a change of the known addresses restarts the count.
 type strangers struct {
 	mu      sync.Mutex
-	known   []netip.Addr
-	dropped uint64
-	rounds  int // with new drops
-	quiet   int // rounds since the last drop
+	known   []netip.Addr // the addresses of the node's pods at the last reading
+	dropped uint64       // the counter at the last reading
+	rounds  int          // readings that showed new drops
+	quiet   int          // readings since the last drop
 }
 
 // count records one reading of the drop counter, with the addresses of the node's pods at that time.
@@ -64,7 +64,7 @@ func (s *strangers) problems(node string) []cluster.Problem {
 	}}
 }
 
-// strangersPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
+// unknownSourcesPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
 // --outside-gateways. That gateway cannot detect this itself. The counters are polled, because the kernel sends no event for
 // them.
 func (a *Agent) strangersPart() part {

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// tenants returns the node's pods, each with only the addresses that the node's interfaces and routes still show as its own.
-// The API server can lag behind them. It also returns the pod addresses and subnets found outside the pod CIDRs.
+// podsWithOwnedAddrs returns the node's pods, each with only the addresses that the node's interfaces and routes still show as
+// its own. The API server can lag behind them. It also returns the pod addresses and subnets found outside the pod CIDRs.
 func (a *Agent) tenants(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.Found) {
 	network := a.wiring.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
 	if a.plane.AddHomes(network) {

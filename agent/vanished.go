@@ -11,18 +11,18 @@ import (
 	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
-// vanishedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see cluster.Vanished).
-// It saves them in a file, to survive a restart. Only the goroutine that applies the view may use it.
+// deletedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see
+// cluster.DeletedRoutes). It saves them in a file, to survive a restart. Only the goroutine that applies the view may use it.
 type vanishedRoutes struct {
 	cluster.Vanished
 	file    string
 	log     *slog.Logger
-	reapply func()
+	reapply func() // requests an apply
 
 	before  cluster.Snapshot // the node's last view
-	saved   cluster.Vanished
+	saved   cluster.Vanished // the content of file
 	builder cluster.Builder
-	timer   *time.Timer
+	timer   *time.Timer // calls reapply when the next route stops blocking
 }
 
 // restore takes over from the previous agent, whose last view may have routes that were deleted since.
@@ -41,7 +41,8 @@ func (v *vanishedRoutes) restore(view cluster.Snapshot) {
 	v.saved = v.Vanished
 }
 
-// follow takes the node's next view and its plan, and returns the plan for the node's rules.
+// follow records the routes that the node's next view has lost. It returns the view's plan, with routes added that block their
+// destinations.
 func (v *vanishedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
 	v.Vanished = v.Follow(v.before, view, time.Now())
 	v.before = view

@@ -13,6 +13,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// This file finds out, for `sallyport doctor`, whether the tunnel's packets bypass the WireGuard encryption of the CNI.
+
 // cniWireGuards are the devices of Calico, flannel, Cilium, Antrea and Kilo. Any other may be an administrator's VPN.
 var cniWireGuards = []string{"wireguard.cali", "wg-v6.cali", "flannel-wg", "flannel-wg-v6", "cilium_wg0", "antrea-wg0", "kilo0"}
 

@@ -49,7 +49,7 @@ func readSource(dir, source string) ([]byte, error) {
 	if list, is := listOfThickMultus(text); is {
 		return list, err
 	}
-	c, _ := parse(text) // appendLink reports a parse error
+	c, _ := parse(text) // appendPlugin reports a parse error
 	if at := slices.IndexFunc(c.plugins, isCilium); at >= 0 && c.hasOurs() {
 		for _, original := range listsIn(dir) {
 			if original.name() == c.name() && !slices.ContainsFunc(original.plugins, isCilium) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 )
 
+// This file keeps Cilium from disabling Sallyport's CNI configuration file, and removes that file when it is not needed.
+
 // renamedSuffix is what Cilium appends to the name of our configuration to disable it, unless its cni.exclusive is false. That
 // setting exists to keep pods from starting without Cilium, and our copy of Cilium's own list still calls Cilium. So we create
 // a directory with the new name: the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).

@@ -9,6 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/atomicfile"
 )
 
+// Helpers for the files that this package writes to the CNI's directories.
+
 // modeOf returns the permissions of a file, or the owner's alone if the file has just been removed.
 func modeOf(file string) fs.FileMode {
 	info, err := os.Stat(file)

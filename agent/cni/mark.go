@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Mark is the path of the marker file. The agent writes it once the node's rules are in the kernel, and the CNI plugin waits
-// for it. It contains the boot ID, so it is valid for one boot.
+// MarkerFile is the path of the marker file. The agent writes it once the node's rules are in the kernel, and the CNI plugin
+// waits for it. It contains the boot ID, so it is valid for one boot.
 type Mark string
 
 // RunDir is the directory of the marker file. A boot usually empties it, and the boot ID in the file covers the other cases.
@@ -24,7 +24,7 @@ func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }
 
 const bootID = "kernel/random/boot_id"
 
-// Set writes the mark for this boot.
+// Set writes the marker file for this boot.
 func (m Mark) Set() error {
 	boot, err := sysctl.Read(bootID)
 	if err == nil {
@@ -39,7 +39,7 @@ func (m Mark) Set() error {
 	return nil
 }
 
-// Check returns nil if the mark is of this boot.
+// Check returns nil if the marker file was written since the last boot.
 func (m Mark) Check() error {
 	boot, err := sysctl.Read(bootID)
 	if err != nil {
@@ -52,10 +52,10 @@ func (m Mark) Check() error {
 	return err
 }
 
-// pollEvery is how often Await checks the mark.
+// pollEvery is how often Await checks the marker file.
 const pollEvery = 100 * time.Millisecond
 
-// Await waits for the mark. On a timeout it returns the error of the last check.
+// Await waits for the marker file. On a timeout it returns the error of the last check.
 func (m Mark) Await(wait time.Duration) error {
 	for end := time.Now().Add(wait); ; time.Sleep(pollEvery) {
 		if err := m.Check(); err == nil || time.Now().After(end) {
@@ -64,6 +64,7 @@ func (m Mark) Await(wait time.Duration) error {
 	}
 }
 
+// clear removes the marker file, and the agent's other files in its directory.
 func (m Mark) clear() error {
 	err := os.Remove(string(m))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// The CNI plugin can delay pods after a boot only if its binary and its configuration survive the reboot. This file checks
+// that.
+
 // inMemory reports whether a reboot is certain to empty the directory. An overlay does not count: statfs does not say
 // where its upper layer is, and that is usually a disk.
 func inMemory(dir string) bool {

@@ -18,14 +18,14 @@ import (
 // Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.
 type Reader func(*conntrack.Entry) uint32
 
-// Marks keeps the node's steer.Marked: the pods whose connections can have the agent's ct mark. A pod is added before the rules
-// can mark its connections, and removed after package sweep has deleted them. Only the goroutine that applies the view changes
-// it.
+// Marks keeps the node's steer.Marked: the pods whose connections can have the agent's ct mark. Those are the selected pods
+// (Senders), and the pods that can receive callbacks (Callees). A pod is added before the rules can mark its connections, and
+// removed after package sweep has deleted them. Only the goroutine that applies the view changes it.
 type Marks struct {
-	Layout tunnel.Marks
+	Layout tunnel.Marks // which bits of the mark are the agent's
 
 	marked atomic.Pointer[steer.Marked] // nil before the first apply
-	called bool                         // see Called
+	called bool                         // see HadCallbacks
 }
 
 // Get returns the addresses and ct mark values of the connections that the agent can have marked.
@@ -36,8 +36,9 @@ func (c *Marks) Get() steer.Marked {
 	return steer.Marked{}
 }
 
-// Of is a Reader. The result can be an unknown value, because other software may overwrite the mark of a steered
-// connection. Such a connection still has the pod's address as its source.
+// Of returns the agent's bits of the entry's ct mark, or 0 if the agent cannot have set them. The result can be a value that no
+// VIP has, because other software may overwrite the mark of a steered connection. Such a connection still has the pod's address
+// as its source.
 func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	mark := e.Mark & c.Layout.Mask
 	if mark == 0 || e.Zone != 0 {
@@ -61,7 +62,7 @@ func (c *Marks) PodOf(e *conntrack.Entry) netip.Addr {
 	return e.Original.Src
 }
 
-// Intact is like Of, and returns 0 for an unknown value too.
+// KnownMark is like Of, but also returns 0 for a value that the agent's rules do not use.
 func (c *Marks) Intact(e *conntrack.Entry) uint32 {
 	if mark := c.Of(e); slices.Contains(c.Get().Values, mark) {
 		return mark
@@ -78,7 +79,8 @@ func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan clu
 	c.marked.Store(&m)
 }
 
-// Called reports whether a route has had callbacks, so that a pod may have steered connections of which it is not the source.
+// HadCallbacks reports whether a route has had callbacks, so that a pod may have steered connections of which it is not the
+// source.
 func (c *Marks) Called() bool { return c.called }
 
 // View is a node's part of the cluster state, with its plan.
@@ -104,7 +106,7 @@ func hasCallbacks(routes []cluster.Route) bool {
 	return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
 }
 
-// Begun reports whether Inherit or Follow has been called.
+// Initialized reports whether Inherit or Follow has been called.
 func (c *Marks) Begun() bool { return c.marked.Load() != nil }
 
 // Inherit initialises the Marks from the first view, and adds the connections that the previous agent has marked. inherited has

@@ -12,7 +12,7 @@ import (
 // ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
 const ciliumLocalRule = 100
 
-// Problems returns the settings that break a part of Sallyport beside Cilium.
+// Problems reports the agent's flags that do not suit a node with Cilium, each with the value to use instead.
 func (d *Plane) Problems() (problems []cluster.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -50,9 +50,9 @@ type Plane struct {
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
 	cilium    bool
-	ovnShared bool
-	failed    error // of the programs
-	blocks    bool  // the packets that bypass netfilter are blocked
+	ovnShared bool  // OVN-Kubernetes runs in shared gateway mode
+	failed    error // why the BPF programs could not be applied
+	blocks    bool  // prohibit routes block the packets that bypass netfilter
 }
 
 // New returns a Plane. It loads no program yet.
@@ -70,9 +70,9 @@ func HasDevice(name string) bool {
 	return err == nil
 }
 
-// AddHomes adds to n the interface of each pod address (its home), as the BPF programs have seen it. Cilium has no kernel route
-// for each pod that would show it. AddHomes reports whether one of those interfaces is gone. Such an interface is still added
-// this one time, in case cluster.Tenancy has not seen it yet.
+// AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. Cilium has no kernel route for each
+// pod that would show it. AddPodLinks reports whether one of those interfaces is gone. Such an interface is still added this one
+// time, in case cluster.OwnerTracker has not seen it yet.
 func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
 	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
@@ -162,7 +162,7 @@ func (d *Plane) FailsOpen() bool {
 	return d.ovnShared
 }
 
-// followsLinks reports whether a change of the network devices needs an apply: Cilium has come or gone, or a device that was
+// linksNeedApply reports whether a change of the network devices needs an apply: Cilium has come or gone, or a device that was
 // set down may have lost the blocking routes.
 func (d *Plane) followsLinks() bool {
 	cilium := HasDevice(tunnel.CiliumHost)
@@ -202,7 +202,7 @@ func (d *Plane) consequence() string {
 	return "selected pods' traffic that bypasses netfilter is blocked"
 }
 
-// Refusal returns why the node's pods cannot be steered although the rules are in place.
+// SteeringError returns why the node's pods cannot be steered although the rules are in place.
 func (d *Plane) Refusal() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -225,7 +225,7 @@ func (d *Plane) Refusal() error {
 	return errors.New(strings.Join(causes, "; "))
 }
 
-// OfRoutes returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
+// RouteProblems returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
 func (d *Plane) OfRoutes() (problems []cluster.Problem) {
 	why := d.Refusal()
 	d.mu.Lock()
@@ -250,7 +250,7 @@ func (d *Plane) OfRoutes() (problems []cluster.Problem) {
 	return problems
 }
 
-// TroubledVIPs returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
+// VIPsWithProblems returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
 func (d *Plane) TroubledVIPs() (vips []netip.Addr) {
 	problems := d.OfRoutes()
 	d.mu.Lock()

@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
+// An alias is a DNS name that no route lists, but whose CNAME chain leads to a route's hostname. This file keeps the known
+// aliases over a restart of the agent.
+
 // restoreAliases reads the aliases (see inspector.Aliases) that the previous agent has saved. Without them, the first apply
 // would remove their nftables rules.
 func (s *Service) restoreAliases() {

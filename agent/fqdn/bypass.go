@@ -23,7 +23,7 @@ type dnsBypass struct {
 	markOf   ctmark.Reader
 
 	mu     sync.Mutex
-	inside func() func(netip.Addr) bool // see cluster.Snapshot.Inside
+	inside func() func(netip.Addr) bool // returns the test for the cluster's own addresses
 	pods   []netip.Addr                 // the pods whose DNS responses are inspected, sorted
 	sender netip.Addr                   // one of them that has opened an unsteered external connection
 	hinted bool                         // such a connection was observed since the last scan
@@ -55,6 +55,7 @@ func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
 	b.pods = pods
 }
 
+// observe requests a scan if the entry is an unsteered external connection of such a pod.
 func (b *dnsBypass) observe(e *conntrack.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -53,11 +53,11 @@ type Service struct {
 	cfg       Config
 	inspector *inspector.Inspector
 	listener  *nfqueue.Listener
-	listening *reconcile.Loop
+	listening *reconcile.Loop // restarts the listener after an error
 	bypass    dnsBypass
 
 	needed       chan struct{} // closed once a route has a hostname
-	hadLive      bool          // Into has seen a live view, not only the saved one
+	hadLive      bool          // AddToView has seen a live view, not only the saved one
 	savedAliases []string
 
 	mu       sync.Mutex
@@ -83,8 +83,8 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Into adds the addresses of the routes' hostnames to a node's view, and keeps the destinations that new hostnames are about to
-// replace. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may call it.
+// AddToView adds the addresses of the routes' hostnames to a node's view, and keeps the destinations that new hostnames are
+// about to replace. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may call it.
 func (s *Service) Into(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLive {
 		s.Await(local.Routes)
@@ -131,7 +131,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	}
 }
 
-// Learn records that a plan is now in the kernel, with the hostnames' addresses that Into has supplied for it.
+// AfterApply records that a plan is now in the kernel, with the hostnames' addresses that AddToView has supplied for it.
 func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
 	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
@@ -154,6 +154,7 @@ func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 	return g.Wait()
 }
 
+// follow copies the hostnames' addresses from a VIP's holder until the context ends.
 func (s *Service) follow(ctx context.Context, vip netip.Addr) {
 	holder := s.holderOf(vip)
 	s.Follow(ctx, vip, holder)
@@ -184,7 +185,7 @@ func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Cl
 	return s.Store.Confirm(ctx, vip, claim, s.holderOf(vip))
 }
 
-// OfRoutes returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
+// RouteProblems returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
 // destinations.
 func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
@@ -212,7 +213,7 @@ func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 	})
 }
 
-// Observe takes a conntrack entry of a selected pod.
+// Observe checks a selected pod's conntrack entry for signs that DNS traffic bypasses netfilter.
 func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
 
 // Describe adds the names and their problems to a status.

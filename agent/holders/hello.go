@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// helloHeadStart is how long Greet waits for one VIP's reply before it greets the next VIP. A reply lists all VIPs of that
+// helloHeadStart is how long SendHellos waits for one VIP's reply before it greets the next VIP. A reply lists all VIPs of that
 // holder, which then need no hello of their own.
 const helloHeadStart = 100 * time.Millisecond
 
-// Greet periodically sends the holders a hello, which lists the VIPs and blocks in this node's rules, until the context ends.
-// The holders would otherwise find that out by pings, which the node's firewall may drop. A hello also reports the faults for
-// which the node drops its pods' traffic, because no holder can see those.
+// SendHellos periodically sends the holders a hello, which lists the VIPs and blocks in this node's rules, until the context
+// ends. The holders would otherwise find that out by pings, which the node's firewall may drop. A hello also reports the faults
+// for which the node drops its pods' traffic, because no holder can see those.
 func (r *Reporter) Greet(ctx context.Context) {
 	var mu sync.Mutex
 	due := map[netip.Addr]time.Time{}
@@ -106,7 +106,7 @@ func usedVIPs(plan cluster.Plan) (vips []netip.Addr) {
 	return vips
 }
 
-// probingVIPs returns the VIPs with blocks or callbacks. Their holders need to know whether an agent's rules are ready for
+// vipsNeedingHello returns the VIPs with blocks or callbacks. Their holders need to know whether an agent's rules are ready for
 // those.
 func probingVIPs(plan cluster.Plan) (vips []netip.Addr) {
 	for _, r := range plan.Routes {

@@ -21,17 +21,17 @@ type Reporter struct {
 	Client func(vip netip.Addr) *holderapi.Client
 	// Plan returns the plan, or an empty one while the rules are not in the kernel.
 	Plan func() cluster.Plan
-	// Harm returns why an address family's rules do not work, or nil.
+	// RulesError returns why an address family's rules do not work, or nil.
 	Harm func(v6 bool) error
 	// Outages returns the node's faults that drop its pods' traffic.
 	Outages func() []cluster.Outage
 	Log     *slog.Logger
 
 	failedOver sync.Map // the VIPs whose failover ReportLost has yet to handle
-	tickets    sync.Map // by VIP
+	tickets    sync.Map // by VIP; see StoreTicket
 }
 
-// Ticketed stores the ticket that a VIP's holder has sent to this node's address. The agent presents it to prove that it owns
+// StoreTicket stores the ticket that a VIP's holder has sent to this node's address. The agent presents it to prove that it owns
 // that address. A forged ticket only makes one request fail.
 func (r *Reporter) Ticketed(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
 
@@ -78,10 +78,10 @@ func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
 	return cluster.SortedAddrs(vips)
 }
 
-// tellEvery is how often the holders hear of the routes' problems, which they forget after holderapi.Silence.
+// reportProblemsEvery is how often the holders hear of the routes' problems, which they forget after holderapi.Silence.
 const tellEvery = holderapi.Silence / 10
 
-// TellProblems periodically sends the problems of routes to the holders of the VIPs that troubled returns, until the context
+// ReportProblems periodically sends the problems of routes to the holders of the VIPs that problemVIPs returns, until the context
 // ends.
 func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
 	reconcile.Every(ctx, tellEvery, func(ctx context.Context) {

@@ -13,7 +13,7 @@ import (
 // firstRetry is the first pause before a failed request is repeated. It is short, because connections hang meanwhile.
 const firstRetry = 100 * time.Millisecond
 
-// Lacking asks the VIP's holder which of this node's connections are missing from its conntrack table, and returns their
+// MissingAtHolder asks the VIP's holder which of this node's connections are missing from its conntrack table, and returns their
 // tuples. It returns none if the holder does not answer.
 func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
 	trying, cancel := context.WithTimeout(ctx, compareWithin)

@@ -26,9 +26,9 @@ import (
 // A connection that merely closes during a comparison looks lost too. So two comparisons in a row must find it.
 
 const (
-	// compareWithin is how long an agent tries to reach a holder, which lists for one node at a time.
+	// compareTimeout is how long an agent tries to reach a holder, which lists for one node at a time.
 	compareWithin = 10 * time.Minute
-	// roundsApart is the pause between two rounds, and the longest before another try.
+	// roundInterval is the pause between two rounds, and the longest before another try.
 	roundsApart = 5 * time.Second
 )
 
@@ -111,6 +111,8 @@ func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, p
 	})
 }
 
+// round checks the holder's connections against this node's conntrack. The first round records the lost ones as suspects. The
+// second calls forget with the suspects that are still lost.
 func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderapi.Connection) error) error {
 	if c.suspects != nil {
 		listed := setOf(theirs)
@@ -132,8 +134,8 @@ func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderap
 	return nil
 }
 
-// tracked looks the connections up in this node's conntrack. lost are those that are closed or missing. open are the entries of
-// the others, if they may be prompted (conntrack.Entry.Promptable).
+// lookUpLocally looks the connections up in this node's conntrack. lost are those that are closed or missing. open are the
+// entries of the others, if their pod may be made to send an ACK (conntrack.Entry.Promptable).
 func tracked(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil

@@ -13,18 +13,19 @@ import (
 	"github.com/sallyport/sallyport/internal/atomicfile"
 )
 
-// A new holder announces a failover to the nodes by a ping (the notice), which may come while no agent runs. Conntrack
-// remembers a ping for 30 seconds by default, so the next agent can find it there. The modification time of a file tells that
-// agent whether it was down for longer.
+// After a failover, the agent makes its pods send an ACK on their connections, so that the new holder learns them. The holder
+// announces the failover by a ping (the notice), which may come while no agent runs. Conntrack remembers a ping for 30 seconds
+// by default, so the next agent can find it there. The modification time of a file tells that agent whether it was down for
+// longer.
 
 // aliveEvery is how often an agent touches that file, so that its time is recent after a crash too.
 const aliveEvery = 10 * time.Second
 
-// reapedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs would be
-// delivered to that local address and be lost.
+// staleVIPRemovedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs
+// would be delivered to that local address and be lost.
 const reapedWithin = 500 * time.Millisecond
 
-// FoundStale records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
+// FoundStaleVIP records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
 // the kernel drops a packet whose source is one of its own addresses.
 func (p *Prompter) FoundStale(inside netip.Addr) { p.stale.Store(inside, true) }
 

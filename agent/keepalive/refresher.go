@@ -15,13 +15,15 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// mostRefreshed is the maximum number of tracked connections, to limit memory and conntrack lookups. With more, each pass dumps
+// maxRefreshed is the maximum number of tracked connections, to limit memory and conntrack lookups. With more, each pass dumps
 // the table instead.
 const mostRefreshed = 32_768
 
 // TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to
-// connections that have used the fast path, or were prompted. The first sweep finds those that an earlier agent has
-// left. The leak search's sample finds those whose timeout was shortened by other repeated ACKs.
+// connections that have used the fast path, or whose pod was made to send an ACK after a failover.
+//
+// It also learns of connections from two other readers of conntrack. The first sweep (package sweep) finds those that an
+// earlier agent has left. The leak search's sample finds those whose timeout was shortened by other repeated ACKs.
 type TimeoutRefresher struct {
 	mask   uint32 // of the VIPs' marks
 	markOf ctmark.Reader
@@ -81,7 +83,7 @@ func (t *TimeoutRefresher) Run(ctx context.Context) {
 	}
 }
 
-// Pass refreshes the entries once, and returns the time until the next pass.
+// RefreshOnce refreshes the entries once, and returns the time until the next pass.
 func (t *TimeoutRefresher) Pass(last bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()

@@ -12,12 +12,12 @@ import (
 
 // Config is what the agent knows when it starts.
 type Config struct {
-	// Bare means that the node had no rules: it is new, has rebooted, or has lost them while the agent was down.
+	// StartedWithoutRules means that the node had no rules: it is new, has rebooted, or has lost them while the agent was down.
 	Bare   bool
 	Booted time.Time
 	// Saved is this node's part of the previous agent's view. It is empty if there was none.
 	Saved cluster.Snapshot
-	// Interrupted means that the previous agent has ended while Unsettled was true.
+	// Interrupted means that the previous agent has ended while MayHaveOlderConnections was true.
 	Interrupted bool
 }
 
@@ -32,7 +32,8 @@ type View struct {
 	Applied bool
 }
 
-// Detector decides which unsteered connections are leaks. It is safe for concurrent use, but only one Search may run at a time.
+// Detector decides which unsteered connections are leaks: connections of a selected pod that bypass the VIP. A Search is one
+// pass over conntrack. A Detector is safe for concurrent use, but only one Search may run at a time.
 type Detector struct {
 	cfg Config
 
@@ -46,33 +47,33 @@ type Detector struct {
 	// resolvedBy is the time by which a node that started without rules should have the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnames
-	unread     map[netip.Addr]int // see unread.go; the value is the number of the plan that changed the pod
+	unread     map[netip.Addr]int // pods whose destinations have changed since the last search, with the plan's number
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
 	wasInside    func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
 	hadNetworks  []netip.Prefix                   // View.Networks at the last search
 	searchedPlan int                              // hostnames.plans at the last search
-	known        map[uint64]verdict               // by Connection.ID
+	known        map[uint64]verdict               // earlier searches' verdicts, by Connection.ID
 	graceEnds    time.Time                        // when the next Grace ends; zero if none is running
 	reports      map[podID]*Report
-	total        uint64
+	total        uint64 // connections that were ever reported
 }
 
 type podID struct{ namespace, name, uid string }
 
-// history is what the detector remembers about one address of one pod.
+// podHistory is what the detector remembers about one address of one pod.
 type history struct {
 	pod podID
-	// had are the routes that the pod has had during a search.
+	// searchedRoutes are the routes that the pod has had during a search.
 	had []string
-	// overdue are the routes that applied to the pod before the agent knew it.
+	// routesAppliedLate are the routes that applied to the pod before the agent knew it.
 	overdue []string
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
-	searched  bool
-	// gained are the hostnames that were added to the pod's routes since the last search.
+	searched  bool // a search has covered the address
+	// newHosts are the hostnames that were added to the pod's routes since the last search.
 	gained []string
-	// earlier has, for each hostname, the connections that the pod already had when its routes gained that hostname.
+	// openBeforeHost has, for each hostname, the connections that the pod already had when its routes gained that hostname.
 	earlier map[string]connections
 }
 

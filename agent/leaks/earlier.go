@@ -12,8 +12,8 @@ import (
 // A hostname may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod queries
 // it. A connection that was open before the pod's routes gained the hostname may go to that address, and then bypasses the VIP.
 // So the first search after the gain records all of the pod's unsteered connections. If the hostname later resolves to the
-// destination of one, that connection counts as older than the route, and is ended after a Grace. A connection to another site
-// at the same address looks the same, and is reset once.
+// destination of one, that connection counts as older than the route, and is ended after the Grace period. A connection to
+// another site at the same address looks the same, and is reset once.
 
 // connections is a set of Connection.IDs.
 type connections map[uint64]bool
@@ -35,21 +35,21 @@ func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
 	return gained
 }
 
-// Read records a connection if its pod has just gained a hostname. Call it for every unsteered connection of the pods that
-// Unread returns, even if no route matches the connection yet.
+// RecordExisting records a connection if its pod has just gained a hostname. Call it for every unsteered connection of the pods
+// that PodsToScan returns, even if no route matches the connection yet.
 func (s *Search) Read(c Connection) {
 	if g, gains := s.gains[c.Pod]; gains {
 		g.had[c.ID] = true
 	}
 }
 
-// gain has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
+// addedHosts has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
 type gain struct {
 	hosts []string
 	had   connections
 }
 
-// gainsOf returns an empty gain for each of the addresses whose pod has new hostnames that no search has handled yet.
+// addedHostsOf returns an empty addedHosts for each of the addresses whose pod has new hostnames that no search has handled yet.
 func gainsOf(pods map[netip.Addr]*history, unread []netip.Addr) map[netip.Addr]gain {
 	gains := map[netip.Addr]gain{}
 	for _, addr := range unread {
@@ -60,7 +60,7 @@ func gainsOf(pods map[netip.Addr]*history, unread []netip.Addr) map[netip.Addr]g
 	return gains
 }
 
-// recordGains stores the connections that Read has collected in each pod's history, under each new hostname.
+// recordAddedHosts stores the connections that RecordExisting has collected in each pod's history, under each new hostname.
 func (s *Search) recordGains() {
 	for addr, g := range s.gains {
 		h := s.past[addr]
@@ -74,9 +74,9 @@ func (s *Search) recordGains() {
 	}
 }
 
-// Unsettled reports whether a connection that is older than a route's hostname may still be open: a Grace is running, or a
-// hostname still lacks its first addresses. If the agent restarts in that state, the next one must check the connections to all
-// addresses of the hostnames. Otherwise it would assume that they go to other sites, and spare them.
+// MayHaveOlderConnections reports whether a connection that is older than a route's hostname may still be open: a Grace is
+// running, or a hostname still lacks its first addresses. If the agent restarts in that state, the next one must check the
+// connections to all addresses of the hostnames. Otherwise it would assume that they go to other sites, and spare them.
 func (d *Detector) Unsettled(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,8 +10,9 @@ import (
 // answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
 const answersWithin = 5 * time.Second
 
-// hostnames distinguishes a hostname's initial addresses from those that it gets later. The agent delays a DNS response until
-// its addresses are steered. A connection that predates a later address therefore went to another site, as on a CDN.
+// hostnameHistory distinguishes a hostname's initial addresses from those that it gets later. The agent delays a DNS response
+// until its addresses are steered. A connection that predates a later address therefore went to another site, as on a CDN, and
+// is not a leak.
 type hostnames struct {
 	// resolvedBy is when each hostname has its initial addresses, which pods may have got before the route.
 	resolvedBy map[routeHost]time.Time

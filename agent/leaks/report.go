@@ -28,8 +28,8 @@ type Report struct {
 	connection uint64
 	advice     string
 	seen       time.Time // when a search last found the connection
-	until      time.Time
-	told       bool
+	until      time.Time // when the report expires
+	told       bool      // NewReports has returned it
 }
 
 // Problem returns the report as a problem of its pod.
@@ -37,6 +37,7 @@ func (r Report) Problem() cluster.Problem {
 	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
+// report counts a leaked connection, and creates or extends its pod's Report. ends says whether the agent ends the connection.
 func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, ends bool) {
 	if !v.counted {
 		d.total++
@@ -97,7 +98,7 @@ func (d *Detector) Reports() (all []Report, total uint64) {
 	return slices.CompactFunc(all, func(a, b Report) bool { return a.Namespace == b.Namespace && a.Name == b.Name }), d.total
 }
 
-// News returns the reports that it has not returned before.
+// NewReports returns the reports that it has not returned before.
 func (d *Detector) News() (news []Report) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A pod is "unread" from a change of its destinations until the next search, which must read all of its conntrack entries. Any
-// of its connections may now match a route. If that search missed one, a later search would take it for a new leak, and end it.
+// After a change of a pod's destinations, the next search for leaks (connections that bypass the VIP) must read all of the
+// pod's conntrack entries, because any of them may now match a route. If that search missed one, a later search would take it
+// for a new leak, and end it.
 
 // Selected returns the addresses of a plan's selected pods.
 func Selected(plan cluster.Plan) []netip.Addr {
@@ -23,7 +24,7 @@ func Selected(plan cluster.Plan) []netip.Addr {
 // Selected returns the addresses of the selected pods.
 func (s *Search) Selected() []netip.Addr { return Selected(s.began.Plan) }
 
-// Unread returns the addresses whose connections must all be read. Of other pods, the search needs only the new
+// PodsToScan returns the addresses whose connections must all be read. Of other pods, the search needs only the new
 // connections and those for which MaySuspect was true.
 func (s *Search) Unread() []netip.Addr { return s.toRead }
 
@@ -33,7 +34,8 @@ func (s *Search) MaySuspect(c Connection) bool {
 	return s.Suspects(c)
 }
 
-// withNewClaims returns the pod addresses whose routes may match connections in the plan now that they did not match before.
+// podsWithNewDestinations returns the pod addresses whose routes may match connections in the plan now that they did not match
+// before.
 func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)

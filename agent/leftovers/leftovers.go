@@ -40,7 +40,8 @@ const (
 	RelayGrace = 10 * time.Minute
 )
 
-// Remover works in the network namespace of the calling thread.
+// Remover removes a former gateway's nftables tables, routing tables and devices. It works in the network namespace of the
+// calling thread.
 type Remover struct {
 	Host   *layer2.Host
 	Fence  *fence.Fence
@@ -77,7 +78,7 @@ func (r *Remover) Check(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// found reports whether the host has a gateway's state, but neither its process nor a lease.
+// hasLeftovers reports whether the host has a gateway's state, but neither its process nor a lease.
 func (r *Remover) found() (bool, error) {
 	if exists, err := r.Fence.GatewayExists(); err != nil || exists {
 		return false, err
@@ -161,7 +162,8 @@ func (r *Remover) whileAbandoned(steps ...func() error) error {
 	return nil
 }
 
-// removeVIPs removes the addresses that the agent's reaper cannot recognise: before Linux 5.18, the VIPs without a route.
+// removeVIPs removes the addresses that the agent's layer2.Reaper cannot recognise: before Linux 5.18, the VIPs without a
+// route.
 func (r *Remover) removeVIPs() error {
 	vips, err := r.Fence.Addrs()
 	if err == nil {

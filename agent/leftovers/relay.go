@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
+// A router may still send the packets of a routed VIP to a host whose gateway has left. That gateway's relay rules pass them on
+// to the holder, so they must stay while they are in use.
+
 // relayUse records the traffic of the relay of routed VIPs at the last check.
 type relayUse struct {
 	sent map[netip.Addr]uint64 // packets, by VIP

@@ -14,6 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
+// This file reads the kernel's interfaces, routes and neighbours over rtnetlink, from which Watch finds each pod's interface.
+
 // subscribe returns one socket for all events, so that they arrive in the kernel's order.
 func subscribe() (*nl.NetlinkSocket, error) {
 	socket, err := listwatch.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_NEIGH)
@@ -48,6 +50,7 @@ func decodeRoute(m syscall.NetlinkMessage) (netlink.Route, error) {
 	return r, err
 }
 
+// readTables dumps the interfaces, the main routing table, the neighbours and the bridges' forwarding databases.
 func readTables() (*tables, error) {
 	t := newTables()
 	links, err := listwatch.Whole(netlink.LinkList)

@@ -1,6 +1,6 @@
-// Package podlinks maps each pod address to an interface of the node (the address's home), and reports at once when that
-// changes. The interface is that of the address's host route (Calico, ptp), or the bridge port of its neighbour entry (bridge,
-// flannel). The package follows both over netlink.
+// Package podlinks maps each pod address to an interface of the node, and reports at once when that changes. The interface is
+// that of the address's host route (Calico, ptp), or the bridge port of its neighbour entry (bridge, flannel). The package
+// follows both over netlink.
 package podlinks
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Watch follows the network namespace it was made in.
+// Watch tracks the interfaces of a set of pod addresses, in the network namespace that it was made in.
 type Watch struct {
 	log     *slog.Logger
 	changed func()
@@ -29,9 +29,9 @@ type Watch struct {
 	tables *tables                     // nil before the first complete reading
 	round  uint64                      // counts the calls of Follow, from 1
 	follow map[netip.Addr]uint64       // the last round that named the address
-	behind map[netip.Addr]cluster.Home // the home of each followed address that has one
-	gained map[netip.Addr]cluster.Home // the first home that an address has got since the last Follow
-	sparse []netip.Prefix              // see Follow
+	behind map[netip.Addr]cluster.Home // the interface of each followed address that has one
+	gained map[netip.Addr]cluster.Home // the first interface that an address has got since the last Follow
+	sparse []netip.Prefix              // subnets whose addresses are not probed; see Follow
 }
 
 // New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
@@ -47,7 +47,7 @@ func New(changed func(), log *slog.Logger) *Watch {
 // that is in a bridge's subnet but unknown to the bridge. It skips that in the sparse subnets, whose unused addresses would
 // fill the kernel's neighbour table.
 //
-// A home that came and went since the last call is reported this one time, and changed is called again. Otherwise the
+// An interface that came and went since the last call is reported this one time, and changed is called again. Otherwise the
 // caller could not tell a pod that is gone from one that the network has never shown.
 func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.Network {
 	w.mu.Lock()
@@ -107,7 +107,7 @@ func (w *Watch) probe(silent []netip.Addr) {
 	}
 }
 
-// homeless returns the watched addresses for which no interface is known.
+// unlocated returns the watched addresses for which no interface is known.
 func (w *Watch) homeless() (addrs []netip.Addr) {
 	for a := range w.follow {
 		if _, known := w.behind[a]; !known {
@@ -117,7 +117,7 @@ func (w *Watch) homeless() (addrs []netip.Addr) {
 	return addrs
 }
 
-// refresh brings behind up to date and reports whether it changed.
+// refresh brings w.links up to date and reports whether it changed.
 func (w *Watch) refresh() bool {
 	now := make(map[netip.Addr]cluster.Home, len(w.follow))
 	if w.tables != nil {
@@ -182,7 +182,7 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 	return socket, nil
 }
 
-// heard applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
+// applyEvent applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
 func (w *Watch) heard(m syscall.NetlinkMessage) (deleted bool) {
 	switch kind := m.Header.Type; kind {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
@@ -204,7 +204,7 @@ func (w *Watch) heard(m syscall.NetlinkMessage) (deleted bool) {
 	return deleted
 }
 
-// apply runs change under the lock. It calls w.changed if a home has changed, or if change returns true.
+// apply runs change under the lock. It calls w.changed if an address's interface has changed, or if change returns true.
 func (w *Watch) apply(change func() bool) {
 	w.mu.Lock()
 	matters := change()

@@ -11,10 +11,10 @@ import (
 
 // tables is a copy of the kernel's tables that lead from an address to an interface.
 type tables struct {
-	live       map[int]bool
+	live       map[int]bool // the indexes of all interfaces
 	bridges    map[int]bool
-	carrying   map[int]bool // bridges and bridge ports that have a carrier
-	routes     map[netip.Addr]int
+	carrying   map[int]bool            // bridges and bridge ports that have a carrier
+	routes     map[netip.Addr]int      // the interface of each host route
 	neighbours map[neighbourKey]string // hardware addresses
 	ports      map[fdbKey]int          // a bridge's forwarding database
 }
@@ -36,7 +36,7 @@ func newTables() *tables {
 	}
 }
 
-// home returns the interface that an address is behind, or false if the tables show none.
+// linkOf returns the interface that an address is behind, or false if the tables show none.
 func (t *tables) home(a netip.Addr) (cluster.Home, bool) {
 	if link, routed := t.routes[a]; routed && t.live[link] {
 		return cluster.Home{Interface: link, Routed: true}, true

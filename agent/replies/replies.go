@@ -21,18 +21,18 @@ type Watch struct {
 	mu       sync.Mutex
 	latest   map[observation][]conntrack.Tuple
 	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
-	// doubtful forces the next Check to dump: the last dump has found unanswered flows, or a flow without ports has begun
+	// mustDump forces the next Check to dump: the last dump has found unanswered flows, or a flow without ports has begun
 	// since.
 	doubtful bool
 }
 
-// observation is the key of a sample: the VIP's ct mark, and whether the connections had a reply when they were seen.
+// sampleKey is the key of a sample: the VIP's ct mark, and whether the connections had a reply when they were seen.
 type observation struct {
 	mark     uint32
 	answered bool
 }
 
-// latestKept is how many connections are kept for each observation.
+// latestKept is how many connections are kept for each sampleKey.
 const latestKept = 16
 
 // New returns a Watch that has observed nothing.
@@ -40,7 +40,7 @@ func New(markOf ctmark.Reader) *Watch {
 	return &Watch{markOf: markOf, latest: map[observation][]conntrack.Tuple{}}
 }
 
-// Observe takes a conntrack entry of a selected pod.
+// Observe adds a selected pod's conntrack entry to the sample.
 func (w *Watch) Observe(e *conntrack.Entry) {
 	seen := observation{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
 	if seen.mark == 0 {

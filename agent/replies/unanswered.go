@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Flows collects the unanswered flows.
+// Flows counts the steered flows in conntrack that have had no reply. It groups them by ct mark, which identifies the VIP.
 type Flows struct {
 	markOf ctmark.Reader
 	// Portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up

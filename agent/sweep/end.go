@@ -65,9 +65,9 @@ func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
 	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.Ended(marks).Value}
 }
 
-// restart deletes the entries of TCP connects, so that the next SYN is classified again. A handshake that completed just
-// before the deletion would leave a connection without an entry. So restart first stops the pod's packets by the ct mark,
-// and reads the entries again. It returns those that were answered meanwhile, which need a reset.
+// deleteConnects deletes the entries of unanswered TCP connection attempts, so that the next SYN is classified again. A
+// handshake that completed just before the deletion would leave a connection without an entry. So it first stops the pod's
+// packets by the ct mark, and reads the entries again. It returns those that were answered meanwhile, which need a reset.
 func restart(marks tunnel.Marks, connects []conntrack.Entry) (answered []conntrack.Entry, err error) {
 	var stopped, unanswered []conntrack.Entry
 	var tuples []conntrack.Tuple

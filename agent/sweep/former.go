@@ -17,13 +17,13 @@ type FormerVIPs struct {
 	current   map[string][]netip.Addr        // the VIPs of each route
 	had       map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
 	prunedAt  time.Time                      // when their connections were last checked
-	witnesses map[uint32]conntrack.Entry     // for each mark, the connection that had the longest timeout then
+	witnesses map[uint32]conntrack.Entry     // for each ct mark, the entry with the longest timeout then
 }
 
 // unknownRoute stands for a route from before this agent's start, of which only the VIP's mark is left.
 const unknownRoute = ""
 
-// follow takes in the routes as they are now.
+// follow records the VIPs that the plan's routes have lost, and forgets those that are in use again or whose routes are gone.
 func (f *FormerVIPs) follow(plan cluster.Plan) {
 	now := make(map[string][]netip.Addr, len(plan.Routes))
 	for _, r := range plan.Routes {

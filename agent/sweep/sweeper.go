@@ -55,7 +55,8 @@ type Config struct {
 	Dump func(Scope) error
 	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive).
 	Prompt func(context.Context, []conntrack.Entry) error
-	// Lacking returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes minutes.
+	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes
+	// minutes.
 	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
@@ -68,7 +69,7 @@ type View struct {
 	Plan             cluster.Plan
 	PolicyRoutes     []tunnel.PolicyRoute
 	IPv6             bool // whether the node has IPv6 rules, which go with the last IPv6 route
-	// Damaged means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
+	// RulesWereMissing means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
 	Damaged bool
 }
 
@@ -80,9 +81,9 @@ type Sweeper struct {
 	policyRoutes map[uint32]tunnel.PolicyRoute // of the last sweep
 	connects     []batch                       // unanswered TCP connections that are to be judged again, the oldest first
 	adopted      []batch                       // connections to prompt, or to look up at the holder, the oldest first
-	watched      watched
-	revokes      bool     // a namespace may have lost a permission since the last sweep
-	lost         sync.Map // the tuples of connections that a holder lacks
+	watched      watched                       // connections that the plan would not allow again
+	revokes      bool                          // a namespace may have lost a permission since the last sweep
+	lost         sync.Map                      // the tuples of connections that a holder lacks
 }
 
 // batch has connections that the first sweep after due must handle.
@@ -191,7 +192,7 @@ func isConnect(e *conntrack.Entry) bool {
 	return e.Original.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0
 }
 
-// endConnects judges the connects whose time is up by the current plan.
+// endStaleConnects judges the connects whose time is up by the current plan.
 func (s *Sweeper) endConnects(v View) error {
 	c := s.change
 	c.Before = cluster.Plan{} // an earlier change has concerned them
@@ -235,8 +236,9 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 // triggers, and a connection gets only a few prompts.
 const holderLag = 3 * time.Second
 
-// restore handles the due batches of s.adopted. It prompts the connections that a current route allows. For those that a prompt
-// would harm or cannot help, it asks the holder whether it still has an entry.
+// recoverConnections handles the due batches of s.toRecover. These are connections of pods whose route was deleted, so that the
+// holder may have lost their entries. It prompts those that a current route allows. For those that a prompt would harm or
+// cannot help, it asks the holder whether it still has an entry.
 func (s *Sweeper) restore() error {
 	c := &s.change
 	for ; len(s.adopted) > 0 && !time.Now().Before(s.adopted[0].due); s.adopted = s.adopted[1:] {
@@ -265,7 +267,7 @@ func (s *Sweeper) restore() error {
 	return nil
 }
 
-// settleLost judges the connections that the holders lack by the current plan.
+// handleMissingAtHolder judges the connections that the holders lack by the current plan.
 func (s *Sweeper) settleLost(v View) error {
 	var tuples []conntrack.Tuple
 	for tuple := range s.lost.Range {
@@ -289,7 +291,8 @@ func (s *Sweeper) settleLost(v View) error {
 	return nil
 }
 
-// prompt does not wait, because prompts are paced, and new pods wait for this apply.
+// prompt makes the pods send an ACK on the connections. It does not wait, because prompts are paced, and new pods wait for this
+// apply.
 func (s *Sweeper) prompt(open []conntrack.Entry) {
 	if len(open) == 0 {
 		return

@@ -15,9 +15,10 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// VIPProbe finds the former VIPs that no gateway holds any more. Their connections would otherwise hang for ever. Such a VIP
-// answers neither pings nor connections to the holders' TCP port for agents, while a current VIP answers pings. If another
-// machine has got the address, it refuses that port, while a current VIP accepts it.
+// VIPProbe finds the former VIPs that no gateway holds any more. A former VIP is one that has left its route, and that open
+// connections still use. Those would otherwise hang for ever. Such a VIP answers neither pings nor connections to the holders'
+// TCP port for agents, while a current VIP answers pings. If another machine has got the address, it refuses that port, while a
+// current VIP accepts it.
 type VIPProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
 	dial    func(ctx context.Context, addr netip.Addr) error // at the agents' port
@@ -47,7 +48,7 @@ func AnswersPings(ctx context.Context, addr netip.Addr) bool {
 	return err != nil || size > 0
 }
 
-// Mark records which VIPs to probe, and sets Gone in the policy routes of the former VIPs that no longer answer.
+// MarkGone records which VIPs to probe, and sets Gone in the policy routes of the former VIPs that no longer answer.
 func (p *VIPProbe) Mark(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

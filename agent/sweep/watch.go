@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// watchEvery is how often the holders are asked about the connections that have outlived an edit.
+	// watchEvery is how often the holders are asked about the connections that a route allowed before it was edited.
 	watchEvery = 10 * time.Second
 	// askAgainAfter lets a new holder fetch the entries that only another standby has.
 	askAgainAfter = 3 * time.Second
@@ -33,7 +33,7 @@ func (w *watched) add(tuple conntrack.Tuple) {
 	w.tuples[tuple] = true
 }
 
-// watch asks the holders about the watched connections if that is due, and forgets the connections that need it no longer.
+// pollHolders asks the holders about the watched connections if that is due, and forgets the connections that need it no longer.
 func (s *Sweeper) watch() error {
 	c, w := &s.change, &s.watched
 	if len(w.tuples) == 0 || time.Now().Before(w.due) {
@@ -63,7 +63,7 @@ func (s *Sweeper) watch() error {
 	return nil
 }
 
-// askTwice passes the connections that the holder lacks both times to settleLost.
+// askTwice passes the connections that the holder lacks both times to handleMissingAtHolder.
 func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()

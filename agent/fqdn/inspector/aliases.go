@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// mostAliases is the maximum number of aliases. Each is kept for aliasKeptFor after its last use.
+	// maxAliases is the maximum number of aliases. Each is kept for aliasKeptFor after its last use.
 	mostAliases  = 256
 	aliasKeptFor = 24 * time.Hour
-	// aliasRest is how long an alias must be unused before another may evict it. Each new alias rewrites an nftables chain.
+	// aliasEvictableAfter is how long an alias must be unused before another may evict it. Each new alias rewrites an nftables
+	// chain.
 	aliasRest = time.Hour
 )
 

@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
+// SVCB and HTTPS records (service bindings, RFC 9460) can give a client addresses too, in their ipv4hint and ipv6hint. This
+// file keeps them from leading a pod to an address that the node does not steer.
+
 // bindingSets returns the address hints of a response's SVCB or HTTPS records, one set for each family. A record without
 // hints has an empty set.
 func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSet) {

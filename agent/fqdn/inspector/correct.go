@@ -12,6 +12,10 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
+// This file rewrites a DNS response about a route's hostname, so that the pod gets only addresses that the node's rules steer.
+// The rules have only the addresses that the VIP's holder has found by its own lookup. A connection to any other address would
+// bypass the VIP.
+
 // steered returns a function that reports whether an address is safe to give to the pod: the rules of all matched hostnames
 // steer it, or block it because the route has no VIP of its family.
 func (c *inspection) steered(matches []match) func(netip.Addr) bool {
@@ -32,14 +36,14 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	}
 }
 
-// usable reports whether a matched route has a VIP of the address's family. It is always true for a pod that is not in the view
-// yet, which may have no route at all.
+// hasVIPForFamily reports whether a matched route has a VIP of the address's family. It is always true for a pod that is not in
+// the view yet, which may have no route at all.
 func (c *inspection) usable(matches []match, addr netip.Addr) bool {
 	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
 }
 
-// correct edits the set's A or AAAA records. It replaces addresses that are not steered with steered ones of the same hostname,
-// and removes those whose family has no VIP.
+// rewriteAddresses edits the set's A or AAAA records. It replaces addresses that are not steered with steered ones of the same
+// hostname, and removes those whose family has no VIP.
 func (c *inspection) correct(set *addressSet) {
 	steered, first := c.steered(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
@@ -120,8 +124,8 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 	}
 }
 
-// fill adds addresses to a truncated response that has none. The TC bit stays, so a resolver that retries by TCP ignores them.
-// musl before 1.2.4 does not retry, and would have no address at all.
+// fillTruncated adds addresses to a truncated response that has none. The TC bit stays, so a resolver that retries by TCP
+// ignores them. musl before 1.2.4 does not retry, and would have no address at all.
 func (c *inspection) fill(set *addressSet, addrs []netip.Addr) {
 	const ttl = 5
 	for _, addr := range addrs {

@@ -14,6 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
+// This file records the misconfigurations that the inspection of pods' DNS responses reveals, and reports them in the status.
+
 const (
 	// reportedFor is how long a finding is reported after it was last seen.
 	reportedFor = 5 * time.Minute
@@ -32,8 +34,10 @@ type Findings struct {
 
 type hostKey struct{ route, host string }
 
+// source is the pod that got a response, and the DNS server that sent it.
 type source struct{ pod, server netip.Addr }
 
+// finding is one misconfiguration: the DNS name, and when it was first and last seen.
 type finding struct {
 	name        string
 	from        source
@@ -43,12 +47,13 @@ type finding struct {
 
 // outcome is what became of the addresses of one response.
 type outcome struct {
-	unconfirmed netip.Addr // one that was replaced or removed; zero if all were steered
-	withheld    bool       // the pod got no address
-	record      *dnscache.Name
-	err         error
+	unconfirmed netip.Addr     // one that was replaced or removed; zero if all were steered
+	withheld    bool           // the pod got no address
+	record      *dnscache.Name // the holder's addresses for the name; may be nil
+	err         error          // why the holder did not confirm the address
 }
 
+// record stores a finding if the response had an unconfirmed address. Otherwise it clears the finding for that name and server.
 func (f *Findings) record(m match, from source, o outcome) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

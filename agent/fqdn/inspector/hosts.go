@@ -7,7 +7,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// host is an FQDN destination of a route.
+// This file finds the FQDN destinations that a pod's DNS response concerns.
+
+// fqdnDestination is a destination with a hostname, and the route that lists it.
 type host struct {
 	cluster.Destination
 	route *cluster.Route

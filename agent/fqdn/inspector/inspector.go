@@ -34,23 +34,24 @@ type Names interface {
 	Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error
 }
 
-// Inspector judges DNS responses.
+// Inspector decides whether a DNS response may reach a pod unchanged. It delays a response about a route's hostname until the
+// VIP's holder has confirmed the addresses by its own lookup, and the node steers them.
 type Inspector struct {
 	names    Names
 	view     atomic.Pointer[view]
-	held     *semaphore.Semaphore
+	held     *semaphore.Semaphore // limits the responses that wait for a holder
 	Aliases  *Aliases
 	Findings *Findings
 }
 
-// New returns an Inspector that passes all responses until Learn is called. It calls newAlias when Aliases has grown.
+// New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
 func New(all Names, newAlias func()) *Inspector {
 	in := &Inspector{names: all, held: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
 	in.view.Store(&view{})
 	return in
 }
 
-// Learn sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
+// SetRoutes sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
 func (in *Inspector) Learn(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
 	in.view.Store(newView(routes, plan, known))
 }
@@ -103,7 +104,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	return Verdict{Replacement: r.pack(), Unsafe: c.unsafe, Late: c.late && r.Rcode == dns.RcodeServerFailure}
 }
 
-// inspection is the work on one response.
+// inspection is the state of Inspect for one response.
 type inspection struct {
 	*Inspector
 	*response
@@ -183,7 +184,7 @@ func (c *inspection) match(chain []string) []match {
 	return found
 }
 
-// claimAt is what a response says about a hostname, with the VIP whose holder must confirm that by its own lookup.
+// pendingLookup is what a response says about a hostname, with the VIP whose holder must confirm that by its own lookup.
 type claimAt struct {
 	vip netip.Addr
 	dnscache.Claim
@@ -211,6 +212,7 @@ func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
 	return claims
 }
 
+// confirm asks the holders for the lookups, and waits up to holdTimeout until their results are steered.
 func (c *inspection) confirm(ctx context.Context, claims []claimAt) {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()

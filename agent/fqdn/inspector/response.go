@@ -19,10 +19,10 @@ const (
 // response is a DNS response, as far as it can be read.
 type response struct {
 	dns.Msg
-	size    int
+	size    int // of the original message, in bytes
 	changed bool
 
-	targetOf, aliasOf map[string]string // by the CNAME records
+	targetOf, aliasOf map[string]string // the CNAME records: from owner to target, and from target to owner
 }
 
 // parse returns nil for a message that is no response to a query. It skips the records that it cannot read, and stops

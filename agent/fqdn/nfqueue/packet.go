@@ -78,7 +78,7 @@ func (p packet) reset() []byte {
 	return p.with(nil)
 }
 
-// with returns the packet with another payload.
+// withPayload returns the packet with another payload.
 func (p packet) with(payload []byte) []byte {
 	raw := slices.Concat(p.raw[:p.begins], payload)
 	if p.src.Addr().Is4() {

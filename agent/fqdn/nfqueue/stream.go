@@ -13,6 +13,9 @@ import (
 	"github.com/sallyport/sallyport/agent/fqdn/inspector"
 )
 
+// This file handles DNS over TCP. It reassembles the server's messages from the queued segments, and rewrites a replaced
+// message in place, so that no sequence number shifts. It resets a connection whose messages it cannot inspect or replace.
+
 const (
 	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream
 	// buffers at most one message.
@@ -20,7 +23,7 @@ const (
 	streamIdle       = 2 * time.Minute
 	// maxPatches replaced messages of a stream are kept for retransmissions.
 	maxPatches = 32
-	// farBehind is more than a server can retransmit: the largest TCP window (RFC 7323, 2.3).
+	// maxTCPWindow is more than a server can retransmit: the largest TCP window (RFC 7323, 2.3).
 	farBehind  = 1 << 30
 	lengthSize = 2 // before each message (RFC 1035, 4.2.2)
 )
@@ -40,14 +43,14 @@ type streamKey struct {
 type stream struct {
 	// The goroutine that receives packets cuts the stream into messages.
 	used     time.Time
-	synSeq   uint32
+	synSeq   uint32          // sequence number of the SYN, to tell a new connection with the same ports
 	synced   bool            // next is known, and partial begins at a message's length
 	next     uint32          // sequence number of the first byte that has not arrived
 	partial  []byte          // of an incomplete message
 	lastDone <-chan struct{} // closed when the last segment has its verdict
 
 	// The segments then get their verdicts one after the other.
-	first   uint32 // earlier bytes were not inspected, or their replacement is forgotten
+	first   uint32 // sequence number before which bytes were not inspected, or their replacement is forgotten
 	patches []patch
 	broken  bool // an unsafe message could not be replaced
 }
@@ -139,7 +142,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 	}
 }
 
-// cut returns the messages that a segment completes.
+// splitMessages returns the messages that a segment completes.
 func (s *stream) cut(p packet) (messages []message) {
 	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):]
 	data, at := slices.Concat(s.partial, fresh), 0

@@ -43,19 +43,19 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	// UnsettledFile exists while leaks.Detector.Unsettled is true. It may be "".
+	// UnsettledFile exists while leaks.Detector.MayHaveOlderConnections is true, to tell the next agent so. It may be "".
 	UnsettledFile string
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader
-	PodOf         func(*conntrack.Entry) netip.Addr
-	Hidden        func() bool // see check.Conflicts.HidesLeaks
+	PodOf         func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
+	Hidden        func() bool                       // see check.Conflicts.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
-	Catch     *cilium.Catch // may be nil
+	Catch     *cilium.Catch // the BPF programs for Cilium; may be nil
 	Log       *slog.Logger
 }
 
-// Searcher searches one node.
+// Searcher finds a node's leaks: the connections of selected pods that bypass the VIP.
 type Searcher struct {
 	*leaks.Detector
 	marks tunnel.Marks
@@ -65,7 +65,7 @@ type Searcher struct {
 	running   sync.Mutex
 	unsettled marker
 	suspects  *suspects
-	// Damaged means that the rules may have been missing, so that the next apply must search.
+	// RulesWereMissing means that the rules may have been missing, so that the next apply must search.
 	Damaged atomic.Bool
 }
 
@@ -96,8 +96,8 @@ func (l *Searcher) drain() {
 	l.suspects.drain(sync.OnceValue(l.Begin))
 }
 
-// Search looks for leaks once, and ends those that the detector condemns. The same pass deletes the stale entries of a sweep's
-// Scope. The zero Scope deletes nothing.
+// Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack deletes the entries that
+// also.Stale reports. The zero Scope deletes nothing.
 func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()

@@ -25,7 +25,7 @@ const (
 	mostSampled = 1024
 )
 
-// suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
+// suspects keeps the suspects between searches. Only subscribe may be called while another method runs.
 type suspects struct {
 	markOf    ctmark.Reader
 	hidden    func() bool // see check.Conflicts.HidesLeaks
@@ -33,12 +33,12 @@ type suspects struct {
 	index     conntrack.Index
 	hasPods   atomic.Bool // the plan selects a pod
 
-	mu       sync.Mutex // guards openings
+	mu       sync.Mutex // guards newEntries
 	openings conntrack.Openings
 
 	known      map[uint32]conntrack.Entry // by ID, as the last search found them
 	opened     map[uint32]conntrack.Entry // by ID, since the last search
-	steered    map[conntrack.Tuple]bool   // a sample
+	steered    map[conntrack.Tuple]bool   // a sample of the steered connections; see checkMarks
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
@@ -52,7 +52,7 @@ func newSuspects(cfg Config) *suspects {
 	return s
 }
 
-// listenTo subscribes to the new entries of the plan's pods.
+// subscribe subscribes to the new entries of the plan's pods.
 func (s *suspects) listenTo(plan cluster.Plan) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +96,8 @@ func (s *suspects) checkMarks() {
 	s.incomplete = s.incomplete || err != nil
 }
 
-// read returns the search's suspects: those in the table, and those that have come and gone since the last search.
-// It deletes the stale entries of a sweep after it has seen them.
+// read returns the search's suspects: those in the table, and those that have come and gone since the last search. It also
+// deletes the entries that also.Stale reports, after it has seen them.
 func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}

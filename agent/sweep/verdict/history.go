@@ -18,11 +18,12 @@ const (
 	versionsKept = 16
 )
 
-// History finds the connections of routes that have left the view. The gateways drop their packets, but send no reset,
-// because a gateway whose view lags cannot tell a deleted route from a new one. The agent has seen the route go.
+// History remembers the EgressRoutes that this node's pods have had, to find the connections of deleted routes. The gateways
+// drop their packets, but send no reset, because a gateway whose view lags cannot tell a deleted route from a new one. The
+// agent has seen the route go.
 type History struct {
 	routes map[string]*routeHistory // of the routes that this node's pods have had
-	// had are the routes that each pod address has had. A connection outlasts its pod's selection.
+	// routesOfPod are the routes that each pod address has had. A connection outlasts its pod's selection.
 	had map[netip.Addr][]string
 	now time.Time // of the last plan
 }
@@ -31,8 +32,8 @@ type History struct {
 type routeHistory struct {
 	versions []version
 	created  time.Time // a different creation time means that this agent has missed a deletion
-	missing  bool
-	deleted  time.Time // when it last left the view, or returned; zero once that is swept
+	missing  bool      // the last plan lacks the route
+	deleted  time.Time // when it last left the view, or returned; zero after ForgetExpired
 }
 
 // admitted reports whether a version of the route has had the connection's VIP and destination.
@@ -85,7 +86,7 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 	return begun
 }
 
-// Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that a sweep must run.
+// Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that its connections must be checked.
 func (d *History) Due() bool {
 	for _, names := range d.had {
 		if slices.ContainsFunc(names, d.graceIsOver) {
@@ -104,7 +105,7 @@ func (d *History) isGone(name string) bool {
 	return d.routes[name].missing && d.graceIsOver(name)
 }
 
-// origin says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
+// routeCandidates says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
 // agent, so it may know of none.
 type origin struct {
 	deleted     bool // a route whose grace is over, also if it has returned
@@ -136,7 +137,7 @@ func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
 // ForgetPod forgets the routes of an address whose pod is gone.
 func (d *History) ForgetPod(addr netip.Addr) { delete(d.had, addr) }
 
-// Swept forgets the deletions whose grace is over.
+// ForgetExpired forgets the deletions whose grace is over.
 func (d *History) Swept() {
 	for addr, names := range d.had {
 		d.had[addr] = slices.DeleteFunc(names, d.isGone)

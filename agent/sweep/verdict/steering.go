@@ -8,6 +8,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
+// This file answers, for a conntrack entry, which route and VIP a plan would give the connection if it were opened now.
+
 // steering is what a plan does to a new connection.
 type steering struct {
 	matched bool         // by a route of the pod
@@ -26,7 +28,7 @@ func matches(d cluster.Destination, e *conntrack.Entry) bool {
 	return d.Matches(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort)
 }
 
-// version is the part of a route that decides about connections.
+// routeVersion is the part of a route that decides about connections.
 type version struct {
 	vips         []netip.Addr
 	destinations []cluster.Destination

@@ -37,18 +37,18 @@ const (
 	Ask    Verdict = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
 )
 
-// Change is the difference between the last sweep and now.
+// Change is the difference between the last check of the node's connections (a sweep) and now.
 type Change struct {
 	Before, After cluster.Plan
-	// Owners maps each pod address of the node to its pod. Former has the pods that have lost an address, and is nil in the
-	// first sweep.
+	// Owners maps each pod address of the node to its pod. FormerOwners has the pods that have lost an address, and is nil in
+	// the first sweep.
 	Owners, Former cluster.Owners
 	// PolicyRoutes are those of the current and the former VIPs, by their marks.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
 	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
-	Routes    *History
+	Routes    *History // the routes that the node's pods have had
 	// Permissions are those of After.
 	Permissions cluster.Permissions
 }
@@ -92,8 +92,8 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	return end(e) // any other flow than TCP can start again
 }
 
-// Outlives reports whether an open TCP connection or another answered flow depends on the holder's entry, because the plan
-// would not admit it at its VIP again.
+// DependsOnHolderEntry reports whether an open TCP connection or another answered flow depends on the holder's entry, because
+// the plan would not admit it at its VIP again.
 func Outlives(c *Change, e *conntrack.Entry) bool {
 	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
@@ -164,7 +164,7 @@ func (c *Change) PodGone(e *conntrack.Entry) bool {
 	return from || to
 }
 
-// Edited returns the addresses of the pods whose new connections the change may steer differently.
+// AffectedPods returns the addresses of the pods whose new connections the change may steer differently.
 func (c *Change) Edited() []netip.Addr {
 	before := make(map[string]version, len(c.Before.Routes))
 	for _, r := range c.Before.Routes {
