@@ -20,20 +20,20 @@ func (a Arrival) Valid() bool {
 		(len(a.Addrs) == 1 || len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4())
 }
 
-// Fate is the result of checking an Arrival against the pods in the view.
+// ArrivalState is the result of checking an Arrival against the pods in the view.
 type Fate int
 
-// The values of Fate.
+// The values of ArrivalState.
 const (
 	// Unconfirmed means that the view has no such pod on the node, or that another pod has one of the addresses.
 	Unconfirmed Fate = iota
-	// Believed means that the addresses are accepted for the pod until the API reports some.
+	// Accepted means that the addresses are accepted for the pod until the API reports some.
 	Believed
 	// Obsolete means that the API has reported the pod's addresses or its end.
 	Obsolete
 )
 
-// WithArrivals returns the pods with the addresses of the accepted arrivals filled in, and the Fate of each arrival. It does
+// WithArrivals returns the pods with the addresses of the accepted arrivals filled in, and the state of each arrival. It does
 // not change pods.
 //
 // A node's report is accepted only for a pod that the API shows on that node without an address, and only for addresses that no

@@ -6,10 +6,13 @@ import (
 	"slices"
 )
 
+// A block is a CIDR of further egress IPs that moves with a VIP. Each gateway and agent gets the blocks from its own --vip
+// flag. This file lets them compare their blocks, and words the Problems if they differ.
+
 // Undelivered is the reason of a problem with a router that does not send a block's packets to the gateways.
 const Undelivered Reason = "Undelivered"
 
-// Advert encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and
+// Encode encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and
 // the block's first address.
 func (b Blocks) Advert() (advert []byte) {
 	for _, vip := range b.VIPs() {
@@ -18,7 +21,8 @@ func (b Blocks) Advert() (advert []byte) {
 	return advert
 }
 
-// AdvertisedBlocks reads an Advert. It stops at the first item that is no block, which a later release may have added.
+// DecodeBlocks parses the result of Blocks.Encode. It stops at the first item that is no block, which a later release may
+// have added.
 func AdvertisedBlocks(advert []byte) Blocks {
 	blocks := Blocks{}
 	for len(advert) > 0 && len(advert) >= 2+2*int(advert[0]) {

@@ -29,6 +29,7 @@ func (m *Memo[T]) Of(compute func() T, inputs ...any) T {
 	return m.result
 }
 
+// nodeIndex is what Build derives from the nodes alone.
 type nodeIndex struct {
 	byName map[string]*Node
 	addrs  []netip.Addr // sorted

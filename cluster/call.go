@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Call explains how a view treats callbacks: inbound connections to a port of a VIP.
+// CallbackExplanation tells `sallyport trace` what happens to inbound connections (callbacks) to one port of a VIP.
 type Call struct {
 	Routes []string       `json:"routes,omitempty"` // the routes that have the VIP
 	From   []netip.Prefix `json:"from,omitempty"`   // the source CIDRs that those routes allow at the port
@@ -15,11 +15,11 @@ type Call struct {
 	Service  string           `json:"service,omitempty"`
 	Admitted []netip.Prefix   `json:"admitted,omitempty"`
 	Pods     []netip.AddrPort `json:"pods,omitempty"` // the Service's ready pods
-	// Refused lists the Problems of the other Services that ask for the port.
+	// RefusedServices lists the Problems of the other Services that ask for the port.
 	Refused []string `json:"refused,omitempty"`
 }
 
-// ExplainCall explains which Service answers at the port of the VIP, and why others do not.
+// ExplainCallback explains which Service answers at the port of the VIP, and why others do not.
 func ExplainCall(s Snapshot, to Packet) (out Call) {
 	plan, problems := Build(s, nil)
 	for i := range s.Routes {

@@ -46,7 +46,7 @@ type PlannedCallback struct {
 	VIP      netip.Addr
 	Protocol Protocol
 	Port     uint16
-	Route    uint16           // the ID of the route that allows the callers; see By
+	Route    uint16           // the ID of the route that allows the callers; see RouteAllowing
 	From     []netip.Prefix   // sorted, none inside another; ports with the same callers share its memory
 	Pods     []netip.AddrPort // sorted; none: no pod is ready
 	Service  string           // namespace/name
@@ -55,7 +55,7 @@ type PlannedCallback struct {
 	others map[netip.Prefix]uint16 // the CIDRs of From that another route of the VIP allows, with that route's ID
 }
 
-// By returns the ID of the route that allows a CIDR of From.
+// RouteAllowing returns the ID of the route that allows a CIDR of From.
 func (c PlannedCallback) By(from netip.Prefix) uint16 { return cmp.Or(c.others[from], c.Route) }
 
 // callbackAt returns the callback of a port of a VIP, or nil.
@@ -71,7 +71,7 @@ func compareCallbacks(a, b PlannedCallback) int {
 	return cmp.Or(a.VIP.Compare(b.VIP), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Port, b.Port))
 }
 
-// Answering returns the Service that the caller reaches at a port of a VIP, or "" if there is none.
+// ServiceFor returns the Service that the caller reaches at a port of a VIP, or "" if there is none.
 func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	if c := callbackAt(callbacks, protocol, at); c != nil && inRanges(c.From, caller) {
 		return c.Service
@@ -79,7 +79,7 @@ func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr
 	return ""
 }
 
-// StillAnswering is like Answering, for an established connection that the route of the given ID has admitted. Such a
+// ServiceForEstablished is like ServiceFor, for an established connection that the route of the given ID has admitted. Such a
 // connection keeps a VIP that has left the route, for as long as the route allows the caller at its present VIPs.
 func (p Plan) StillAnswering(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	i := slices.IndexFunc(p.Routes, func(r PlannedRoute) bool { return r.ID == route })
@@ -118,7 +118,7 @@ func inRanges(ranges []netip.Prefix, addr netip.Addr) bool {
 	return i > 0 && ranges[i-1].Contains(addr)
 }
 
-// Stranded reports whether a flow to a port of a VIP must move to another pod. That is so for UDP if the port has
+// HasStaleEndpoint reports whether a flow to a port of a VIP must move to another pod. That is so for UDP if the port has
 // endpoints and the flow's pod and port are not among them: a sender that keeps its source port would never move.
 func Stranded(callbacks []PlannedCallback, protocol Protocol, at, pod netip.AddrPort) bool {
 	c := callbackAt(callbacks, protocol, at)
@@ -136,14 +136,14 @@ func (c *PlannedCallback) strands(pod netip.AddrPort) bool {
 	return c.Protocol == UDP && len(c.Pods) > 0 && !answers
 }
 
-// MayStrand reports whether a change of the callbacks can leave a flow Stranded.
+// MayLeaveStaleEndpoints reports whether a change of the callbacks can make HasStaleEndpoint true for a flow.
 func MayStrand(before, now []PlannedCallback) bool {
 	pods, anyPod := StrandedPods(before, now)
 	return anyPod || len(pods) > 0
 }
 
-// StrandedPods returns the pods whose flows a change of the callbacks can leave Stranded. If a port gets its first
-// endpoints, that can be any pod.
+// StaleEndpoints returns the pods for whose flows a change of the callbacks can make HasStaleEndpoint true. If a port gets its
+// first endpoints, that can be any pod.
 func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool) {
 	for i := range now {
 		c := &now[i]
@@ -163,15 +163,15 @@ func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool
 	return pods, false
 }
 
-// SameConsent reports whether two plans' callbacks allow the same connections: they have the same ports, callers and Services.
-// It ignores which pods are ready.
+// AllowSameConnections reports whether two plans' callbacks allow the same connections: they have the same ports, callers and
+// Services. It ignores which pods are ready.
 func SameConsent(before, now []PlannedCallback) bool {
 	return slices.EqualFunc(before, now, func(a, b PlannedCallback) bool {
 		return a.VIP == b.VIP && a.Protocol == b.Protocol && a.Port == b.Port && a.Service == b.Service && slices.Equal(a.From, b.From)
 	})
 }
 
-// Called yields the pods that receive the VIP's callbacks, each with the VXLAN endpoint of its node.
+// CallbackPods yields the pods that receive the VIP's callbacks, each with the VXLAN endpoint of its node.
 func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	var called []netip.Addr
 	for _, c := range p.Callbacks {
@@ -190,13 +190,13 @@ func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	}
 }
 
-// SparePorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each. These are
-// the tunnel's UDP port, and the TCP port at which nodes ask for the addresses of hostnames.
+// ReserveGatewayPorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each.
+// These are the tunnel's UDP port, and the TCP port at which nodes ask for the addresses of hostnames.
 func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
 	return append(p.SparePort(UDP, tunnel, "the tunnel's port"), p.SparePort(TCP, names, "used by --names-port")...)
 }
 
-// SparePort removes the callbacks on one port of the VIPs, and returns a Problem for each that says whose the port is.
+// ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each that says whose the port is.
 func (p *Plan) SparePort(protocol Protocol, port uint16, whose string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {

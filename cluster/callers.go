@@ -6,6 +6,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// This file turns the planned callbacks (inbound connections to a VIP) into input for nftables: a lookup of the allowed source
+// CIDRs, and the DNAT to the Services' pods.
+
 // listID identifies a list of callers (the source CIDRs of a callback) by its backing array. Ports that share a list are so
 // found without comparing its elements.
 type listID struct {
@@ -39,8 +42,8 @@ func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []
 	return lists, index
 }
 
-// Callers returns a classifier that matches an inbound packet if its source may connect to that VIP and port. value gives the
-// number that a match yields.
+// CallerClassifier returns a classifier that matches an inbound packet if its source may connect to that VIP and port. value
+// gives the number that a match yields.
 func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
 	out := netfilter.Classifier{Name: name, Inbound: true}
 	lists, index := CallerLists(callbacks)
@@ -57,7 +60,7 @@ func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallbac
 	return out
 }
 
-// Spread returns the DNAT load balancing of the callbacks: the pods behind each VIP and port.
+// CallbackDNAT returns the DNAT load balancing of the callbacks: the pods behind each VIP and port.
 func Spread(name string, callbacks []PlannedCallback) netfilter.Spread {
 	out := netfilter.Spread{Name: name}
 	for _, c := range callbacks {

@@ -19,7 +19,7 @@ func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilt
 	return c
 }
 
-// classified returns a classifier that lacks its classes, and the routes of each class.
+// groupPodsByRoutes returns a classifier that lacks its classes, and the routes of each class.
 func classified(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
 	c = netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
 	classOf, shared := map[string]int{}, map[sliceID]int{}
@@ -48,7 +48,8 @@ func keyOfRoutes(routes []int) string {
 	return string(key)
 }
 
-// rankedTarget is a target with the index of its route in the plan, and its position among that route's destinations.
+// rankedTarget is a destination in the form for nftables (a target), with the index of its route in the plan, and its position
+// among that route's destinations.
 type rankedTarget struct {
 	netfilter.Target
 	route, position int
@@ -77,8 +78,8 @@ type sliceID struct {
 	size  int
 }
 
-// The tiers rank targets that overlap. A listed destination wins over an implied one (see implied.go), and both win over those
-// of a route with PlannedRoute.Blocks.
+// The tiers rank targets that overlap. A listed destination wins over one that 0.0.0.0/0 or ::/0 implies for the other address
+// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.Blocks).
 const (
 	_ = iota // listed destinations
 	impliedTier

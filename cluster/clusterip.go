@@ -15,9 +15,9 @@ import (
 // Listed before DNAT, and Outside after DNAT.
 type ClusterIPs struct {
 	// Listed matches a pod's packets, on any port, to those single-address destinations of its routes that may be ClusterIPs.
-	// Matches yield 1. It is empty if no destination can be a ClusterIP.
+	// The value of a match is always 1. Listed is empty if no destination can be a ClusterIP.
 	Listed netfilter.Classifier
-	// Outside matches all addresses outside the cluster. Matches yield 1.
+	// Outside matches all addresses outside the cluster. Its Value is 1, because only the fact of a match counts.
 	Outside netfilter.Target
 }
 
@@ -32,8 +32,8 @@ func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.ServiceRanges, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// NewClusterIPs builds the matches from the node's view s. plan and h must be of the address family that v6 selects. It returns
-// the zero value if no route with pods has a destination that may be a ClusterIP.
+// NewClusterIPs builds the matches from the node's view s. plan and podRanges must be of the address family that v6 selects. It
+// returns the zero value if no route with pods has a destination that may be a ClusterIP.
 func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) ClusterIPs {
 	listed := Plan{Routes: make([]PlannedRoute, len(plan.Routes))}
 	for i, r := range plan.Routes {

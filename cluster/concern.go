@@ -6,25 +6,25 @@ import (
 	"sort"
 )
 
-// Concern decides which pods a gateway must keep in its view, so that it need not keep all. The selected pods, callbacks,
+// PodFilter decides which pods a gateway must keep in its view, so that it need not keep all. The selected pods, callbacks,
 // Problems and Notes are the same as with all pods if the view has these:
 //   - the pods that Needs reports,
-//   - the pods at Snapshot.NamedAddrs,
+//   - the pods at Snapshot.ReferencedAddrs,
 //   - one pod for each Fact,
 //   - the pods that share an address with any of them.
 //
-// A Concern is not safe for concurrent use.
+// A PodFilter is not safe for concurrent use.
 type Concern struct {
 	node       string
-	callbacks  bool
+	callbacks  bool // a route has callbacks
 	namespaces []Namespace
 	sel        *selection
-	foreign    []string // see reportForeignLabels
+	foreign    []string // keys in podSelectors that are not pod labels; see reportForeignLabels
 
-	own          reserved
+	own          reserved // the cluster's own CIDRs
 	destinations []Destination
 	edges        []netip.Addr // sorted bounds of the destinations; all addresses between two bounds match alike
-	covered      map[int]bool // by the index of the next edge: whether any destination does
+	covered      map[int]bool // by the index of the next bound: whether any destination has those addresses
 }
 
 // Fact is a property of the cluster that one example pod is enough to show, such as "pods are dual-stack".
@@ -38,16 +38,17 @@ type factKind int
 const (
 	anyPod factKind = iota
 	dualStackPod
-	foreignLabel  // n is an index into Concern.foreign
+	foreignLabel  // n is an index into PodFilter.nonPodLabels
 	addressedPod  // n is the length of the address; the check of rp_filter needs a pod's
 	localPod      // n is the length of the address; the pods' MTU is read from such a pod
-	inDestination // n is an index into Concern.edges
+	inDestination // a destination contains the pod's address; n is an index into PodFilter.bounds
 )
 
 // Named reports whether a Problem message names the example pod. The example must then be the pod with the lowest address.
 func (f Fact) Named() bool { return f.kind == inDestination }
 
-// NewConcern returns the Concern of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and InternalRanges.
+// NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and
+// InternalRanges.
 func NewConcern(s Snapshot, node string) *Concern {
 	var ignored problems // Build reports these
 	routes := byPrecedence(s.Routes, &ignored)
@@ -117,7 +118,7 @@ func (c *Concern) Facts(p *Pod, found func(Fact, netip.Addr)) {
 	}
 }
 
-// edgeAfter returns the index of the first edge above the address, and whether a destination has the address.
+// boundAfter returns the index of the first bound above the address, and whether a destination has the address.
 func (c *Concern) edgeAfter(addr netip.Addr) (edge int, covered bool) {
 	edge = sort.Search(len(c.edges), func(i int) bool { return addr.Less(c.edges[i]) })
 	covered, known := c.covered[edge]
@@ -128,7 +129,7 @@ func (c *Concern) edgeAfter(addr netip.Addr) (edge int, covered bool) {
 	return edge, covered
 }
 
-// NamedAddrs returns the endpoints of the Services and the addresses of the hostnames. Build asks whether pods have them.
+// ReferencedAddrs returns the endpoints of the Services and the addresses of the hostnames. Build asks whether pods have them.
 func (s Snapshot) NamedAddrs() (all []netip.Addr) {
 	for _, service := range s.Services {
 		for _, port := range service.Ports {

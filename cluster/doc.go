@@ -18,8 +18,8 @@
 // # Reuse of pod IPs
 //
 // The CNI can give a deleted pod's address to a new pod before the API server reports either change. The new pod must not
-// inherit the old one's routes. So an address belongs to a pod only while the pod's interface exists (see Tenancy). After the
-// interface has disappeared, the address belongs to no pod until one of these happens:
+// inherit the old one's routes. So an address belongs to a pod only while the pod's interface exists (see OwnerTracker). After
+// the interface has disappeared, the address belongs to no pod until one of these happens:
 //
 //   - The API server shows another pod with that address.
 //   - The same pod is back on that interface.

@@ -3,7 +3,7 @@ package cluster
 // Effect is what a Problem does to selected traffic, against the author's intention. The verdict of `status` follows
 // from it.
 //
-// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before an agent or gateway reports it.
+// The code that finds a problem sets Bypass or Drop. FillEffects fills in NoEffect before an agent or gateway reports it.
 type Effect string
 
 // Effects of Problems.
@@ -25,7 +25,7 @@ func (e Effect) Weight() int {
 	}
 }
 
-// StateEffects gives NoEffect to the problems that have no Effect.
+// FillEffects gives NoEffect to the problems that have no Effect.
 func StateEffects(problems []Problem) {
 	for i := range problems {
 		if problems[i].Effect == "" {

@@ -2,7 +2,7 @@ package cluster
 
 import "net/netip"
 
-// Ends returns a function that finds a node's VXLAN endpoint like End, but uses an index of the nodes.
+// TunnelAddrIndex returns a function that finds a node's VXLAN endpoint like Snapshot.TunnelAddr, but uses an index of the nodes.
 func (s Snapshot) Ends() func(node string, given netip.Addr, v6 bool) netip.Addr {
 	nodes := s.Nodes // the function must not keep the pods in memory
 	byName := make(map[string]int, len(nodes))

@@ -6,6 +6,8 @@ import (
 	"slices"
 )
 
+// This file checks that the Nodes and zones that a gateway's flags name exist.
+
 // UnknownVoters returns a problem for each name in --vote-only that no Node has. After a typo, the gateway that was
 // meant holds VIPs like any other.
 func UnknownVoters(gateway string, voteOnly []string, nodes []Node) []Problem {

@@ -8,11 +8,14 @@ import (
 	"strings"
 )
 
+// Gateways compare their faults to decide which of them should hold a VIP. This file defines the kinds of fault, and which VIPs
+// a Problem harms.
+
 // Faults is a set of the kinds of Problem that harm a VIP's traffic on a gateway. A gateway that has one is impaired.
 // Gateways send the set to each other, so a bit keeps its meaning in all releases.
 type Faults uint32
 
-// The kinds of fault.
+// The kinds of fault. Each is named after the part of the host or the network that is at fault.
 const (
 	// Mover means that the helper program that moves cloud VIPs fails, which delays a takeover. It does not harm a holder that
 	// already has the address.
@@ -41,14 +44,14 @@ const (
 	StaleView
 )
 
-// Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
+// HolderOnlyFaults are the faults that only a holder can test. A standby reports them for a while, even after their repair.
 const Remembered = Firewall | SwitchPort | BlockDelivery
 
-// subjects are the upper 16 bits. They distinguish faults of the same kind: see About.
+// subjectBits are the upper 16 bits. They distinguish faults of the same kind: see WithSubject.
 const subjects Faults = 0xffff << 16
 
-// About sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Two faults of one kind then look the same
-// in only one case of sixty, so a fault that all gateways have rarely hides another.
+// WithSubject sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Two faults of one kind then look the
+// same in only one case of sixty, so a fault that all gateways have rarely hides another.
 func (f Faults) About(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
@@ -88,17 +91,17 @@ type Harm struct {
 	Fault Faults
 	// To contains the VIPs. The zero value stands for all VIPs of both address families.
 	To netip.Prefix
-	// Total means that none of the VIPs' traffic passes. The faults in Stopping imply it.
+	// Total means that none of the VIPs' traffic passes. The faults in StoppingFaults imply it.
 	Total bool
 }
 
-// Totally returns the harm with Total set.
+// AsTotal returns the harm with Total set.
 func (h Harm) Totally() Harm {
 	h.Total = true
 	return h
 }
 
-// Hits reports whether the harm concerns the VIP.
+// Affects reports whether the harm concerns the VIP.
 func (h Harm) Hits(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
 
 // Of returns the harm to one VIP.

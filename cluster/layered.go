@@ -8,13 +8,14 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A class is the list of destinations that pods with the same routes share. If each tenant has a route of its own beside some
-// routes that all use, each tenant's class has a copy of all the common destinations. To avoid that, a pod gets two classes:
-// one for its common routes, and one for the rest. The kernel looks in the second class if the first has no match. The result
-// is unchanged if the first class also has each target of the second that would win over its own.
+// This file shrinks the nftables lookup from a pod and a destination to a route. A class is the list of destinations that pods
+// with the same routes share. If each tenant has a route of its own beside some routes that all use, each tenant's class has a
+// copy of all the common destinations. To avoid that, a pod gets two classes: one for its common routes, and one for the rest.
+// The kernel looks in the second class if the first has no match. The result is unchanged if the first class also has each
+// destination (target) of the second that would win over its own.
 
-// commonFrom is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a single
-// lookup.
+// minClassesToShare is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a
+// single lookup.
 const commonFrom = 16
 
 // LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
@@ -70,7 +71,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 	return c
 }
 
-// layer has the targets of a set of common routes.
+// commonClass has the targets of a set of common routes.
 type layer struct {
 	class  int
 	sorted []rankedTarget           // by address, and then the widest first
@@ -94,14 +95,14 @@ func newLayer(targets []rankedTarget, class int) *layer {
 	return l
 }
 
-// overlap says how a layer's targets relate to a class's own targets: those of its routes that are not common.
+// overlap says how a commonClass's targets relate to a class's own targets: those of its routes that are not common.
 type overlap struct {
-	// inside are the layer's targets whose CIDR lies in, or equals, that of an own target.
+	// inside are the common targets whose CIDR lies in, or equals, that of an own target.
 	inside []rankedTarget
-	// mayLead means that the layer may be looked up first, because no own target wins over one of the layer's.
+	// mayGoFirst means that the common class may be looked up first, because no own target wins over a common one.
 	mayLead bool
-	// mayFollow means that the layer may be looked up second, because none of its wider targets wins over an own target, or
-	// over one of inside.
+	// mayGoSecond means that the common class may be looked up second, because none of its wider targets wins over an own target,
+	// or over one of inside.
 	mayFollow bool
 }
 

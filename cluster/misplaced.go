@@ -25,7 +25,7 @@ func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool)
 	return found
 }
 
-// ServiceDestinations returns Problems for the destinations that lie within a Service range. Packets are classified
+// DestinationsInServiceCIDR returns Problems for the destinations that lie within a Service range. Packets are classified
 // after the Service's destination NAT, so such a destination matches nothing. A range wider than the Service range is
 // fine.
 func ServiceDestinations(s Snapshot) []Problem {

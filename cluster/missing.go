@@ -2,12 +2,15 @@ package cluster
 
 import "slices"
 
+// This file lets a source fall back on objects of an older Snapshot when its files are unreadable or invalid, so that a bad
+// edit does not look like a deletion.
+
 // Empty reports whether the source has no objects at all. No real cluster looks like that, but an unmounted directory does.
 func (s Snapshot) Empty() bool {
 	return len(s.Routes) == 0 && len(s.Pods) == 0 && len(s.Namespaces) == 0 && len(s.Nodes) == 0
 }
 
-// Doubtful reports whether the source could not read everything. A missing object may then be in a file that was not
+// Incomplete reports whether the source could not read everything. A missing object may then be in a file that was not
 // read.
 func (s Snapshot) Doubtful() bool {
 	return slices.ContainsFunc(s.Problems, func(p Problem) bool {
@@ -15,7 +18,7 @@ func (s Snapshot) Doubtful() bool {
 	})
 }
 
-// Refused returns the older view's versions of the objects that s reports as invalid.
+// LastValidVersions returns the older view's versions of the objects that s reports as invalid.
 func (s Snapshot) Refused(older Snapshot) Snapshot {
 	refused := map[Object]bool{}
 	for _, p := range s.Problems {

@@ -14,8 +14,8 @@ type MissingAddrs struct {
 	Evicted map[string][]netip.Addr
 }
 
-// Guard returns a copy of the plan from which to build the node's rules. It sets Awaits on the fail-closed routes with an
-// awaited hostname, and adds routes that reject connections to evicted addresses.
+// WithBlockingRoutes returns a copy of the plan from which to build the node's rules. It sets PlannedRoute.Awaits on the
+// fail-closed routes with an awaited hostname, and adds routes that reject connections to evicted addresses.
 func (m MissingAddrs) Guard(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
 		return plan

@@ -31,7 +31,7 @@ func CutWildcard(host string) (domain string, depth Depth) {
 	return host, NoWildcard
 }
 
-// HostTakes reports whether a destination's hostname, which may have a wildcard, matches the DNS name.
+// HostMatches reports whether a destination's hostname, which may have a wildcard, matches the DNS name.
 func HostTakes(host, name string) bool {
 	domain, depth := CutWildcard(host)
 	if depth == NoWildcard {

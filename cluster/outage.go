@@ -1,11 +1,13 @@
 package cluster
 
-// Stopping are the faults that always stop all of a VIP's traffic. Under any other fault, some traffic may still flow.
+// StoppingFaults are the faults that always stop all of a VIP's traffic. Under any other fault, some traffic may still flow.
 const Stopping = Forwarding | NodeAddress
 
-// Outage records that a route's traffic through some VIPs cannot pass at all. The route is then not Ready.
+// Outage records that a route's traffic through some VIPs cannot pass at all. The route then loses the Ready condition in its
+// status.
 type Outage struct {
-	// Harm has the VIPs, and this gateway's fault. Without a fault, the cause is elsewhere, and no other holder would help.
+	// Harm has the affected VIPs, and this gateway's fault. Without a fault, the cause is elsewhere, and no other holder would
+	// help.
 	Harm
 	Route string // "": every route of those VIPs
 	// Cause becomes the message of a condition, so it must have no figure that keeps changing.

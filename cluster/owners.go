@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Owners maps each address to the pods that own it. An address's permissions end with its owner: the next pod with
-// the address inherits nothing.
+// Owners maps each pod IP address to the pods that own it. An address's permissions end with its owner: the next pod with the
+// address inherits nothing.
 type Owners map[netip.Addr]Owner
 
 // Owner is the pod, or the pods, that an address belongs to. The zero Owner is nobody.
@@ -106,7 +106,7 @@ func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	return ended
 }
 
-// Keep adds the former owners of those addresses for which s has none yet. A nil s stays nil.
+// AddMissing adds the former owners of those addresses for which s has none yet. A nil s stays nil.
 func (s Owners) Keep(former Owners) {
 	for addr, owner := range former {
 		if _, known := s[addr]; s != nil && !known {
@@ -141,7 +141,7 @@ func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 	return owner != Owner{} && owner != s[addr]
 }
 
-// Over returns the addresses for which Ended is true. It returns none if before is nil.
+// EndedAddrs returns the addresses for which Ended is true. It returns none if before is nil.
 func (s Owners) Over(before Owners) []netip.Addr {
 	var over []netip.Addr
 	for addr, owner := range before {

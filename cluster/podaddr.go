@@ -7,6 +7,8 @@ import (
 	"strings"
 )
 
+// This file is the step of Build that decides which pod each IP address belongs to, and so which routes apply to the address.
+
 // podAddr is one address of one pod. Several pods may report the same address.
 type podAddr struct {
 	addr     netip.Addr
@@ -177,7 +179,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 	}
 }
 
-// liveRivals filters the pods that report the same address. It drops duplicates and, if any pod is live, the terminating ones.
+// liveClaimants filters the pods that report the same address. It drops duplicates and, if any pod is live, the terminating ones.
 func liveRivals(rivals []podAddr) []podAddr {
 	rivals = slices.CompactFunc(slices.Clone(rivals), func(a, b podAddr) bool { return comparePods(a.pod, b.pod) == 0 })
 	live := func(c podAddr) bool { return !c.pod.Terminating }

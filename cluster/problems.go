@@ -7,6 +7,7 @@ import (
 	"strings"
 )
 
+// problems collects the Problems that the checks of this package find.
 type problems []Problem
 
 func (ps *problems) add(object Object, field string, reason Reason, format string, args ...any) {

@@ -12,7 +12,7 @@ type reserved []reservedRange
 
 type reservedRange struct {
 	netip.Prefix
-	what string
+	what string // what the CIDR is, for messages
 }
 
 const internalCIDR = "a cluster-internal CIDR"
@@ -117,7 +117,7 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	return kept
 }
 
-// exhausted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range.
+// fullyExcepted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range.
 // It stops at the first gap. A set of addresses, as in go4.org/netipx, would cost destinations times nodes.
 func exhausted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
 	for next := whole.Addr(); whole.Contains(next); {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Resolving returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
+// DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
 // hostname. It leaves out the cluster's DNS pods and the pods at the given servers' addresses. The VIP's holder resolves names
 // through these pods, so their own lookups must not wait for the holder.
 func Resolving(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
@@ -33,7 +33,7 @@ func isClusterDNS(p *Pod) bool {
 	return openShift || slices.Contains([]string{"kube-dns", "coredns", "node-local-dns"}, p.Labels["k8s-app"])
 }
 
-// Inside returns a test for the addresses that no route matches: those of nodes, pods and Services, and link-local ones.
+// IsInternalFunc returns a test for the addresses that no route matches: those of nodes, pods and Services, and link-local ones.
 func (s Snapshot) Inside() func(netip.Addr) bool {
 	own := reservedRanges(nodesOf(s.Nodes, new(problems)), nil, nil, slices.Concat(s.InternalRanges(), s.ServiceRanges))
 	return func(addr netip.Addr) bool {

@@ -13,10 +13,11 @@ type Routeless struct {
 	Pods []netip.Addr // sorted
 	// Ranges are the node's pod CIDRs while such a pod has no address yet. Any unknown sender there may be that pod.
 	Ranges []netip.Prefix
-	// Outside matches the addresses outside the cluster. Matches yield 1. It is set only if Any is true.
+	// Outside matches the addresses outside the cluster. Its Value is 1, because only the fact of a match counts. It is set
+	// only if Any is true.
 	Outside netfilter.Target
-	// InPool are the parts of the pod pool that may contain partners. The only sign that a packet there goes to a partner, and
-	// not to another node's pod, is that the node masquerades it.
+	// InPool are the parts of the CNI's pod address pool (Snapshot.PodPool) that may contain partners. The only sign that a
+	// packet there goes to a partner, and not to another node's pod, is that the node masquerades it.
 	InPool []netfilter.Target
 	// APIServers stay reachable wherever they are.
 	APIServers []netip.AddrPort
@@ -25,8 +26,8 @@ type Routeless struct {
 // Any reports whether there is traffic to drop.
 func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
-// NewRouteless finds the routeless pods in one node's view. found are Build's Problems for that view, and h must be of the
-// address family that v6 selects.
+// NewRouteless finds the routeless pods in one node's view. found are Build's Problems for that view, and podRanges must be of
+// the address family that v6 selects.
 func NewRouteless(s Snapshot, found []Problem, v6 bool, h UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
@@ -47,7 +48,7 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h UnknownPodRanges) Rout
 	return out
 }
 
-// bound sets Outside and InPool, the addresses that the pods must not reach.
+// setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) bound(s Snapshot, v6 bool, h UnknownPodRanges) {
 	r.Outside, r.InPool = outside(s, v6, h), nil
 	pools := s.PodPool
@@ -84,7 +85,7 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	return routeless
 }
 
-// outside returns a target for all addresses of the family except the cluster's own. Matches yield 1.
+// outside returns a target for all addresses of the family except the cluster's own. Its Value is 1.
 func outside(s Snapshot, v6 bool, h UnknownPodRanges) netfilter.Target {
 	t := netfilter.Target{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Value: 1}
 	if v6 {

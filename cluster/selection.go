@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// selection finds the routes of pods. Pods share a class if they have the same namespace, the same annotation and the
-// same values of the labels that routes select by. Each class is evaluated once.
+// selection finds the routes of pods. A pod has a route if the route's namespaceSelector admits its namespace, and either an
+// annotation names the route or its podSelector matches. Pods share a class if they have the same namespace, the same
+// annotation and the same values of the labels that routes select by. Each class is evaluated once.
 type selection struct {
 	routes []*Route
 	byName map[string]int
@@ -21,7 +22,7 @@ type selection struct {
 	choosing   map[label][]int  // routes by the first of their podSelector's labels
 	choosesAny []int            // routes whose podSelector requires no label's value
 	keys       []string         // every label key that a podSelector looks at
-	choices    map[string]int32 // values of those keys → index into chosen
+	choices    map[string]int32 // values of those keys → index into matchedRoutes
 	chosen     [][]int          // routes whose podSelector matches, ascending
 
 	namespaces      map[string]*namespace
@@ -30,9 +31,9 @@ type selection struct {
 	classes         map[classKey]*class
 	sets            map[string]*routeSet
 
-	unknown map[string][]mention // by the name of a missing route
+	unknown map[string][]mention // the annotations that name a missing route, by that name
 
-	values []byte // scratch
+	values []byte // scratch buffer of podMatch
 }
 
 type namespace struct {
@@ -62,7 +63,7 @@ type class struct {
 	wrong []wrongName // only of the pod's own annotation
 }
 
-// wrongName is a route's name in an annotation that cannot be used, and why.
+// unusableRoute is a route's name in an annotation that cannot be used, and why.
 type wrongName struct {
 	name   string
 	reason Reason
@@ -229,7 +230,7 @@ func (s *selection) report(object Object, namespace string, w wrongName) {
 	}
 }
 
-// choice returns the index into chosen of the routes whose podSelector matches the labels. The result is cached by the
+// podMatch returns the index into matchedRoutes of the routes whose podSelector matches the labels. The result is cached by the
 // values of the labels that any podSelector looks at.
 func (s *selection) choice(labels map[string]string) int32 {
 	s.values = s.values[:0]

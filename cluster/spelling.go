@@ -8,6 +8,9 @@ import (
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
+// Pods and Namespaces name their routes in the annotation sallyport.dev/egress-routes. This file detects typos in its key and
+// in the routes' names, and suggests the correct spelling.
+
 // UnknownAnnotation is the reason of a Problem about a misspelt key of the annotation that names routes.
 const UnknownAnnotation Reason = "UnknownAnnotation"
 

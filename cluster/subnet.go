@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// On a host without Kubernetes, a hand-written Pod can list a subnet in place of an address. It then stands for all Docker or
+// Podman containers in that subnet. This file has the helpers and the checks for such Pods.
+
 // subnetOf returns the Pod's subnet that has the address, or the zero Prefix.
 func (p *Pod) subnetOf(addr netip.Addr) netip.Prefix {
 	for _, subnet := range p.Subnets {
@@ -16,7 +19,7 @@ func (p *Pod) subnetOf(addr netip.Addr) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// written returns an address of the Pod as its manifest has it. A Problem with this text appears once for a subnet.
+// addrAsWritten returns an address of the Pod as its manifest has it. A Problem with this text appears once for a subnet.
 func (p *Pod) written(addr netip.Addr) string {
 	if subnet := p.subnetOf(addr); subnet.IsValid() {
 		return subnet.String()
@@ -36,7 +39,7 @@ func sharedAddrs(a, b podAddr) string {
 	}
 }
 
-// standsForAddresses reports whether the Pod object represents any container with its addresses, rather than one sandbox. Such
+// isHandWritten reports whether the Pod object represents any container with its addresses, rather than one sandbox. Such
 // a Pod was written by hand, so no API server will report a new pod at the address.
 func (p *Pod) standsForAddresses() bool { return p.UID == "" || len(p.Subnets) > 0 }
 
@@ -81,7 +84,7 @@ func (s Snapshot) noteSharedPodCIDRs(found *problems) {
 	}
 }
 
-// noteStraySubnets adds a note for each subnet outside its Node's pod CIDRs, as after copying another host's Pod.
+// noteSubnetsOutsidePodCIDRs adds a note for each subnet outside its Node's pod CIDRs, as after copying another host's Pod.
 func (s Snapshot) noteStraySubnets(found *problems) {
 	for i := range s.Pods {
 		p := &s.Pods[i]

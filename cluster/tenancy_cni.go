@@ -7,11 +7,14 @@ import (
 	"time"
 )
 
+// OwnerTracker decides which of a node's pods owns each IP address. This file gives it the reports of the CNI plugin, which
+// knows a new pod's addresses before the API server does.
+
 // assignmentTimeout is how long the CNI's report of an address is kept while its pod is missing from the view (the cached API
 // objects). The limit is needed because a static pod has another UID in the API than the CNI sees.
 const assignmentTimeout = time.Minute
 
-// assignments are the CNI's reports of new pod addresses that Tenancy.Settle has not applied yet.
+// assignments are the CNI's reports of new pod addresses that OwnerTracker.Update has not applied yet.
 type assignments struct {
 	mu sync.Mutex
 	to map[netip.Addr]assignment
@@ -23,9 +26,9 @@ type assignment struct {
 	at  time.Time
 }
 
-// Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Settle
+// Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Update
 // on, the pod owns the addresses without waiting for ReturnAfter, and any other pod that the view still shows with one of them
-// loses it. It is safe to call Assigned during Settle.
+// loses it. It is safe to call Assigned during Update.
 func (t *Tenancy) Assigned(a Arrival, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
@@ -37,7 +40,7 @@ func (t *Tenancy) Assigned(a Arrival, now time.Time) {
 	}
 }
 
-// takeAssignments applies and removes the pending reports whose pods are in the view. It discards those that have timed out.
+// applyAssignments applies and removes the pending reports whose pods are in the view. It discards those that have timed out.
 func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
@@ -53,8 +56,8 @@ func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
 	}
 }
 
-// handOver makes the pod with this UID the owner of addr. It forgets the recorded interface of every pod that lists the
-// address, and marks the others as replaced, so that Settle takes the address from them.
+// transferAddr makes the pod with this UID the owner of addr. It forgets the recorded interface of every pod that lists the
+// address, and marks the others as replaced, so that Update takes the address from them.
 func (t *Tenancy) handOver(pods []Pod, addr netip.Addr, uid string) {
 	if t.gone == nil {
 		t.gone, t.addrs = map[Tenant]*absence{}, map[netip.Addr]bool{}

@@ -10,23 +10,24 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// UnknownPodRanges has the addresses in a node's pod CIDRs that belong to no known pod. The node drops their packets to
-// the routes' destinations.
+// UnknownPodRanges describes the addresses in a node's pod CIDRs that belong to no known pod, such as one that has just
+// started: Ranges without Known. The node drops their packets to the routes' destinations.
 type UnknownPodRanges struct {
-	Ranges []netip.Prefix // sorted, none inside another
-	Known  []netip.Addr   // sorted
-	// Told lists the namespaces on the node that get their own counter of dropped packets. It has at most ToldMost entries,
-	// sorted by name.
+	Ranges []netip.Prefix // the pod CIDRs; sorted, none inside another
+	Known  []netip.Addr   // the addresses of the known pods; sorted
+	// CountedNamespaces lists the namespaces on the node that get their own counter of dropped packets. It has at most
+	// MaxCountedNamespaces entries, sorted by name.
 	Told []Resident
 }
 
-// Resident is a namespace with its pods on one node.
+// NamespaceAddrs is a namespace with its pods on one node.
 type Resident struct {
 	Namespace string
 	Addrs     []netip.Addr // sorted
 }
 
-// ToldMost limits the namespaces in UnknownPodRanges.Told. Each costs a counter, and a rule that dropped packets must pass.
+// MaxCountedNamespaces limits the namespaces in UnknownPodRanges.CountedNamespaces. Each costs a counter, and a rule that
+// dropped packets must pass.
 const ToldMost = 20
 
 // NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. If ranges has any of the
@@ -52,7 +53,7 @@ func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []
 	return h
 }
 
-// residents returns the ToldMost namespaces with the most addresses, sorted by name.
+// largestNamespaces returns the MaxCountedNamespaces namespaces with the most addresses, sorted by name.
 func residents(v6 bool, pods []Pod) []Resident {
 	of := map[string][]netip.Addr{}
 	for len(pods) > 0 { // the pods of a namespace are often adjacent
@@ -115,8 +116,8 @@ func describeAddrs(addrs []netip.Addr) string {
 	return fmt.Sprintf("pod address %s (with %d others)", addrs[0], len(addrs)-1)
 }
 
-// Held returns a classifier for the packets that a node drops until it knows their pod: all those to a destination of a route
-// that fails closed.
+// FailClosedClassifier returns a classifier for the packets that a node drops until it knows their pod: all those to a
+// destination of a route that fails closed.
 func Held(name string, plan Plan, value uint32) netfilter.Classifier {
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }
@@ -129,7 +130,7 @@ func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 	return c
 }
 
-// Takes reports whether any route matches the destination.
+// MatchesAnyRoute reports whether any route matches the destination.
 func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Matches(dst, protocol, port) })

@@ -12,14 +12,14 @@ import (
 // its pods would use the node's IP. A node therefore drops their new connections to the route's destinations for a while.
 // A route that stays deleted looks the same, and frees its pods that much later.
 
-// VanishedFor is how long a node blocks the destinations of a deleted route.
+// DeletedRouteBlocksFor is how long a node blocks the destinations of a deleted route.
 const VanishedFor = 30 * time.Second
 
-// Vanished has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it can be
-// saved like one:
+// DeletedRoutes has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it
+// can be saved like one:
 //
-//   - Routes have no VIPs, and addresses in place of hosts. Created is when the route vanished. FailOpen means that
-//     VanishedFor is over, and that the route still blocks the terminating pods in Pods.
+//   - Routes have no VIPs, and addresses in place of hosts. Created is when the route was deleted. FailOpen means that
+//     DeletedRouteBlocksFor is over, and that the route still blocks the terminating pods in Pods.
 //   - Pods also has the hand-written Pods of that time, and Namespaces has their Namespaces. They may have been in the
 //     route's file.
 type Vanished Snapshot
@@ -54,7 +54,8 @@ func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
 	return v
 }
 
-// vanishedOf returns the deleted fail-closed routes, with the hand-written Pods and their Namespaces, in the form of Vanished.
+// deletedRoutesOf returns the deleted fail-closed routes, with the hand-written Pods and their Namespaces, in the form of
+// DeletedRoutes.
 func vanishedOf(gone []Route, view Snapshot, at time.Time) (v Vanished) {
 	view.Routes = filter(gone, func(r *Route) bool { return !r.FailOpen })
 	for _, r := range view.resolved() {
@@ -78,7 +79,7 @@ func addressesOf(resolved []Destination) []Destination {
 	return all
 }
 
-// isReplacedBy reports whether a resolved route is the vanished one again, with its name or with another.
+// isReplacedBy reports whether a resolved route is the deleted one again, with its name or with another.
 func (r *Route) isReplacedBy(next Route) bool {
 	return next.Name == r.Name || (!next.FailOpen && reflect.DeepEqual(next.NamespaceSelector, r.NamespaceSelector) &&
 		reflect.DeepEqual(next.PodSelector, r.PodSelector) && reflect.DeepEqual(addressesOf(next.Destinations), r.Destinations))
@@ -91,7 +92,7 @@ func (r *Route) terminating(pods []Pod, namespaces []Namespace) []Pod {
 	return filter(pods, func(p *Pod) bool { return p.Terminating && !p.Ended && len(sel.class(p).all) > 0 })
 }
 
-// Ends returns when VanishedFor is over for the next route, or the zero Time.
+// NextExpiry returns when DeletedRouteBlocksFor is over for the next route, or the zero Time.
 func (v Vanished) Ends() (first time.Time) {
 	for _, r := range v.Routes {
 		if end := r.Created.Add(VanishedFor); !r.FailOpen && (first.IsZero() || end.Before(first)) {
@@ -101,8 +102,8 @@ func (v Vanished) Ends() (first time.Time) {
 	return first
 }
 
-// blocking returns the routes that can select a pod. A route without a podSelector needs an annotation for that, and a
-// new pod with that annotation is routeless until the node knows it.
+// blocking returns the routes that can select a pod. A route without a podSelector needs an annotation for that, and a new pod
+// with that annotation is blocked (see Routeless) until the node knows it.
 func (v Vanished) blocking(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
@@ -112,13 +113,13 @@ func (v Vanished) blocking(now Snapshot) []Route {
 	})
 }
 
-// Guard returns the plan of the node's view with the deleted and the invalid routes added. These have PlannedRoute.Blocks set,
-// so the node drops their traffic. Only the node's rules are built from this plan.
+// WithBlockingRoutes returns the plan of the node's view with the deleted and the invalid routes added. These have
+// PlannedRoute.Blocks set, so the node drops their traffic. Only the node's rules are built from this plan.
 func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 	routes := v.blocking(now)
 	for _, r := range now.Invalid {
 		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
-			name := r.Name + " (invalid)" // it may have vanished too
+			name := r.Name + " (invalid)" // it may have been deleted too
 			routes = append(routes, Route{Name: name, NamespaceSelector: r.NamespaceSelector, PodSelector: &r.PodSelector, Destinations: r.Destinations})
 		}
 	}
@@ -148,7 +149,7 @@ func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 	return plan
 }
 
-// Notes returns a note for each vanished route that blocks a pod of a plan that Guard has returned.
+// Notes returns a note for each deleted route that blocks a pod of a plan that WithBlockingRoutes has returned.
 func (v Vanished) Notes(plan Plan) []Problem {
 	var found problems
 	for _, r := range plan.Routes {

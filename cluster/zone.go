@@ -8,7 +8,7 @@ import (
 // VIPZones has the availability zone of each VIP that was given one. A Node's zone is its label topology.kubernetes.io/zone.
 type VIPZones map[netip.Addr]string
 
-// In returns the route with only the VIPs that pods in a zone choose from: those of the zone, or all if the zone has
+// InZone returns the route with only the VIPs that pods in a zone choose from: those of the zone, or all if the zone has
 // none. The route must be of one address family (see Plan.Of).
 //
 // The configured zone decides and the present holder does not, so a failover changes no pod's source address.

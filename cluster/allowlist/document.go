@@ -12,6 +12,8 @@ import (
 	"strings"
 )
 
+// This file has the JSON encoding of an allowlist, in which gateways serve it and `sallyport allowlist sync` saves it.
+
 // formatVersion is raised whenever an older reader would misunderstand.
 const formatVersion = 1
 
@@ -78,7 +80,7 @@ func Decode(text []byte) (List, error) {
 	return d.List, nil
 }
 
-// Admissible returns an error if a cannot be the address of a single, reachable host.
+// CheckHostAddr returns an error if a cannot be the address of a single, reachable host.
 func Admissible(a netip.Addr) error {
 	if !a.IsValid() || !a.IsGlobalUnicast() || a.Zone() != "" || a.Is4In6() {
 		return fmt.Errorf("%s is not a routable unicast address", a)
@@ -95,13 +97,13 @@ const sealHeader = "sallyport-allowlist %d crc32c %08x\n"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Seal encodes a list for the disk, behind a header with a checksum.
+// EncodeWithChecksum encodes a list for the disk, behind a header with a checksum.
 func Seal(l List) []byte {
 	body := Encode(l)
 	return append(fmt.Appendf(nil, sealHeader, formatVersion, crc32.Checksum(body, castagnoli)), body...)
 }
 
-// Unseal parses the output of Seal, and refuses it if it is damaged.
+// DecodeWithChecksum parses the output of EncodeWithChecksum, and refuses it if it is damaged.
 func Unseal(text []byte) (List, error) {
 	head, body, found := bytes.Cut(text, []byte("\n"))
 	var version int

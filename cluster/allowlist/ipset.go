@@ -30,8 +30,8 @@ var (
 	ipsetComment = regexp.MustCompile(` comment "([^"]*)"`)
 )
 
-// parseIPSet parses the output of `ipset save`. A set is ours if it has the comment option and every element's comment
-// begins with Mark.
+// parseIPSet parses the output of `ipset save`. A set is ours if it has the comment option and every element's comment begins
+// with OwnerComment.
 func parseIPSet(s Set, text []byte) (Found, error) {
 	var f Found
 	for line := range strings.Lines(string(text)) {

@@ -120,8 +120,7 @@ func (l List) CheckNotEmpty() error {
 	return fmt.Errorf("the list of %s has no address, and is not marked as intentionally empty", l.Kind)
 }
 
-// Believe decides whether to trust a received list, came. It returns came if so, and otherwise the previous list and the
-// reason.
+// Accept decides whether to trust a received list. It returns that list if so, and otherwise the previous list and the reason.
 func Believe(before *List, came List) (*List, error) {
 	var why error
 	switch {

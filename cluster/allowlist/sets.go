@@ -10,6 +10,8 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
+// This file describes the nftables or ipset sets into which an allowlist is written, and computes the changes that they need.
+
 // Sets are a pair of a firewall's sets, one for each version of IP: NAME4 and NAME6.
 type Sets struct {
 	// Family and Table name the nftables table; both are "" for ipset.
@@ -17,7 +19,7 @@ type Sets struct {
 	Name          string
 }
 
-// Mark identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
+// OwnerComment identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
 const Mark = "sallyport"
 
 var (
@@ -67,7 +69,7 @@ func (s Sets) Pair() []Set {
 	return []Set{{s, 4}, {s, 6}}
 }
 
-// Full returns the set's name in the kernel, which ends in the IP version.
+// KernelName returns the set's name in the kernel, which ends in the IP version.
 func (s Set) Full() string { return fmt.Sprintf("%s%d", s.Name, s.Version) }
 
 func (s Set) String() string { return strings.TrimSuffix(s.Sets.String(), s.Name) + s.Full() }
@@ -83,14 +85,14 @@ func (s Set) Of(all []Address) []Address {
 	return some
 }
 
-// Found is a set as the kernel has it.
+// SetState is a set as the kernel has it.
 type Found struct {
 	Exists bool
 	// Type is the type of the elements, as nft or ipset names it.
 	Type string
 	// Ours says that this program created or filled the set.
 	Ours bool
-	// Addresses maps each address to its comment. Odd has the elements that are not single addresses.
+	// Addresses maps each address to its comment. NonAddresses has the elements that are not single addresses.
 	Addresses map[netip.Addr]string
 	Odd       []string
 }
@@ -130,7 +132,7 @@ func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
 	return c, nil
 }
 
-// Restore returns the input for `nft -f` or `ipset restore` that replaces the set's elements atomically.
+// ReplaceScript returns the input for `nft -f` or `ipset restore` that replaces the set's elements atomically.
 func (s Set) Restore(exists bool, want []Address) string {
 	if s.Table == "" {
 		return s.ipset(exists, want)

@@ -21,12 +21,13 @@ type List struct {
 	entries []*entry // the oldest first
 }
 
+// entry is one report: the addresses that a node's CNI has given to a pod.
 type entry struct {
 	cluster.Arrival
 	fate    cluster.Fate  // in the view that is being applied
 	applied chan struct{} // closed when the kernel has a view that confirms the arrival
 	done    bool          // applied is closed
-	waiting int           // calls of Add
+	waiting int           // calls of Add and Renew that have not returned
 }
 
 // New returns an empty list, which calls changed when the view has to be applied again.
@@ -90,7 +91,7 @@ func (l *List) prune() {
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.fate != cluster.Believed })
 }
 
-// Believed reports whether the arrival's addresses are still used in place of those that the API server has yet to report.
+// IsAccepted reports whether the arrival's addresses are still used in place of those that the API server has yet to report.
 func (l *List) Believed(a cluster.Arrival) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,13 +99,14 @@ func (l *List) Believed(a cluster.Arrival) bool {
 	return e != nil && e.fate == cluster.Believed
 }
 
-// Into returns the pods with the addresses of the accepted arrivals filled in. Call Applied when their rules are in the kernel.
+// AddToPods returns the pods with the addresses of the accepted arrivals filled in. Call Applied when their rules are in the
+// kernel.
 func (l *List) Into(pods []cluster.Pod) []cluster.Pod {
 	return l.IntoView(func([]netip.Addr) []cluster.Pod { return pods })
 }
 
-// IntoView is Into for a view that lacks some pods. view returns the pods. They must include any pod that has one of the
-// claimed addresses, because such a pod contradicts an arrival.
+// AddToPartialView is AddToPods for a view that lacks some pods. view returns the pods. They must include any pod that has one
+// of the claimed addresses, because such a pod contradicts an arrival.
 func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,7 +124,7 @@ func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster
 	return pods
 }
 
-// Applied ends the calls of Add whose pods the last call of Into confirmed.
+// Applied ends the calls of Add whose pods the last call of AddToPods confirmed.
 func (l *List) Applied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package podstore stores all pods of a cluster for a gateway, and puts only the relevant ones into the gateway's view
-// (see cluster.Concern). An event of any other pod then costs no apply, no kernel route and no write to disk.
+// Package podstore stores all pods of a cluster for a gateway, and puts only the relevant ones into the gateway's view (see
+// cluster.PodFilter). An event of any other pod then costs no apply, no kernel route and no write to disk.
 //
 // A pod stays in the view until it is deleted, because its connections outlive its selection.
 //
@@ -14,6 +14,6 @@
 //     destination.
 //   - Pods that share an address with any of these.
 //
-// The saved view has the same pods, in the format of earlier releases. Trace finds the other pods in the Roster, which
-// has all pods.
+// The saved view has the same pods, in the format of earlier releases. Trace finds the other pods in the Store, which has all
+// pods.
 package podstore

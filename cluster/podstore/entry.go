@@ -16,18 +16,18 @@ type Entry struct {
 	labels map[string]string
 	rare   *rare // nil if all of its fields are zero
 
-	name, uid, addrs                uint32 // offsets into text
+	name, uid, addrs                uint32 // offsets into packed
 	hostNetwork, ended, terminating bool
 }
 
-// rare has the fields of a cluster.Pod that few unselected pods have.
+// rareFields has the fields of a cluster.Pod that few unselected pods have.
 type rare struct {
 	annotation, misspeltKey string
 	annotated               bool
 	subnets                 []netip.Prefix
 }
 
-// Key returns the name under which a Roster has a pod.
+// Key returns the name under which a Store has a pod.
 func Key(namespace, name string) string { return namespace + "/" + name }
 
 // Pack returns the Entry of a pod. It shares the pod's labels and the name of its node.
@@ -95,7 +95,7 @@ func (e *Entry) owned(yield func(address) bool) {
 	}
 }
 
-// owners finds the pods that have an address. Nearly every address has one pod, which needs no slice.
+// addrIndex finds the pods that have an address. Nearly every address has one pod, which needs no slice.
 type owners struct {
 	first  map[address]*Entry
 	others map[address][]*Entry

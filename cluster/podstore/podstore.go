@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Roster stores all pods, and selects those that the gateway's view needs. It is safe for concurrent use. The methods that
-// change it report whether View has to be called again.
+// Store has all pods of the cluster, and selects those that the gateway's view needs (see cluster.PodFilter). It is safe for
+// concurrent use. The methods that change it report whether View has to be called again.
 type Roster struct {
 	node string
 
@@ -17,23 +17,23 @@ type Roster struct {
 	all    map[string]*Entry // by Key
 	owners owners
 
-	// shown has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
+	// inView has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
 	shown  []cluster.Pod
-	places map[string]int // in shown, by Key
+	places map[string]int // in inView, by Key
 
-	concern   *cluster.Concern // nil: the next view judges all pods
-	judgedBy  cluster.Snapshot // what concern was made from
-	witnesses map[cluster.Fact]witness
-	asked     map[address]bool // the last view wanted the pods at these addresses
+	concern   *cluster.Concern         // nil: the next view filters all pods again
+	judgedBy  cluster.Snapshot         // what filter was made from
+	witnesses map[cluster.Fact]witness // the pod that the view keeps for each Fact
+	asked     map[address]bool         // the last view wanted the pods at these addresses
 
 	awaited []*awaitedPod
 
-	// These are sets of address for Keep, which must not wait for mu.
+	// These are sets of the addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
 	connected sync.Map // no pod at the address is known to be in the view
 	unchecked sync.Map // those of connected that no view has looked up yet
 }
 
-// New returns an empty Roster for the gateway on a node.
+// New returns an empty Store for the gateway on a node.
 func New(node string) *Roster {
 	return &Roster{node: node, all: map[string]*Entry{}, places: map[string]int{}, owners: owners{map[address]*Entry{}, map[address][]*Entry{}}}
 }

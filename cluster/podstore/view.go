@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// View returns the pods that concern the gateway under s, and those at the further addresses. It ignores s.Pods.
+// View returns the pods that the gateway needs under the routes, namespaces and nodes of s (see cluster.PodFilter), and the
+// pods at extraAddrs. It ignores s.Pods. A pod that has entered the view stays in it until it is deleted.
 func (r *Roster) View(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -37,17 +38,17 @@ func (r *Roster) View(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	return slices.Clone(r.shown)
 }
 
-// witness is the example pod that the view keeps to show a cluster.Fact.
+// examplePod is the pod that the view keeps as evidence of a cluster.Fact, such as "pods are dual-stack".
 type witness struct {
 	pod  *Entry
 	addr netip.Addr
-	// extra means that the view would not have the pod otherwise.
+	// onlyAsExample means that the view would not have the pod otherwise.
 	extra bool
-	// settled means that the pod is in the view.
+	// added means that the pod is in the view.
 	settled bool
 }
 
-// beats reports whether w is the better witness of the fact.
+// beats reports whether w is the better example of the fact.
 func (w witness) beats(other witness, f cluster.Fact) bool {
 	switch {
 	case f.Named():
@@ -59,7 +60,7 @@ func (w witness) beats(other witness, f cluster.Fact) bool {
 	return w.addr.Less(other.addr)
 }
 
-// judge adds the pod to the view if the gateway needs it, and considers it as the witness of each Fact that it shows.
+// applyFilter adds the pod to the view if the gateway needs it, and considers it as the example of each Fact that is true of it.
 func (r *Roster) judge(e *Entry, buffer []netip.Addr) {
 	p := e.unpack(buffer)
 	extra := !r.isShown(e)
@@ -90,7 +91,7 @@ func (r *Roster) isShown(e *Entry) bool {
 	return shown
 }
 
-// show brings a pod's version into the view, and the pods that share an address with it.
+// addToView adds a pod to the view, or updates it there. It also adds the pods that share an address with it.
 func (r *Roster) show(e *Entry) {
 	if i, shown := r.places[e.Key()]; shown {
 		r.shown[i] = e.unpack(nil)
@@ -103,7 +104,7 @@ func (r *Roster) show(e *Entry) {
 	}
 }
 
-// showAt adds the pods with the address to the view, and reports whether there are any.
+// addToViewAt adds the pods with the address to the view, and reports whether there are any.
 func (r *Roster) showAt(addr address) bool {
 	pods := r.owners.of(addr)
 	for _, e := range pods {
@@ -123,6 +124,7 @@ func (r *Roster) takeConnected(e *Entry) (awaited bool) {
 	return awaited
 }
 
+// atWantedAddress reports whether the last View asked for one of e's addresses, or a pod in the view has one of them.
 func (r *Roster) atWantedAddress(e *Entry) bool {
 	for addr := range e.owned {
 		if r.asked[addr] || slices.ContainsFunc(r.owners.of(addr), r.isShown) {

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// appendix is a second JSON value after the view, and the place for new fields. The previous release rejects an unknown
-// field in the first value, so that its agents would steer nothing after a rollback.
+// appendix is the second JSON value in the file of a saved view, and the place for new fields. The previous release rejects an
+// unknown field in the first value (type saved), so that its agents would steer nothing after a rollback.
 type appendix struct {
 	Limits map[string]limits `json:"Limits"` // by route
 	// MisspeltKeys has those of Namespaces by name, and those of Pods by podKey.

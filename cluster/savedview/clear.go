@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// MoversDir is the subdirectory for the files of a gateway's mover.
+// MoversDir is the subdirectory for the files of a gateway's mover, the helper program that moves cloud VIPs.
 const MoversDir = "gateway-mover"
 
 // Clear removes the files that any version of gateway and agent saved in the folder, and the folder if it is then

@@ -6,6 +6,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// The restore methods convert the types of the file format (saved.go) to those of package cluster.
+
 func (s saved) restore() cluster.Snapshot {
 	return cluster.Snapshot{
 		Internal:   s.Internal,

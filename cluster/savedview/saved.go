@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// These types are the first JSON value of the file. They are frozen, so that no change of package cluster changes
-// stored data. The previous release rejects a view with an unknown field here: put a new field into the appendix.
+// These types are the format of a cluster.Snapshot on disk, which is the first JSON value of the file. They are frozen, so that
+// no change of package cluster changes stored data. The previous release rejects a view with an unknown field here: put a new
+// field into the appendix.
 type saved struct {
 	Routes     []route        `json:"Routes"`
 	Pods       []pod          `json:"Pods"`

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/internal/atomicfile"
 )
 
-// Problems reports the unsaved files of a state directory.
+// Problems returns a problem for each file in the state directory whose last write has failed.
 func Problems(dir string) (problems []cluster.Problem) {
 	for file, cause := range atomicfile.Failures {
 		if filepath.Dir(file) != filepath.Clean(dir) {

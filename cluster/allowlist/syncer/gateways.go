@@ -31,8 +31,8 @@ const (
 	maxAnswerBytes = 16 << 20
 )
 
-// Gateways gets the list from the gateways of one cluster, over HTTP. It long-polls one gateway, and moves to the next
-// when that one fails or doubts its list.
+// Gateways gets the list from the gateways of one cluster, over HTTP. It long-polls one gateway, and moves to the next when
+// that one fails or says that its list may be out of date (List.Doubt).
 type Gateways struct {
 	urls   []string
 	client *http.Client
