@@ -18,7 +18,10 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// lookupsBeforeMove is how long a move waits for lookups that it can do without.
+// To move a VIP, the cloud's API needs resource IDs, which read-only requests look up. This file runs those lookups and
+// caches the IDs on disk, so that a failover still works while the cloud throttles or fails such requests.
+
+// optionalLookupTimeout limits the lookups before a move if the IDs are cached, because the move can then do without them.
 const lookupsBeforeMove = 3 * time.Second
 
 // mostIDs is the size limit of the file of IDs.
@@ -36,7 +39,7 @@ func idFile(cloud, server string, v vip.VIP) string {
 }
 
 // lookUp runs the provider's read-only API requests, which find the resource IDs. If the file has cached IDs, lookUp
-// continues after a failed request, and returns that failure as unread. Clouds throttle each API action separately, so the
+// continues after a failed request, and returns that failure as readErr. Clouds throttle each API action separately, so the
 // move may still be accepted.
 func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread, err error) {
 	saved, _ := safefile.Read(file, mostIDs) // without it, all lookups must succeed

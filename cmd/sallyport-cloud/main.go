@@ -49,11 +49,11 @@ Environment:
 Flags:
 `
 
-// provider is a cloud's API for one VIP and this host. Here reports whether the cloud delivers the VIP to this host.
+// provider is a cloud's API for one VIP and this host.
 type provider interface {
-	Lookups() []func(context.Context) error
-	IDs() map[string]any
-	Here() bool
+	Lookups() []func(context.Context) error // the read-only requests that find the resource IDs, in order
+	IDs() map[string]any                    // pointers to those IDs by name, for caching them as JSON
+	Here() bool                             // whether the cloud delivers the VIP to this host
 	Move(ctx context.Context) error
 	CheckPermission(ctx context.Context) error
 	CheckFirewall(ctx context.Context) error

@@ -20,7 +20,9 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// listFlags say where an allowlist comes from, and which part of it to take.
+// listFlags are the flags that "sallyport allowlist" and "allowlist sync" share. An allowlist has the addresses that an
+// external firewall must allow: the routes' VIPs, or the nodes' addresses. The flags say where to fetch it, and how to
+// filter it.
 type listFlags struct {
 	urls                []string
 	caFile              string
@@ -48,6 +50,7 @@ type listSource interface {
 	Fetch(ctx context.Context) (allowlist.List, error)
 }
 
+// resolve validates the flags. It returns the source of the list, and the CIDRs of --within.
 func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (listSource, []netip.Prefix, error) {
 	var wrong []string
 	only := map[bool][]string{true: {"url", "ca-file", "route"}, false: {"kubeconfig", "context", "node-address"}}[l.nodes]

@@ -24,6 +24,8 @@ func auditLogIn(stateDir string) string { return path.Join(stateDir, "audit", "c
 // log.
 const excerptOutput = "excerpt"
 
+// auditCommand returns "sallyport audit". It searches local files itself. For other hosts, it runs the same command there,
+// through ssh or pods/exec, and merges the results: see auditSearch.
 func auditCommand() *cobra.Command {
 	var asked auditQuestion
 	var access clusterAccess

@@ -41,6 +41,7 @@ func newAuditOutput(stdout, stderr io.Writer, format string, summary bool) *audi
 	return o
 }
 
+// add takes a matching record, and its line in the log.
 func (o *auditOutput) add(r *audit.Record, line string) {
 	switch o.count++; {
 	case o.summary != nil:
@@ -81,6 +82,7 @@ func (o *auditOutput) printJSON(line string) {
 	o.printed++
 }
 
+// beginElement writes the JSON that precedes a list element: a comma, or the opening of the result and of its list.
 func (o *auditOutput) beginElement() {
 	switch {
 	case o.printed > 0:

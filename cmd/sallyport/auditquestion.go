@@ -34,6 +34,7 @@ func (a *auditQuestion) register(f *pflag.FlagSet) {
 	f.StringVar(&a.protocol, "protocol", "", "tcp, udp, sctp or icmp; default: any")
 }
 
+// parse validates the flags, and returns them as the filter of a search.
 func (a *auditQuestion) parse(now time.Time) (audit.Question, error) {
 	q := audit.Question{Route: a.route, Port: a.port}
 	var err error
@@ -87,7 +88,8 @@ func (a *auditQuestion) parseRange(now time.Time) (from, to time.Time, err error
 	return from, to, err
 }
 
-// auditArgs returns the flags for a Question. It sets every one, because a gateway's environment may have variables for them.
+// auditArgs turns a filter back into flags, for running the search on another host. It sets every flag, because a
+// gateway's environment may have variables for them.
 func auditArgs(q audit.Question) []string {
 	var vip, partner, pod string
 	if q.VIP.IsValid() {

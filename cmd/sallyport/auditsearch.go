@@ -17,23 +17,25 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit/journal"
 )
 
-// auditSearch combines the audit logs of several files or hosts.
+// auditSearch is one run of "sallyport audit". A gateway logs connections only while it holds their VIP, so the search
+// merges the logs of several files or hosts. It also reports gaps: periods in which the holder lost records, or whose log
+// was not read.
 type auditSearch struct {
 	now    time.Time
 	config survey.Config
 
 	mu      sync.Mutex
-	search  audit.Search
-	reading journal.Reading
-	read    []string // the hosts that have sent a record, or finished without an error
+	search  audit.Search    // filters the records, and passes the matches on
+	reading journal.Reading // the files read so far, and their history of holders and of lost records
+	read    []string        // the hosts that have sent a record, or finished without an error
 }
 
 // auditAnswer describes how complete a search was. It is printed after the connections.
 type auditAnswer struct {
-	Holders []audit.Record   `json:"holders"` // at the end of the range
-	Lost    []audit.Record   `json:"lost"`    // from the start of the range on
-	Looked  []journal.Looked `json:"looked"`
-	Gaps    []audit.Gap      `json:"gaps"`
+	Holders []audit.Record   `json:"holders"` // who held the VIPs at the end of the searched time range
+	Lost    []audit.Record   `json:"lost"`    // reports of lost records, from the start of the range on
+	Looked  []journal.Looked `json:"looked"`  // the files that were read
+	Gaps    []audit.Gap      `json:"gaps"`    // within the range
 	// LaterGaps are gaps in the logs after the searched time range. A connection is recorded when it ends, so one that was
 	// open in the range is missing if it ended in such a gap.
 	LaterGaps []audit.Gap `json:"laterGaps"`
@@ -128,6 +130,7 @@ func auditLogsOf(shells []survey.Shell) (logs []string) {
 	return slices.Compact(logs)
 }
 
+// askAll runs the search on the hosts of the shells in parallel.
 func (s *auditSearch) askAll(ctx context.Context, shells []survey.Shell, logs []string) error {
 	args := slices.Concat([]string{"audit", "--output=" + excerptOutput}, auditArgs(s.search.Question), []string{"--"}, logs)
 	errs := make([]error, len(shells))

@@ -15,6 +15,8 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
+// This file formats the text output of "sallyport audit": the connections, their summary, and which logs were read.
+
 // auditColumns is the width of the text.
 const auditColumns = 120
 
@@ -52,7 +54,7 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 	return endLine(appendPlain(b, ", recorded by ", r.Gateway), start)
 }
 
-// appendPlain appends the trusted text ours, and then the untrusted text theirs, escaped as say does.
+// appendEscaped appends the trusted text as it is, and then the untrusted text, escaped as safePrintf does.
 func appendPlain(b []byte, ours, theirs string) []byte {
 	n := 0
 	for n < len(theirs) && theirs[n]-' ' <= '~'-' ' {
@@ -89,7 +91,7 @@ func endLine(b []byte, start int) []byte {
 	return append(b, '\n')
 }
 
-// sayWrapped is say for one line, which may be long.
+// printWrapped is safePrintf for one line, which may be long.
 func sayWrapped(w io.Writer, format string, args ...any) {
 	var line bytes.Buffer
 	say(&line, format, args...)

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// checkFolders returns an error for each of the flags that names a directory which this process cannot see. Cleanup would
-// remove nothing there.
+// checkDirsVisible returns an error for each of the flags that names a directory which this process cannot see. That happens
+// when "sallyport cleanup" runs in a container without the host's mounts. It would then remove nothing there.
 func checkFolders(f *pflag.FlagSet, flags ...string) error {
 	var errs []error
 	for _, flag := range flags {

@@ -69,6 +69,7 @@ func (c *clusterAccess) connect(command string) (*kube.Client, *kube.Forwarder, 
 	return client, forwarder, err
 }
 
+// run is "sallyport status" for a cluster: it queries all gateways and agents, and prints their combined status.
 func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 	client, forwarder, err := c.connect("status")
 	if err != nil {

@@ -107,8 +107,10 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 	return cmd
 }
 
-// silentWithoutWorkers returns the agents and gateways that did not respond, without the gateway of each ssh://HOST that runs
-// only an agent. A stopped gateway looks the same, so it does that only if all gateways have responded elsewhere.
+// missingResponders returns the agents and gateways that did not respond although they should have.
+//
+// Each ssh://HOST is asked on the agent's and on the gateway's port, but a worker host runs only an agent. A stopped gateway
+// looks the same. So such a host's gateway is left out only if all gateways have responded elsewhere.
 func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
 	answered, replicas := map[string]bool{}, 0
 	for _, h := range r.Facts {

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printFastPath prints whether the agents and gateways use the fast path, for what share of their packets, and what it
-// excludes.
+// printFastPath prints the part of "sallyport status" about the fast path, on which established connections bypass
+// netfilter: whether the agents and gateways use it, for what share of their packets, and which traffic it excludes.
 func printFastPath(w io.Writer, programs []status.Status) {
 	var shares []float64
 	excluded := map[string][]string{} // by reason

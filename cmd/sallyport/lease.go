@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printLease says which lease the default timing has chosen. It prints nothing for a fixed lease.
+// printLease prints the line of "sallyport status" about a gateway's lease. With --timing default, the lease's length adapts
+// to the pauses that the gateways observe, and the line gives the length and its reason. A fixed lease has no line.
 func printLease(w io.Writer, gateway string, l status.Lease) {
 	why, adapts := map[string]string{
 		election.LeaseQuiet:   "no gateway has paused",

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// checkLive returns an error while a gateway or an agent has only the cluster state that it saved on disk. /readyz accepts
-// that state, so that a restart works during an outage of the API server.
+// checkLive implements status --wait --live. It returns an error while the gateway or agent at addr has not read its
+// --source, and has only the cluster state that it saved on disk. /readyz accepts that state, so that a restart works during
+// an outage of the API server.
 func checkLive(ctx context.Context, addr string) error {
 	_, s, err := fetchStatus(ctx, addr)
 	if err != nil || s.Live {

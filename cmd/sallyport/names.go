@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// printNames prints the addresses of partners' hostnames. It prints nothing if no route has a hostname.
+// printNames prints the table of "sallyport status" with the routes' hostnames and their cached addresses. BEFORE counts the
+// addresses that only earlier DNS answers had. It prints nothing if no route has a hostname.
 func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 	if len(all) == 0 {
 		return

@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport/sallyport/host/server"
 )
 
-// order holds the flags of the commands that change a gateway's state: handover and alone. A gateway accepts such a request
-// only from its own host, so in a cluster it travels through a port forward.
+// controlFlags holds the flags of the commands that change a gateway's state: handover and alone. A gateway accepts such a
+// request only from its own host, so in a cluster it travels through a port forward.
 type order struct {
 	addr    string
 	timeout time.Duration
@@ -88,6 +88,7 @@ func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Me
 	}, req, result)
 }
 
+// doJSONRequest sends the request with do, and decodes the JSON response into result. gateway is its name, for errors.
 func exchange(gateway string, do func(*http.Request) (*http.Response, error), req *http.Request, result any) error {
 	command := strings.TrimPrefix(req.URL.Path, "/")
 	resp, err := do(req)

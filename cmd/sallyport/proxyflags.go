@@ -27,6 +27,7 @@ import (
 	"github.com/sallyport/sallyport/proxy/server"
 )
 
+// proxyFlags are the flags of "sallyport proxy", an HTTP CONNECT and SOCKS5 proxy to the destinations of one EgressRoute.
 type proxyFlags struct {
 	route, namespace             string
 	source, kubeconfig, stateDir string
@@ -69,6 +70,7 @@ type resolvedProxy struct {
 	log       *slog.Logger
 }
 
+// resolve validates the flags and builds the proxy. The proxy writes its connection records to records.
 func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProxy, error) {
 	cfg := server.Config{Tunnels: p.tunnels, Idle: p.idle, Linger: p.linger, Drain: p.drain, Records: records, Log: log}
 	var errs []error

@@ -15,13 +15,15 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
+// segmentPortFlag is --segment-port, which gateway, agent and doctor share. The segment is the VXLAN network on which routed
+// and cloud VIPs live.
 type segmentPortFlag struct{ port uint16 }
 
 func (s *segmentPortFlag) register(f *pflag.FlagSet) {
 	f.Uint16Var(&s.port, "segment-port", segment.DefaultPort, "UDP port of the VXLAN segment for routed and cloud VIPs, the same on all nodes")
 }
 
-// check returns an error if a routed VIP needs the port and the program has another use for it.
+// check returns an error if a routed VIP needs the port, and the port is 0, the tunnel's, or among those that are taken.
 func (s *segmentPortFlag) check(c nodeConfig, taken ...uint16) error {
 	if slices.ContainsFunc(c.vips, func(v vip.VIP) bool { return v.Routed }) && slices.Contains(append(taken, 0, c.tunnel.Port), s.port) {
 		return fmt.Errorf("--segment-port %d: give a UDP port that neither the tunnel nor gossip uses, normally %d", s.port, segment.DefaultPort)

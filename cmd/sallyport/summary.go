@@ -69,7 +69,8 @@ func (s headline) printAbove(w io.Writer, tables func(io.Writer)) error {
 	return err
 }
 
-// printCauses prints one fault of each of the first causes. It reports whether these were all faults.
+// printCauses groups the faults by cause, and prints one fault for each cause, up to most causes. It reports whether every
+// fault was printed.
 func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (complete bool) {
 	causes := summary.Causes(faults)
 	shown := causes[:min(len(causes), most)]
@@ -102,6 +103,7 @@ func (s headline) printBlocks(t io.Writer) {
 	}
 }
 
+// writeAligned writes the tab-separated output of tables to out, in aligned columns.
 func aligned(out *strings.Builder, tables func(io.Writer)) {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	tables(t)

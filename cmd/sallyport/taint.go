@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// startupTaint builds the component for --startup-taint and --release-node. It returns nil if neither is given.
+// startupTaint builds the agent's component for --startup-taint and --release-node. It opens the node for new pods once the
+// rules are in place, by removing a taint or by annotating the Node. The result is nil if neither flag is given.
 func (c *nodeFlags) startupTaint(key string, release bool, log *slog.Logger) (agent.StartupTaint, error) {
 	switch {
 	case key == "" && !release:

@@ -152,6 +152,7 @@ func (t *traceFlags) pod(cmd *cobra.Command, name string) (trace.Question, error
 	return t.cluster.survey.Locate(cmd.Context(), client, name, client.Namespace())
 }
 
+// run checks the combination of flags, collects the facts about the packet, and evaluates them step by step.
 func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, error) {
 	asksCluster := t.asksCluster(cmd)
 	switch {

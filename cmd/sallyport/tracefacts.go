@@ -18,10 +18,10 @@ import (
 	"github.com/sallyport/sallyport/host/trace"
 )
 
-// traceSources are where a trace gets its facts, in a cluster or on hosts.
+// traceSources are the functions by which "sallyport trace" collects its facts. onHosts and inCluster provide them.
 type traceSources struct {
-	ask   func(trace.Question) (trace.Facts, error) // the agents and gateways
-	names func() ([]dnscache.Entry, error)
+	ask   func(trace.Question) (trace.Facts, error) // queries the agents and gateways about a packet
+	names func() ([]dnscache.Entry, error)          // returns their cached addresses of the routes' hostnames
 	probe func(args ...string) (trace.Probe, error) // runs "sallyport probe" in the pod
 }
 

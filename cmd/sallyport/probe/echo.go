@@ -20,7 +20,8 @@ const (
 	mostListed = 64
 )
 
-// echo asks a service that answers with its client's address.
+// queryEchoService fetches the page of a "what is my IP" service (--echo-url), and records in p the source address that the
+// page shows. If the page has several candidates, they all go into p.Listed.
 func echo(ctx context.Context, url string, p *trace.Probe) error {
 	var own netip.Addr
 	// After a redirect, the last connection is the one whose source the answer has.

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Gateways are the gateways of a cluster that have returned their status.
+// Gateways are the gateways of a cluster that have returned their status. The commands handover and alone choose among them
+// the one that gets their request.
 type Gateways []Member
 
 // AskGateways fetches the status of all gateways. It returns an error unless at least one responds.

@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
+// This file reads Helm's own records of the release, to diagnose an upgrade or uninstall that has not finished, and an
+// installation without pods.
+//
 // Helm refuses to upgrade a release whose last command has not finished. A rollback to that same revision is accepted. It
 // creates the objects that are missing, and restarts nothing.
 

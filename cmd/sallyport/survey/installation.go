@@ -63,6 +63,7 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	return pods, nil
 }
 
+// adviceWithoutPods explains why the namespace has no gateway or agent, and what to do.
 func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
 	home, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
 	if namespace != "" && namespace != home {

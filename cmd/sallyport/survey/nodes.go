@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// waitingNodes reports each node that the chart's admission policy keeps tainted.
+// waitingNodes returns a finding for each node that gets no new pods. The chart's admission policy keeps a node tainted
+// until its agent has installed the rules, and has copied the node's boot ID into the annotation kube.BootIDKey.
 func (r release) waitingNodes() (found []doctor.Finding) {
 	agents := map[string]Member{}
 	for _, m := range r.membersOf("agent") {
@@ -27,7 +28,8 @@ func (r release) waitingNodes() (found []doctor.Finding) {
 	return found
 }
 
-// withoutPods explains an installation without any pod, and lists the nodes that wait for it.
+// explainNoPods explains why the release has no gateway or agent pod, and lists the nodes that wait for an agent. asked is
+// the namespace that was searched.
 func (r release) withoutPods(asked string) string {
 	lines := []string{r.whyAbsent(asked)}
 	for _, f := range r.waitingNodes() {

@@ -65,6 +65,7 @@ type Route struct {
 	Partner  string `json:"partner,omitempty"` // see status.RouteHealth
 }
 
+// overview merges the members' statuses and the EgressRoutes. ofCluster are further problems, which no member reports.
 func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
 	o := Overview{
 		Routes: []Route{}, Pods: []status.Pod{}, Dropped: map[string]uint64{},
@@ -129,7 +130,7 @@ func partnersOf(gateways []Member) map[string]string {
 	return worst
 }
 
-// compareWith adds the counts and the findings of the release.
+// addRelease adds the expected numbers of gateways and agents, and the findings about the Helm release.
 func (o *Overview) compareWith(r release) {
 	o.ExpectedGateways = r.expected("gateway")
 	o.ExpectedAgents = r.expected("agent")
@@ -187,8 +188,8 @@ func vips(gateways []Member) []VIP {
 	return all
 }
 
-// entries returns the DNS cache entries of all VIPs. For each VIP it uses the holder's if it has any, and otherwise another
-// gateway's.
+// mergeDNSEntries returns the DNS cache entries of all VIPs. For each VIP it uses the holder's if it has any, and otherwise
+// another gateway's.
 func entries(gateways []Member) (all []dnscache.Entry) {
 	told := map[netip.Addr]bool{}
 	for _, held := range []bool{true, false} {

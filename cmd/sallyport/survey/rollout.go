@@ -12,8 +12,11 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
+// This file diagnoses the gateways' StatefulSet for status and doctor: a rolling update that has stopped, and a manual
+// scale-down.
+
 // rolloutPatience is how long a new gateway may be unready before its rollout counts as stopped. A healthy gateway waits
-// at most 30 seconds for the holders' connections.
+// at most 30 seconds for the holders' conntrack entries.
 const rolloutPatience = 35 * time.Second
 
 // gateways returns the gateways' StatefulSet, or nil.
@@ -44,7 +47,8 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.wayBack(set))
 }
 
-// changingVoters matches the StatefulSet's electorate annotation while the number of gateways is being changed.
+// changingVoters matches the StatefulSet's annotation sallyport.dev/electorate, which describes the set of voters, while
+// the number of gateways is being changed.
 var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
 
 // wayBack returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.

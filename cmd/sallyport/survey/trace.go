@@ -20,6 +20,9 @@ import (
 	"github.com/sallyport/sallyport/host/trace"
 )
 
+// This file collects the facts for "sallyport trace": it asks agents and gateways, at their HTTP path /trace, how they would
+// handle one packet. A trace.Question describes that packet and its sender.
+
 // Workloads finds the pods of applications.
 type Workloads interface {
 	Installation
@@ -27,8 +30,9 @@ type Workloads interface {
 	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 }
 
-// Locate parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the release's, as
-// for the other commands. In the first case it clears c.Namespace. current is the namespace of the kubeconfig's context.
+// ResolvePodName parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the
+// release's, as for the other commands. In the first case it clears c.Namespace. current is the namespace of the
+// kubeconfig's context.
 func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
 	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
@@ -217,6 +221,7 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	return facts
 }
 
+// ask fetches the path from all targets concurrently, and stores the response or the error in each.
 func ask(ctx context.Context, timeout time.Duration, path string, targets []*target) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()

@@ -5,8 +5,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// unsteered returns the problems of routes that have pods on nodes without an agent. The gateways probe such nodes too,
-// but a firewall may drop their probes.
+// unsteered returns a problem for each route that selects pods on nodes without an agent. Nothing steers those pods'
+// traffic, so it uses the node's IP. The gateways probe such nodes too, but a firewall may drop their probes.
 func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 	steered := map[string]bool{}
 	for _, a := range agents {
@@ -16,6 +16,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 		if g.Status == nil {
 			continue
 		}
+		// cluster.Unsteered words the problems. It needs a plan with those pods and their routes.
 		var plan cluster.Plan
 		routes, without := map[string]int{}, map[string]bool{}
 		for _, p := range status.Distinct(g.Status.Pods) {

@@ -8,7 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// whyWaiting returns why the pod does not run, or "" if it runs.
+// whyWaiting explains from a pod's status why the pod does not run, with advice where possible. It returns "" if the pod
+// runs.
 func whyWaiting(p *corev1.Pod) string {
 	if p.Spec.NodeName == "" {
 		return whyUnscheduled(p)

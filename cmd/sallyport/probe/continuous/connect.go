@@ -13,6 +13,9 @@ import (
 	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
 )
 
+// This file is the TCP client of a "sallyport reflect" server, which begins each connection with a line that has the
+// client's source address. A measurement uses many short connections, and one that is kept open.
+
 const (
 	// firstTimeout leaves TCP time to send each step of its handshake again, twice.
 	firstTimeout = 5 * time.Second
@@ -25,7 +28,7 @@ const (
 
 // answer is the result of one connection.
 type answer struct {
-	seen netip.Addr    // the zero Addr if the server has not said it
+	seen netip.Addr    // the source address that the server saw; the zero Addr if it has not reported one
 	took time.Duration // for the handshake
 }
 

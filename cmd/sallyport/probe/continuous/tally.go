@@ -12,7 +12,7 @@ import (
 type stream struct {
 	name     string
 	interval time.Duration
-	last     time.Time
+	last     time.Time     // when the last reply arrived
 	longest  time.Duration // of the gaps that have ended
 	shown    bool          // the open gap has been reported
 	broken   error         // why it has ended
@@ -32,17 +32,18 @@ const (
 	lost
 )
 
-// tally collects the events of a measurement. Only one goroutine uses it.
+// tally collects the events of a "sallyport probe --for" measurement, from which result computes the verdict. Only one
+// goroutine uses it.
 type tally struct {
 	Config
 	start, end time.Time
 	fresh      *stream // the new connections
-	kept       *stream // nil if the server keeps no connection
-	flow       *stream // nil without Config.UDP
-	flowSeen   bool
+	kept       *stream // the long-lived TCP connection; nil if the server keeps none open
+	flow       *stream // the UDP flow; nil without Config.UDP
+	flowSeen   bool    // the UDP flow has been counted in sources
 	attempts   []outcome
-	sources    map[netip.Addr]int
-	unchecked  []string
+	sources    map[netip.Addr]int // connections, by the source address that the server saw
+	unchecked  []string           // what this server does not let the measurement check
 }
 
 func newTally(c Config, now time.Time) *tally {
