@@ -9,7 +9,7 @@ type AddrMap struct {
 	To   map[uint32]netip.Addr
 }
 
-// MaskedValues matches a mark that has one of the Values under Mask.
+// MaskedValues matches a mark if mark&Mask is one of the Values.
 type MaskedValues struct {
 	Values []uint32
 	Mask   uint32

@@ -2,8 +2,8 @@ package netfilter
 
 import "net/netip"
 
-// Cover returns sorted, disjoint prefixes that contain exactly the addresses that one of the targets matches for some
-// protocol and port, less the exceptions.
+// Cover reduces targets to a plain list of sorted, disjoint prefixes. They contain exactly the addresses that some target
+// matches, for any protocol and port, and that are not in except.
 func Cover(targets []Target, except ...netip.Prefix) (prefixes []netip.Prefix) {
 	if len(except) > 0 { // what is left is the complement of the exceptions and of the targets' complement
 		return complement(append(complement(Cover(targets)), except...))

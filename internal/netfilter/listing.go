@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Listing returns the table as text for a reader. Equal tables give equal text.
+// Listing returns the table as text for a person to read. It is not nft's syntax. Equal tables give equal text.
 func (t Table) Listing() string {
 	var b strings.Builder
 	family := "ipv4"

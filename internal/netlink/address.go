@@ -16,7 +16,7 @@ type Address struct {
 	Index                 int    // of the interface
 	Flags                 uint32 // IFA_F_*
 	Lifetime              uint32 // the seconds for which it stays valid
-	Bits, Scope, Protocol uint8
+	Bits, Scope, Protocol uint8  // the prefix length, RT_SCOPE_*, and IFA_PROTO
 }
 
 // ParseAddress decodes the body of RTM_NEWADDR or RTM_DELADDR.

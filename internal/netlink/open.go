@@ -64,6 +64,8 @@ func (s *Socket) setUp(c Config) (err error) {
 	return err
 }
 
+// enlarge sets a buffer's size with the option forced, such as SO_RCVBUFFORCE. If that is refused, it uses the option
+// limited, which a sysctl caps.
 func (s *Socket) enlarge(forced, limited, bytes int) error {
 	if bytes == 0 || unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, forced, bytes) == nil {
 		return nil

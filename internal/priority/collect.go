@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// This file schedules Go's garbage collections in a gateway that runs with real-time priority (SCHED_RR). The runtime's own
+// collections could stall the leader election for longer than a lease: see Collect. A P is one of the Go scheduler's
+// processors (GOMAXPROCS).
+
 const (
 	// The heap's size is checked again after the time it would need to reach its goal at fastestGrowth (bytes per
 	// millisecond), but no sooner than soonestCheck.
@@ -120,7 +124,7 @@ func (c *collector) reserve() {
 	})
 }
 
-// reserved makes the chunks of reserve escape to the heap.
+// reserved makes the chunks of prefault escape to the heap.
 var reserved []byte
 
 func (c *collector) collectIfDue(lease time.Duration) {
@@ -130,7 +134,7 @@ func (c *collector) collectIfDue(lease time.Duration) {
 	}
 }
 
-// collection returns the class and the number of Ps for a collection. See Collect.
+// collection returns the scheduling class and the number of Ps for a collection. See Collect.
 func collection(live uint64, lease time.Duration) (level class, procs int) {
 	if live <= smallHeap && lease >= tolerantLease {
 		return realtime, 1

@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Counters are the kernel's counts of the delays of this process. A counter that cannot be read is zero.
+// Counters are the kernel's counts of what has delayed this process: major page faults, cgroup CPU throttling, and time
+// spent waiting for a CPU. Two readings explain why a gateway has paused. A counter that cannot be read is zero.
 type Counters struct {
 	majorFaults int64
 	throttled   time.Duration

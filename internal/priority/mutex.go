@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// Mutex is for data that the election shares with normal-priority threads. Such a thread is raised to the election's priority
-// while it holds the lock or waits for it (a priority ceiling). At normal priority, the process's other threads could keep it
-// from the CPU for longer than a lease, and the election would wait as long.
+// Mutex is a lock with a priority ceiling, for data that the leader election shares with normal-priority threads. Such a
+// thread is raised to the election's priority while it holds the lock or waits for it. At normal priority, the process's
+// other threads could keep it from the CPU for longer than a lease, and the election would wait as long.
 //
 // The goroutine that has locked a Mutex must unlock it, and must unlock nested ones in reverse order.
 type Mutex struct {

@@ -12,6 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A gateway raises the priority of all its threads for the sake of the leader election (see Raise). This file runs other
+// work on threads of lower priority, and keeps track of those threads. Ordinary, Default, Urgent and NotRealTime have one
+// signature, so that a task can name its priority by one of them.
+
 // extraProcs is added to GOMAXPROCS. A normal-priority thread keeps its Go processor (P) while it waits for a CPU, and a
 // heartbeat must not have to wait for that P.
 const extraProcs = 4

@@ -43,7 +43,7 @@ var (
 	// The lowest real-time priority, so that programs that ask for more go first.
 	realtime = class{policy: unix.SCHED_RR, rank: 1}
 	niced    = class{nice: -20}
-	ordinary = class{}
+	ordinary = class{} // SCHED_OTHER at nice 0
 )
 
 // inRealTime is true once Raise has succeeded with RealTime.
@@ -52,7 +52,7 @@ var inRealTime atomic.Bool
 // isRaised is true once Raise has succeeded in either way.
 var isRaised atomic.Bool
 
-// Raise raises the priority of every thread of the process. inForce describes the result for the log and the status:
+// Raise raises the priority of every thread of the process. inEffect describes the result for the log and the status:
 // "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
 // serves at normal priority. Call Raise once, before anything else in this package.
 func Raise(w Policy) (inForce string, raised bool) {
@@ -86,6 +86,7 @@ func Raise(w Policy) (inForce string, raised bool) {
 	return inForce, false
 }
 
+// raise gives all threads the class, and reads back whether they have it. Its results are as those of Raise.
 func raise(to class) (inForce string, raised bool) {
 	err := setAll(to, nil)
 	worst, readErr := lowest()

@@ -6,10 +6,13 @@ import (
 	"sync"
 )
 
+// This file tunes how often Go's garbage collector runs, which trades memory for CPU time.
+
 var collectSooner sync.Once
 
-// CollectSooner lets garbage grow to half of the live heap instead of all of it, for a process with a large heap that
-// hardly changes. It does nothing if GOGC is set, or in real time, where Collect keeps collections rare.
+// CollectSooner sets GOGC to 50: garbage may grow to half of the live heap instead of all of it. It is for a process
+// with a large heap that hardly changes. It does nothing if the variable GOGC is set, or with real-time priority, where
+// Collect keeps collections rare.
 func CollectSooner() {
 	if os.Getenv("GOGC") == "" && !inRealTime.Load() {
 		collectSooner.Do(func() { debug.SetGCPercent(50) })

@@ -7,11 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spareThreads is how many idle threads a real-time process creates in advance. Without an idle thread, sysmon creates
-// one, which inherits nice -20 and then runs any goroutine, including the election's.
+// spareThreads is how many idle threads a process with real-time priority creates in advance. Without an idle thread, the Go
+// runtime's sysmon thread creates one. That thread inherits sysmon's nice -20 instead of real time, and then runs any
+// goroutine, including those of the leader election.
 const spareThreads = 16
 
-// spares keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last top-up.
+// threadReserve keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last
+// top-up.
 type spares struct{ threads uint64 }
 
 // replenish tops up the idle threads and gives them real-time priority. It does so only if the process's thread count has

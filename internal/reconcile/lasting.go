@@ -8,12 +8,12 @@ import (
 
 // Condition is an abnormal state of the host that counts only if it persists. The zero value is the normal state.
 type Condition struct {
-	What     string
+	What     string        // describes the state; "" means normal
 	Patience time.Duration // how long it must last
 }
 
-// Lasting calls read after each value from changes, until one condition has persisted for its Patience. It returns that
-// condition's What, or "" when ctx is done.
+// AwaitPersistent calls read after each value from changes, until read has returned the same abnormal Condition for its
+// MinDuration. It returns that condition's What, or "" when ctx is done.
 func Lasting(ctx context.Context, changes <-chan struct{}, log *slog.Logger, read func() (Condition, error)) (what string) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()

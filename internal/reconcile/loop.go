@@ -10,7 +10,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Loop calls Do after each Kick, after a failure, and periodically. New sets the defaults.
+// Loop is a level-triggered reconcile loop. It calls Do after each request (Kick), after a failure, and periodically. New
+// sets the defaults.
 type Loop struct {
 	Name string
 	Do   func(context.Context) error
@@ -41,8 +42,8 @@ type Loop struct {
 	undone     string        // the object that other software changed last
 }
 
-// The runs of a Paced loop begin paceFactor times their duration apart, and at most longestPace. The first paceBurst
-// requests after a quiet time do not wait.
+// The runs of a RateLimited loop begin intervalFactor times their duration apart, and at most maxInterval. The first
+// requestBurst requests after a quiet time do not wait.
 const (
 	paceFactor  = 15
 	longestPace = 300 * time.Millisecond
@@ -69,7 +70,7 @@ func (l *Loop) Kick() {
 	}
 }
 
-// Hurry is a Kick whose run does not wait for the pace, because a new pod or a DNS response waits for it.
+// Hurry is a Kick whose run does not wait for the rate limit, because a new pod or a DNS response waits for it.
 func (l *Loop) Hurry() {
 	select {
 	case l.hurry <- struct{}{}:
@@ -140,7 +141,7 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 	}
 }
 
-// awaitTurn waits for Settle, and for the pace unless Hurry is called. It returns false if the context ends first.
+// awaitRateLimit waits for Debounce, and for the limiter unless Hurry is called. It returns false if the context ends first.
 func (l *Loop) awaitTurn(ctx context.Context, pace *rate.Limiter) bool {
 	turn := pace.Reserve()
 	if !Pause(ctx, l.Settle) {

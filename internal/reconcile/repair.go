@@ -2,6 +2,7 @@ package reconcile
 
 import "time"
 
+// These limits keep a Loop from fighting with other software that keeps changing the same rules or routes.
 const (
 	// promptRepairs is how many changes by other programs are undone immediately within a minute. A program that makes
 	// more is undoing our work just as fast, and the two would keep the host busy.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// Read returns the contents of a regular file. It fails if the file has more than most bytes.
+// Read returns the contents of a regular file. It fails if the file is longer than maxBytes.
 func Read(path string, most int64) ([]byte, error) {
 	f, err := Open(path)
 	if err != nil {
@@ -56,7 +56,7 @@ func Open(path string) (*os.File, error) {
 	return f, nil
 }
 
-// All reads r to its end, and fails if it has more than most bytes. name is for error messages.
+// All reads r to its end, and fails if it is longer than maxBytes. name is for error messages.
 func All(r io.Reader, name string, most int64) ([]byte, error) {
 	var text bytes.Buffer
 	size := int64(0)

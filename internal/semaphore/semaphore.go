@@ -17,7 +17,7 @@ type Semaphore struct {
 	freed chan struct{} // closed when a slot becomes free
 }
 
-// New returns a Semaphore with all slots, of which one address can have at most each.
+// New returns a Semaphore with total slots, of which one address can have at most perClient.
 func New(all, each int) *Semaphore {
 	return &Semaphore{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Anywhere returns an address that only a default route leads to (RFC 7600, RFC 9637).
+// Anywhere returns a reserved address that only a default route leads to (RFC 7600, RFC 9637). Looking
+// it up finds that route.
 func Anywhere(v6 bool) netip.Addr {
 	if v6 {
 		return netip.MustParseAddr("3fff::1")

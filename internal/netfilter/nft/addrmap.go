@@ -8,6 +8,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// addAddrMaps adds the nftables maps from a ct mark to an SNAT address.
 func (w *wanted) addAddrMaps(all []netfilter.AddrMap) {
 	w.addrMaps = all
 	for _, m := range all {
@@ -20,6 +21,7 @@ func (w *wanted) addAddrMaps(all []netfilter.AddrMap) {
 	}
 }
 
+// snat compiles an SNAT action. The address is a.To, or is looked up by the ct mark in the map that a.By names.
 func (w *wanted) snat(a netfilter.SNAT) (wire.Statement, error) {
 	to := wire.Value(wire.Addr(a.To))
 	if a.By != "" {
@@ -35,6 +37,7 @@ func (w *wanted) snat(a netfilter.SNAT) (wire.Statement, error) {
 	return w.family.SNATWithPorts(to, a.Ports.First, a.Ports.Last), nil
 }
 
+// connMarkIn compiles the match "ct mark & MASK { VALUES }". It returns nil, which matches every packet, if m is nil.
 func connMarkIn(m *netfilter.MaskedValues) wire.Statement {
 	if m == nil {
 		return nil

@@ -57,7 +57,7 @@ func (w *wanted) affinity(s netfilter.Spread) {
 	w.chains = append(w.chains, entry)
 }
 
-// affinityChain names the chain that leads to a spread's ports with affinity.
+// affinityChain names the chain that leads to a load balancer's ports with affinity.
 func affinityChain(spread string) string { return spread + "-affinity" }
 
 // arc is a range of hash values that lead to one endpoint.

@@ -16,16 +16,16 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Applier applies tables in the network namespace of the calling thread.
+// Applier makes the kernel's nftables tables equal to netfilter.Tables, in the network namespace of the calling thread.
 type Applier struct {
 	log *slog.Logger
 	mu  sync.Mutex // one transaction at a time: two would undo each other
 
-	mirrors map[wire.Table]*mirror
+	mirrors map[wire.Table]*mirror // cached copies of the kernel's tables
 	cache   *flattenCache
-	owning  bool   // tables get this process as their owner
-	flags   uint32 // of new tables, unless owning
-	commit  func(*wire.Conn, *wire.Transaction) error
+	owning  bool                                      // tables get this process as their owner (NFT_TABLE_F_OWNER): see Own
+	flags   uint32                                    // of new tables, unless owning
+	commit  func(*wire.Conn, *wire.Transaction) error // Conn.Commit, except in tests
 }
 
 // New checks that this process may use nftables. A kernel without nftables is no error yet: Apply fails on it.
@@ -141,7 +141,7 @@ func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
 	})
 }
 
-// Remove takes a table of ours out of the kernel, in one address family.
+// Remove deletes one of Sallyport's tables, in one address family.
 func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
 	if !strings.HasPrefix(table, "sally") {
 		return fmt.Errorf("remove table %s: not a Sallyport table", table)
@@ -149,7 +149,7 @@ func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
 	return a.remove(func(name string) bool { return name == table || name == table+standInSuffix }, wire.IP(v6))
 }
 
-// Cleanup takes every table of ours out of the kernel, whatever version made it, except those that are named.
+// Cleanup deletes all of Sallyport's tables, whatever version made them, except those that are named.
 func (a *Applier) Cleanup(_ context.Context, except ...string) error {
 	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Netdev)
 }

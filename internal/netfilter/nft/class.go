@@ -11,6 +11,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// This file compiles a netfilter.Classifier into nftables maps. A packet takes two lookups: its source address gives a class
+// number, and that number with the destination gives a mark or a chain. Sources with the same destinations (targets) share a
+// class, so the maps do not grow with pods times destinations.
+
 // entry is an element of a classifier's maps of targets: a range of destinations, and the mark or chain for it. It lacks the
 // class number that begins the element's key.
 type entry struct {
@@ -47,11 +51,11 @@ type source struct {
 // compiledClassifier is a flattened classifier whose classes have no numbers yet.
 type compiledClassifier struct {
 	name                     string
-	bySource, byPort, byHost kind
+	bySource, byPort, byHost kind // the types of the maps of sources, of targets with ports, and of those without
 	classes                  []class
 	sources                  []source // sorted
-	seconds                  []source // sorted: the sources that have a second class, with that class
-	others                   class    // for addresses that are not in sources
+	seconds                  []source // sorted: the sources that have a second class to try, with that class
+	others                   class    // the class of all addresses that are not in sources
 }
 
 // othersClass is the class number of sources that have no class of their own. It is not the highest number, because nft
@@ -101,8 +105,8 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 	return out, nil
 }
 
-// number assigns each class its number, and builds the maps of each classifier. A class keeps the number that it has in the
-// kernel, if it has one.
+// numberClasses assigns each class its number, and builds the maps of each classifier. A class keeps the number that it has
+// in the kernel, if it has one.
 func (w *wanted) number(have *kernelTable) {
 	for _, c := range w.classifiers {
 		var before, targets [targetMaps]elements

@@ -7,6 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// This file computes the transaction that turns a table as the kernel has it (have) into the compiled table (want or w).
+
 // change is a transaction for one table, and a summary of its contents.
 type change struct {
 	tx             *wire.Transaction
@@ -77,11 +79,11 @@ func (d *change) fill(w *wanted, have *kernelTable, flags uint32) {
 	}
 }
 
-// fits reports whether the kernel's table can be changed into the wanted one. It cannot if an object has another shape,
-// such as a chain at another hook, which only another program or another release can have caused.
+// canUpdateInPlace reports whether the kernel's table can be changed into the wanted one. It cannot if an object has another
+// shape, such as a chain at another hook, which only another program or another release can have caused.
 func (w *wanted) fits(have *kernelTable) bool {
 	if have.flags&^(wire.Owner|wire.Persist) != 0 {
-		return false // dormant
+		return false // NFT_TABLE_F_DORMANT
 	}
 	for _, c := range w.chains {
 		if shape, there := have.chains[c.name]; there && shape != c.shape {
@@ -137,7 +139,7 @@ func (d *change) rules(c wantedChain, have *kernelTable) {
 		return
 	}
 	d.chains++
-	// Also a chain that was empty: the host's other program may be filling the same table.
+	// Also a chain that was empty: the other Sallyport process on this host may be filling the same table.
 	d.tx.FlushChain(d.table, c.name)
 	for _, l := range c.lines {
 		d.tx.AddRule(d.table, c.name, l.comment, l.statement)

@@ -13,8 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Digest returns a hash of other programs' rules that a packet of the address family can meet at the hook. Traffic does
-// not change it, and neither does writing the same rules again. It leaves out the elements of sets.
+// Digest returns a hash of other programs' rules that a packet of the address family can meet at the hook. Callers compare
+// two digests to learn whether the host's firewall has changed. Traffic does not change the hash, and neither does writing
+// the same rules again. It leaves out the elements of sets.
 func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
 	sum := fnv.New64a()
 	for _, f := range []family{wire.IP(v6), wire.Inet} {

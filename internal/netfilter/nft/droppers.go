@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Droppers lists other software's chains at the given hook that may drop packets: those with a drop policy, and those whose
-// table has a rule that drops or rejects.
+// DroppingChains lists other software's base chains at the given hook that may drop packets: those with a drop policy, and
+// those whose table has a rule that drops or rejects. Each item names the chain and its policy.
 func Droppers(at netfilter.Hook) ([]string, error) {
 	table := func(p place) place { return place{p.family, p.table, ""} }
 	return chainsOfOthers(table, drops, func(c chainShape, has bool) string {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// element is a set element as the kernel has it: a raw key and, in a map, the raw datum.
+// element is an element of an nftables set or map, in the kernel's binary encoding: a key and, in a map, its value.
 type element struct {
 	key
 	data string

@@ -11,8 +11,11 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// exceptedClass is the class number given to packets whose destination is in Classifier.Except. No map has an entry for it,
-// so they match no target.
+// A classifier looks a packet up by the class number of its source, and by its destination (see class.go). Classifier.Except
+// lists the destinations that must never match.
+
+// exceptedClass is the class number given to packets with such a destination. No map has an entry for it, so they match no
+// target.
 const exceptedClass = othersClass - 1
 
 // except adds the nftables sets for Classifier.Except, and returns the statements that look a packet's destination up in

@@ -7,16 +7,18 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// flattenCache keeps the boxes of each list of targets from one Apply to the next. A change of one route leaves the
-// other lists as they were, and flattening a list takes far longer than comparing it.
+// flattenCache keeps the results of netfilter.Flatten, which turns a list of overlapping destinations (targets) into
+// disjoint ranges (boxes), from one Apply to the next. A change of one route leaves the other lists as they were, and
+// flattening a list takes far longer than comparing it.
 type flattenCache struct {
 	seed        maphash.Seed
-	before, now map[uint64]flatTargets
+	before, now map[uint64]flatTargets // used by the previous and by the current Apply, by the hash of the targets
 	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
 	buffers   map[string]elements
 	questions map[questionRule][]line // compiled rules that match a DNS query name
 }
 
+// flatTargets is the input and the result of one call of netfilter.Flatten.
 type flatTargets struct {
 	targets []netfilter.Target
 	boxes   []netfilter.Box
@@ -38,7 +40,7 @@ func (f *flattenCache) buffer(set string, n int) elements {
 	return f.buffers[set]
 }
 
-// next starts a new table. An entry that this table does not use is dropped at the following call.
+// startApply begins the compilation of a table. An entry that this table does not use is dropped at the following call.
 func (f *flattenCache) next() { f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now)) }
 
 // of returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// IPTablesFilter is the table of iptables-nft in which our accept rules are.
+// IPTablesFilter is the table of iptables-nft that has Sallyport's accept rules for the host's firewall.
 const IPTablesFilter = "filter"
 
 // FilterChain reads a chain of iptables-nft's filter table, at a hundredth of the cost of running iptables. It returns

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// kernelTable is a table as the kernel has it.
+// kernelTable is the state of an nftables table, as read from the kernel over netlink.
 type kernelTable struct {
 	exists   bool
 	flags    uint32
@@ -23,9 +23,9 @@ type kernelTable struct {
 	counters map[string]wire.Counts
 }
 
-// chainShape is what cannot be changed in a chain that exists.
+// chainShape is the declaration of a chain. If it differs from the wanted one, the table is replaced.
 type chainShape struct {
-	kind     string // "" for a regular chain
+	kind     string // the chain type: "filter", "nat" or "route"; "" for a regular chain
 	hook     uint32
 	priority int32
 	policy   uint32

@@ -8,6 +8,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// This file compiles a netfilter.Match into nftables expressions.
+
 // Flags of TCP (RFC 9293, section 3.1).
 const fin, syn, rst, ack = 0x01, 0x02, 0x04, 0x10
 
@@ -62,7 +64,8 @@ func matchRate(r netfilter.Rate) wire.Statement {
 	return wire.AbovePackets(r.PerSecond, uint32(r.PerSecond/10+1))
 }
 
-// matchMark is masked for a packet's mark, where other software's marks can count as zero. See netfilter.Masked.
+// matchMark is like masked, for the fwmark. The mask may have extra bits that belong to other software. A fwmark with one of
+// those bits counts as the value zero: see netfilter.Masked.
 func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
 	shared := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
 	if shared(is) {

@@ -2,8 +2,11 @@ package nft
 
 import "strings"
 
-// bare reports whether the name is purely alphanumeric, so that some version of nft may parse it as a keyword, such as drop
-// or last.
+// Sallyport writes its tables over netlink, where any name is valid. But the output of "nft list ruleset" must load again,
+// so the names of chains, sets and counters have to suit nft's parser.
+
+// mayBeKeyword reports whether the name is purely alphanumeric, so that some version of nft may parse it as a keyword, such
+// as drop or last.
 func bare(name string) bool { return name != "" && !strings.ContainsFunc(name, notAlphanumeric) }
 
 // readable reports whether nft accepts the name without quotes: [a-zA-Z_][a-zA-Z0-9_./-]*

@@ -20,7 +20,8 @@ func connected[T any](use func(*wire.Conn) (T, error)) (result T, err error) {
 	return use(c)
 }
 
-// ask is Conn.Ask on a connection of its own. A kernel without nftables has no objects.
+// ask sends a netlink query on a connection of its own: see wire.Conn.Ask. A kernel without nftables counts as having no
+// objects.
 func ask(q wire.Query, visit func(kind uint16, value string) error, end func()) error {
 	_, err := connected(func(c *wire.Conn) (none struct{}, err error) { return none, c.Ask(q, visit, end) })
 	if errors.Is(err, wire.ErrNoNFTables) {

@@ -14,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
+// This file inspects the nftables rules of other software, such as a CNI, kube-proxy or a firewall, to find those that
+// interfere with Sallyport's.
+
 // families are the table families whose rules a pod's packet can meet.
 var families = []family{ipv4, ipv6, wire.Inet, wire.Bridge, wire.Netdev}
 
@@ -58,8 +61,8 @@ func Others() ([]netfilter.Writes, error) {
 	return list, nil
 }
 
-// isPreroutingNAT reports whether the chain is such a base chain. It may clear Sallyport's bits, because a packet that has
-// them at that point has ended its NAT in one of Sallyport's chains.
+// isPreroutingNAT reports whether the chain is a NAT base chain in prerouting that comes after Sallyport's. It may clear
+// Sallyport's mark bits, because a packet that has them at that point has ended its NAT in one of Sallyport's chains.
 func isPreroutingNAT(at place) bool {
 	chains, _ := connected(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
 		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
@@ -85,7 +88,7 @@ func everyRule(f family, visit func(at place, expressions string) error) error {
 	return everyRuleIn(f, nil, visit)
 }
 
-// everyRuleIn is everyRule for the rules whose attributes have the names.
+// everyRuleIn is like everyRule, for the rules that match a filter of netlink attributes, such as NFTA_RULE_TABLE.
 func everyRuleIn(f family, names map[uint16]string, visit func(at place, expressions string) error) error {
 	at, expressions := place{family: f}, ""
 	var bad error
@@ -155,6 +158,7 @@ func writes(expressions string) (e effect) {
 	return e
 }
 
+// expression adds one expression's writes to e, and updates the registers.
 func (e *effect) expression(name string, attrs attributes, regs map[uint32]register) {
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||

@@ -9,12 +9,15 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// An nftables table with the flag NFT_TABLE_F_OWNER can be changed only through the netlink socket that owns it, and is
+// deleted when that socket closes. With NFT_TABLE_F_PERSIST (Linux 6.9) it stays, and the next process can take it over.
+
 // Own makes this process the owner of every table that it applies from now on, if the kernel supports that. Other
 // programs can then neither change nor flush the table.
 func (a *Applier) Own() { a.owning = true }
 
-// Transient returns an Applier whose tables no other program can remove, and which end with this process. It returns nil
-// if the kernel has no use for one: Own does more since Linux 6.9, and tables have no owner before Linux 5.12.
+// Transient returns an Applier whose tables no other program can remove, and which end with this process. It is for kernels
+// that have owners (Linux 5.12) but no persistent tables (Linux 6.9). On all others it returns nil.
 func (a *Applier) Transient() *Applier {
 	useful, _ := connected(func(c *wire.Conn) (bool, error) { return !accepts(c, wire.Persist) && accepts(c, wire.Owner), nil })
 	if !useful {
@@ -57,7 +60,7 @@ func (a *Applier) own(m *mirror) {
 	var tx wire.Transaction
 	tx.AddTable(m.table, wire.Owner|wire.Persist)
 	err := m.conn.Commit(&tx)
-	if m.owned = err == nil; err != nil && !errors.Is(err, unix.EPERM) { // EPERM: the host's other program keeps the same table
+	if m.owned = err == nil; err != nil && !errors.Is(err, unix.EPERM) { // EPERM: another Sallyport process owns the table
 		a.log.Warn("cannot take ownership of the nftables table: other software can remove it, and Sallyport then restores it", "table", m.table.String(), "error", err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Pending returns the parts of t that are missing or different in the kernel now. Of the set elements it reports only those
-// that concern the given addresses, because other sources come and go all the time.
+// Pending compares t with the kernel, and returns the parts that are missing or different there. It changes nothing. Of the
+// set elements it reports only those that concern the addresses in about, because other pods come and go all the time.
 func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	f := wire.IP(t.IPv6)
 	want, err := compile(t)

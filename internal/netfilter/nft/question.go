@@ -10,7 +10,8 @@ import (
 // maxCompareBytes is the most bytes that the kernel compares in one expression.
 const maxCompareBytes = 16
 
-// question returns the matches for the query name of a DNS message, in any letter case.
+// matchQueryName returns the payload matches that compare the query name (QNAME) of a DNS message with q. The mask 0xdf
+// clears the bit in which upper and lower case differ, so any letter case matches.
 func question(q netfilter.Question) (matches wire.Statement) {
 	at := q.At
 	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {

@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A table has a rule for each hostname, and compiling thousands of them is most of an Apply.
+// This file caches the compiled rules that match a DNS query name. A table has such a rule for each hostname of a route, and
+// compiling thousands of them would be most of an Apply.
 
 // questionRule is the cache key of a rule that does nothing but count and drop the DNS messages for one query name.
 type questionRule struct {
@@ -18,7 +19,7 @@ type questionRule struct {
 // mostQuestionRules limits the cache, which otherwise keeps the hostnames of deleted routes.
 const mostQuestionRules = 1 << 15
 
-// cachedLines is like lines, and compiles each questionRule only once.
+// cachedKernelRules is like kernelRules, but compiles the rule of each queryRuleKey only once.
 func (w *wanted) cachedLines(r netfilter.Rule) (lines []line, err error) {
 	if _, drops := r.Action.(netfilter.Drop); r.Match.Asks == nil || !drops || r.Why != "" || !onlyAsks(r.Match) {
 		return w.lines(r)
@@ -34,7 +35,7 @@ func (w *wanted) cachedLines(r netfilter.Rule) (lines []line, err error) {
 	return lines, err
 }
 
-// onlyAsks reports whether Asks is the only field set in m.
+// onlyAsks reports whether DNSQuery is the only field set in m.
 func onlyAsks(m netfilter.Match) bool {
 	m.Asks = nil
 	return reflect.ValueOf(&m).Elem().IsZero()

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// QueueTable has the one rule of a netfilter.Queue. It is apart from the agent's table, because a kernel without NFQUEUE
-// must not refuse the steering rules.
+// QueueTable names the nftables table whose one rule passes DNS responses to the agent through an NFQUEUE. It is apart from
+// the agent's table, because a kernel without NFQUEUE must not refuse the steering rules.
 const QueueTable = "sally_dns"
 
+// queuePriority is the priority of that rule's chain in postrouting. It comes after SNAT.
 const queuePriority = 201
 
 // KeepQueue makes the kernel's QueueTable of one address family equal to q, or removes the table if q is nil.

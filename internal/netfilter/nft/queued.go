@@ -10,7 +10,7 @@ import (
 func PacketsAreQueued() bool {
 	text, _ := os.ReadFile("/proc/thread-self/net/netfilter/nfnetlink_queue") // missing until a queue is used
 	for queue := range strings.Lines(string(text)) {
-		if fields := strings.Fields(queue); len(fields) > 2 && fields[2] != "0" { // number, listener, length
+		if fields := strings.Fields(queue); len(fields) > 2 && fields[2] != "0" { // the queue's number, listener and length
 			return true
 		}
 	}

@@ -7,13 +7,16 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// This file compiles a netfilter.LoadBalancer, which DNATs inbound connections to the endpoints of a Service, into one
+// nftables map and one rule.
+
 // shares is the number of buckets for load balancing. A new connection draws a random bucket, and each endpoint of its
 // destination port owns an equal range of buckets, give or take one.
 const shares = 1 << 16
 
-// answers returns the elements of the DNAT map for a Spread, a set of load-balanced ports. Each element maps a range of
+// endpointElements returns the elements of the DNAT map for a set of load-balanced ports. Each element maps a range of
 // buckets and a destination address, protocol and port to one endpoint. Adding or removing an endpoint changes only the
-// elements of that port, and no rule. Ports with session affinity are left to affinity.
+// elements of that port, and no rule. Ports with session affinity are handled in affinity.go.
 func (w *wanted) answers(s netfilter.Spread) elements {
 	var list []element
 	for _, p := range s.Ports {

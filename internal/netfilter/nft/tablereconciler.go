@@ -79,6 +79,7 @@ func (k *TableReconciler) Keep(tx *wire.Transaction) (replaced bool, err error) 
 	return err == nil && !tx.Empty(), withOwnerHint(err)
 }
 
+// want records the transaction's tables as the desired state. The caller holds k.mu.
 func (k *TableReconciler) want(tx *wire.Transaction) {
 	for t, want := range tx.TableSpecs() {
 		want.Flags = k.flags

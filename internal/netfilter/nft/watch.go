@@ -15,7 +15,7 @@ import (
 )
 
 // Watch calls changed when another program has changed a table with one of the names, which is possible only while this
-// process does not own it. For IPTablesFilter, it does so when any program has deleted a rule of ours there. It returns
+// process does not own it. For IPTablesFilter, it does so when any program has deleted one of Sallyport's rules there. It returns
 // when ctx is done.
 func (a *Applier) Watch(ctx context.Context, changed func(wire.Table), names ...string) error {
 	return a.follower(changed, names...).Run(ctx)
@@ -33,7 +33,7 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 	})
 }
 
-// followTables calls touch after each transaction that may have changed one of the tables. It passes the generation of
+// followTables calls onChange after each transaction that may have changed one of the tables. It passes the generation of
 // the ruleset that the transaction made, and the port of the socket that sent it.
 func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wire.Table, generation, port uint32)) listwatch.Follower {
 	touched := map[wire.Table]bool{} // by the transaction whose events are being received

@@ -9,6 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
+// This file has the statements that act on a packet: verdicts, counters, NAT and forwarding.
+
 // Actions without arguments.
 var (
 	Drop       = of(&expr.Verdict{Kind: expr.VerdictDrop})

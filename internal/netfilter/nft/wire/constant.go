@@ -7,12 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Always returns an address field that has the same value for every packet. It is the key for looking a constant up in a
-// set: nft cannot list the lookup of a Value.
+// Constant returns a field that has the value a for every packet: it loads the address field f, and computes f & 0 ^ a. It
+// is the key for looking a constant up in a set, because nft cannot list the lookup of an immediate (Value).
 func (f Field) Always(a netip.Addr) Field { return f.Bits(string(make([]byte, a.BitLen()/8)), Addr(a)) }
 
-// HostLacks matches the packets of an address's family while the address is not local. The fib expression reads only
-// the packet, so the packet has the address as its destination during the lookup.
+// AddrNotLocal matches all packets of a's family while this host does not have the address a. The fib expression can only
+// look up an address of the packet. So the statement saves the packet's destination, overwrites it with a, runs the lookup,
+// and restores it.
 func HostLacks(a netip.Addr) Statement {
 	const saved, result = firstRegister + 4, firstRegister
 	offset := uint32(16)

@@ -11,12 +11,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// Field is a value that a rule reads: a part of the packet, of its metadata or of its connection.
+// Field is a value that an nftables rule loads into a register: a part of the packet, of its metadata or of its conntrack
+// entry. Values to compare it with are "raw": strings that hold the bytes as the register has them.
 type Field struct {
 	typ   Type
 	load  func(register uint32) Statement
 	store func(register uint32) Statement // nil if the field cannot be set
-	// expression describes the field for TypesOf. Few fields have one.
+	// expression is the field's "typeof" user data, for TypesOf. Few fields have one.
 	expression string
 }
 

@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
+// This file has the fields and statements that work on single packets, without conntrack: Ethernet addresses, forwarding in
+// tables of family netdev, and stateless rewriting of headers.
+
 // MACType is the type of Ethernet addresses.
 var MACType = Type{nft: nftables.TypeEtherAddr}
 

@@ -14,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
+// This file builds the statements that test a packet: comparisons, lookups in sets and maps, and rate limits. A raw value is
+// a string with the bytes that the kernel compares, as Addr, Big16 or Native return it.
+
 func compare(op expr.CmpOp, raw string) Statement {
 	return of(&expr.Cmp{Op: op, Register: firstRegister, Data: []byte(raw)})
 }

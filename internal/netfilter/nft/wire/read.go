@@ -146,6 +146,7 @@ func (c *Conn) Tables(f Family) (map[string]uint32, error) {
 	return tables, err
 }
 
+// tableQuery returns the query that dumps a table's objects of one kind.
 func contents(message uint16, t Table) Query {
 	return Query{Message: message, Family: t.Family, Names: map[uint16]string{tableAttribute: t.Name}}
 }
@@ -185,7 +186,7 @@ func (c *Conn) Counters(t Table) (map[string]Counts, error) {
 	return counters, err
 }
 
-// Declared is a set as the kernel has it.
+// KernelSet is the declaration of a set or map, as read from the kernel.
 type Declared struct {
 	Flags   uint32 // such as unix.NFT_SET_INTERVAL
 	Comment string

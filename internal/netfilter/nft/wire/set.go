@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Type is the type of a key or a value. The kernel needs only its size. The rest tells nft how to list it.
+// Type is the data type of the key or the value of an nftables set. The kernel needs only its size. The rest tells the nft
+// program how to list it.
 type Type struct {
 	nft        nftables.SetDatatype
 	hostOrder  bool   // a number in the host's byte order
@@ -74,7 +75,7 @@ type Set struct {
 	// Interval makes each element a range. Numbers in such a key are in network byte order.
 	Interval bool
 	Expires  bool          // elements may have a timeout
-	Timeout  time.Duration // of an element that is added without one; 0 means none
+	Timeout  time.Duration // for an element that is added without one; 0 means none
 	Dynamic  bool          // rules add elements
 	Size     int           // the most elements; 0 means the kernel's default
 	Comment  string
@@ -192,7 +193,7 @@ type Element struct {
 	// Data is a map's value, the name of its chain, or the name of its counter.
 	Data    string
 	Timeout time.Duration
-	Left    time.Duration // of the timeout, in an element that was read
+	Left    time.Duration // the rest of the timeout, in an element that was read
 	Comment string
 }
 

@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// Statement is a part of a rule: a match, or an action. A rule ends at the first match that fails. The nil Statement
-// does nothing.
+// Statement is a part of an nftables rule: a match, or an action. A rule ends at the first match that fails. The nil
+// Statement does nothing.
 type Statement []step
 
 // step is one of the kernel's expressions. Exactly one field is set.
 type step struct {
-	library expr.Any
+	library expr.Any // encoded by google/nftables
 	own     *ownExpression
 	literal *literal
 	either  *either
@@ -59,6 +59,7 @@ func own(name string, attributes func(*netlink.Request)) Statement {
 	return Statement{{own: &ownExpression{name, attributes}}}
 }
 
+// options returns the kernel options for whose absence the statement has a substitute.
 func (s Statement) options() (names []string) {
 	for _, step := range s {
 		if step.either != nil {
@@ -68,7 +69,7 @@ func (s Statement) options() (names []string) {
 	return names
 }
 
-// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, then why.
+// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, followed by the text why.
 func (s Statement) Comment(f Family, why string) string {
 	e := &encoder{table: Table{Family: f}}
 	e.Append(e.expressions(s)...)

@@ -2,7 +2,8 @@ package wire
 
 import "slices"
 
-// TableSpec is what a transaction puts into a table that it replaces.
+// TableSpec records the contents that a transaction gives to a table after ReplaceTable. nft.TableReconciler compares it
+// with the kernel, to skip the tables that are already correct.
 type TableSpec struct {
 	Chains   map[string]Hook
 	Rules    map[string][]string // the comments of each chain's rules, which identify them

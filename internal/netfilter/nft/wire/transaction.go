@@ -143,8 +143,8 @@ func (tx *Transaction) DeleteCounter(t Table, name string) {
 type encoder struct {
 	netlink.Request
 	lacks   map[string]bool // the kernel options to use substitutes for
-	table   Table           // of the current operation
-	seq     uint32          // of the current operation
+	table   Table           // the current operation's table
+	seq     uint32          // the current operation's sequence number
 	lastSet uint32          // the ID of the last set that was declared
 	err     error
 }

@@ -22,7 +22,7 @@ const (
 	ip6Header       = 13
 )
 
-// describe returns the user data of an expression. Its attributes are numbered from 0.
+// typeofData returns the user data that describes an expression to nft. Its attributes are numbered from 0.
 func describe(kind uint32, attributes ...uint32) string {
 	var data []byte
 	for i, value := range attributes {
@@ -31,6 +31,7 @@ func describe(kind uint32, attributes ...uint32) string {
 	return described(kind, data)
 }
 
+// wrapTypeof returns the user data of an expression from its kind and its encoded attributes.
 func described(kind uint32, data []byte) string {
 	return string(userdata.Append(userdata.AppendUint32(nil, 0, kind), 1, data))
 }
