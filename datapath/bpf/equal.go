@@ -7,7 +7,7 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// Equal makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
+// SyncMap makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
 // adds before it deletes. what names the entries in errors.
 func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := make(map[K]V, len(want))

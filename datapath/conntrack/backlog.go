@@ -9,9 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inserting milestones (see milestones.go) causes conntrack events for all listeners on the host. The default socket buffer
-// holds about 170 events, fewer than the milestones of one walk cause. So each burst of milestones waits until other software
-// has read the events of the one before.
+// Before it dumps a large table, this package inserts temporary entries, called milestones (see milestones.go). That causes
+// conntrack events for all listeners on the host. The default socket buffer holds about 170 events, fewer than the milestones
+// of one dump request (a walk) cause. So each burst of milestones waits until other software has read the events of the one
+// before.
 
 const (
 	// With more than shortBacklog bytes queued, a burst would leave little room for other events.
@@ -20,7 +21,7 @@ const (
 	longBacklog = 200 << 10
 )
 
-// listenerPatience is how long one walk waits for listeners in total.
+// maxListenerWait is how long one walk waits for listeners in total.
 var listenerPatience = 200 * time.Millisecond
 
 // awaitListeners waits for at most patience while another program's listener lags, and returns the time that is left.
@@ -49,7 +50,7 @@ func listenerLags() bool {
 }
 
 // isSallyport reports whether a netlink socket belongs to a Sallyport process. It also checks the multicast groups, because one
-// in eight of the ports that the kernel chooses is in ownRange.
+// in eight of the ports that the kernel chooses is in sallyportPortBase.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
 	return isOwn(port) || (port&^(mostPIDs*ownPorts-1) == ownRange && (groups == beginnings.groups() || groups == Changes.groups()))

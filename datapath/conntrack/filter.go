@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file builds the classic BPF socket filter by which the kernel drops the conntrack events that a Listener does not need.
+
 // Interest selects which events of its zone a listener receives. The kernel drops the others at their source, so they
 // cost no wake-up and no read.
 type Interest uint8
@@ -16,10 +18,10 @@ type Interest uint8
 const (
 	// Everything selects all events.
 	Everything Interest = iota
-	// Changes selects the events that Scope.Change needs. New events are not among them, because a connection is not
-	// replicated until it is answered.
+	// Changes selects the events that are replicated to the standbys (see Scope.Change). New events are not among them,
+	// because a connection is not replicated until it is answered.
 	Changes
-	// beginnings selects the New events.
+	// onlyNew selects the events of new entries.
 	beginnings
 )
 

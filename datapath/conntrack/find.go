@@ -50,7 +50,7 @@ func lookUp(zone uint16, tuples []Tuple, see func(*Entry)) error {
 	return nil
 }
 
-// Loosen turns off the window checks of the TCP entry with the given original tuple. If there is none, the error matches
+// MakeLiberal turns off the window checks of the TCP entry with the given original tuple. If there is none, the error matches
 // fs.ErrNotExist.
 func (w *Writer) Loosen(original Tuple, zone uint16) error {
 	e := Entry{Original: original, Zone: zone}

@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 )
 
+// This file connects conntrack to replication. It converts the holder's entries and events to the flows and changes that are
+// sent to the standbys (package flows), and writes received ones back as entries.
+
 // States of a TCP entry, beside TCPEstablished, that matter here
 // (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
 const (
@@ -34,11 +37,11 @@ func (e *Entry) PickedUp() bool {
 // TimeWait reports whether both sides have closed a TCP connection, whose entry only waits for late packets.
 func (e *Entry) TimeWait() bool { return e.TCPState == tcpTimeWait }
 
-// Broken reports whether a reset ended a TCP connection.
+// WasReset reports whether a reset ended a TCP connection.
 func (e *Entry) Broken() bool { return e.TCPState == tcpClose }
 
-// Probed reports whether a reset has just ended a TCP handshake after the SYN-ACK, as HAProxy's health checks do. A reset
-// that answers the SYN deletes the entry without an update.
+// ResetAfterSYNACK reports whether a reset has just ended a TCP handshake after the SYN-ACK, as HAProxy's health checks do. A
+// reset that answers the SYN deletes the entry without an update.
 func (ev *Event) Probed() bool {
 	return ev.Kind == Updated && ev.Entry.Broken() && ev.Entry.Status&(SeenReply|Assured) == SeenReply
 }
@@ -49,12 +52,14 @@ type Scope struct {
 	VIP  netip.Addr
 	Zone uint16
 	Mark Mark
-	// Anchor, if valid, stands for the VIP in this host's entries. Flows have the VIP, so that they suit every gateway.
+	// Anchor, if valid, is the private address that a cloud maps to the VIP, and stands for the VIP in this host's entries.
+	// Flows have the VIP, so that they suit every gateway.
 	Anchor netip.Addr
 	// Block is the VIP's block of further egress IPs, if it has one.
 	Block netip.Prefix
 }
 
+// source returns the address that this host's entries have for the VIP.
 func (s Scope) source() netip.Addr { return cmp.Or(s.Anchor, s.VIP) }
 
 // Filter selects at least the entries of the scope.
@@ -76,7 +81,7 @@ func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
 	return f, ours
 }
 
-// candidate converts an entry to a flow, and reports whether the entry is in the scope and could ever need replicating.
+// toFlow converts an entry to a flow, and reports whether the entry is in the scope and could ever need replicating.
 func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 	t := e.Original
 	f := flows.Flow{
@@ -161,7 +166,7 @@ func (s Scope) Entry(f flows.Flow) Entry {
 	return e
 }
 
-// carries reports whether this host has the flow's SNAT address. It may not, if the flow comes from a gateway that is
+// hasSNATAddress reports whether this host has the flow's SNAT address. It may not, if the flow comes from a gateway that is
 // configured with another block.
 func (s Scope) carries(f flows.Flow) bool { return !f.As.IsValid() || s.Block.Contains(f.As) }
 
@@ -172,7 +177,7 @@ func (s Scope) Flows() ([]flows.Flow, error) { return collect(s.Filter(), s.Flow
 // snapshot, and deletes those that the holder does not have.
 func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.candidate) }
 
-// Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.Restored), and
+// Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.UpdateForHolder), and
 // returns how many it had to change.
 func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	return s.revise(w, func(e *Entry) (Entry, bool) {
@@ -181,7 +186,7 @@ func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	})
 }
 
-// Keep gives the scope's flows a standby's timeouts, as Apply would, on a host that no longer forwards their packets.
+// KeepAsStandby gives the scope's flows a standby's timeouts, as Apply would, on a host that no longer forwards their packets.
 // It returns how many it had to change.
 func (s Scope) Keep(w *Writer, t Timeouts) (int, error) {
 	return s.revise(w, func(e *Entry) (Entry, bool) {
@@ -199,7 +204,7 @@ func (s Scope) revise(w *Writer, change func(*Entry) (Entry, bool)) (int, error)
 	return len(changed), w.Update(changed)
 }
 
-// Apply writes changes from another host to the kernel. last returns each entry's timeout, which no packet will refresh
+// Apply writes changes from another host to the kernel. timeoutOf returns each entry's timeout, which no packet will refresh
 // here.
 func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Duration) error {
 	put, ended := w.put[:0], w.ended[:0]

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
+// The attributes of a NAT range (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
 const (
 	ctaNATMinIPv4 = 1
 	ctaNATMaxIPv4 = 2

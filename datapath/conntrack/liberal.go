@@ -10,9 +10,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// A liberal entry is that of a TCP connection whose packets conntrack does not all see, because they take the fast path
-// or passed another gateway. BE_LIBERAL turns off only the window check. Conntrack still uses the sequence numbers that
-// it last saw inside the window, in two ways (nf_conntrack_tcp_packet, net/netfilter/nf_conntrack_proto_tcp.c):
+// A liberal entry is that of a TCP connection whose packets conntrack does not all see, because they bypass netfilter in BPF or
+// passed another gateway. BE_LIBERAL turns off only the window check. Conntrack still uses the sequence numbers that it last
+// saw inside the window, in two ways (nf_conntrack_tcp_packet, net/netfilter/nf_conntrack_proto_tcp.c):
 //
 //   - With MAXACK_SET, an RST is invalid if it lies before the last ACK. That holds for every RST from 2 to 4 GiB later.
 //   - The entry gets a timeout of minutes instead of days if the last data was unacknowledged, if the last window was
@@ -41,12 +41,12 @@ type flagChange struct{ value, mask uint8 }
 // scale, so conntrack would guess them and call every packet beyond its guess invalid.
 var liberal = flagChange{beLiberal | prolongable, beLiberal | prolongable | staleFlags}
 
-// judgesWindows reports whether conntrack would judge a TCP packet by the sequence numbers that it has seen so far.
+// checksWindows reports whether conntrack would judge a TCP packet by the sequence numbers that it has seen so far.
 func (e *Entry) judgesWindows() bool {
 	return e.Original.Protocol == unix.IPPROTO_TCP && e.tcpFlags&(beLiberal|staleFlags) != beLiberal
 }
 
-// Unpin makes conntrack accept an RST with any sequence number, until it next sees a packet inside its window. The
+// AcceptAnyRST makes conntrack accept an RST with any sequence number, until it next sees a packet inside its window. The
 // tuple may be that of either direction. If there is no such entry, the error matches fs.ErrNotExist.
 func Unpin(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags}}, (*Entry).correction, "update")
@@ -54,7 +54,7 @@ func Unpin(t Tuple, zone uint16) error {
 
 // LetExpire keeps Refresh from prolonging the entry of a connection that was reset. Conntrack leaves such an entry
 // established, with a short timeout, unless the RST has exactly the sequence number that it expects. The arguments and
-// the error are those of Unpin.
+// the error are those of AcceptAnyRST.
 func LetExpire(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags | prolongable}}, (*Entry).correction, "update")
 }
@@ -89,7 +89,7 @@ type Refresh struct {
 	Zone     uint16
 	Mask     uint32
 	Marks    []uint32
-	// Last also prolongs busy entries, because the process may stay away for longer than the short timeouts last.
+	// BeforeExit also prolongs busy entries, because the process may stay away for longer than the short timeouts last.
 	Last bool
 
 	corrections []Entry
@@ -119,12 +119,13 @@ func (t *Refresh) Finish() error {
 	return t.err
 }
 
-// MayExpireEarly reports whether an established connection is liberal, was prompted, or has a short timeout already.
+// MayExpireEarly reports whether an established connection is liberal, was prompted (see prompted.go), or has a short timeout
+// already.
 func (e *Entry) MayExpireEarly() bool {
 	return e.TCPState == TCPEstablished && (e.tcpFlags&(beLiberal|promptFlags) != 0 || e.Timeout <= 5*time.Minute)
 }
 
-// refreshed returns the correction that an entry needs, or false if it needs none.
+// correctionFor returns the correction that an entry needs, or false if it needs none.
 func (t Timeouts) refreshed(e *Entry, idle time.Duration) (Entry, bool) {
 	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 {
 		return Entry{}, false
@@ -152,7 +153,7 @@ func (t Timeouts) refreshed(e *Entry, idle time.Duration) (Entry, bool) {
 	return c, c.change.mask != 0 || c.Timeout != 0
 }
 
-// refreshedStrict is refreshed for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
+// correctionForStrict is refreshed for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
 // shorten its timeout wrongly: no data is in flight then, and nothing follows. An entry whose long timeout runs out
 // gets the flag of unacknowledged data, and so expires. The next packets clear that flag.
 func (t Timeouts) refreshedStrict(e *Entry, idle time.Duration) (Entry, bool) {

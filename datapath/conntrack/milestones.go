@@ -36,7 +36,7 @@ const (
 	spareFactor = 8
 )
 
-// crowding describes how full the host's conntrack table is.
+// tableUsage describes how full the host's conntrack table is.
 type crowding struct {
 	own, free int // entries of this network namespace
 	all       int // entries of all namespaces
@@ -44,7 +44,7 @@ type crowding struct {
 	realTime bool
 }
 
-// readCrowding reads the table's size from /proc and /sys. An unreadable number counts as zero, which leads to a walk without
+// readTableUsage reads the table's size from /proc and /sys. An unreadable number counts as zero, which leads to a walk without
 // filter and milestones.
 func readCrowding() crowding {
 	own, _ := sysctl.Int("net/netfilter/nf_conntrack_count")

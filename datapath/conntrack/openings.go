@@ -9,12 +9,12 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Openings receives the events of new conntrack entries from a set of source addresses in zone 0. The events wait in the kernel
-// until Drain, and wake no thread. It is not safe for concurrent use, and the zero value has no sources.
+// SourceWatcher receives the events of new conntrack entries from a set of source addresses in zone 0. The events wait in the
+// kernel until Drain, and wake no thread. It is not safe for concurrent use, and the zero value has no sources.
 type Openings struct {
 	listener *Listener // nil without sources
 	sources  []netip.Addr
-	// proven means that an event has arrived. A kernel may lack events, and a rule may suppress them (CT --ctevents).
+	// sawEvent means that an event has arrived. A kernel may lack events, and a rule may suppress them (CT --ctevents).
 	proven bool
 }
 

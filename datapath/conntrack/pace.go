@@ -8,7 +8,7 @@ import (
 
 // A listener lets events accumulate before it reads them. A connection that begins and ends meanwhile is not replicated, which
 // saves every gateway most of the work of short connections. But a crash loses the unread events. So the delay is busyMillis
-// only while at least busyBegins connections begin within busyWindow, and otherwise calmMillis.
+// only while at least busyConnections connections begin within busyWindow, and otherwise calmMillis.
 const (
 	calmMillis = 4
 	busyMillis = 45 // under 50 ms, including the transfer to a standby
@@ -22,13 +22,14 @@ const (
 	sparseWindow = 50 * time.Millisecond
 )
 
-// pace records when the last busyBegins connections began, and when the last sparseEvents events arrived.
+// eventRate has two ring buffers: the times at which the last busyConnections connections began, and those at which the last
+// sparseEvents events arrived.
 type pace struct {
 	began [busyBegins]time.Time
-	next  int // the oldest
+	next  int // the index of the oldest in began
 
 	arrived     [sparseEvents]time.Time
-	nextArrival int
+	nextArrival int // the index of the oldest in arrived
 }
 
 // note records the events.
@@ -43,7 +44,7 @@ func (p *pace) note(events []Event, now time.Time) {
 	}
 }
 
-// together returns for how many milliseconds events should now accumulate before a read.
+// readDelayMillis returns for how many milliseconds events should now accumulate before a read.
 func (p *pace) together(now time.Time) int64 {
 	if now.Sub(p.began[p.next]) < busyWindow {
 		return busyMillis
@@ -54,7 +55,8 @@ func (p *pace) together(now time.Time) int64 {
 	return 0
 }
 
-// begins reports whether the event is the first of a connection that is replicated: TCP once established, others once answered.
+// startsConnection reports whether the event is the first of a connection that is replicated: TCP once established, others once
+// answered.
 func (ev *Event) begins() bool {
 	e := &ev.Entry
 	if ev.Kind != Updated || ev.Asked {

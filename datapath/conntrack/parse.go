@@ -8,6 +8,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
+// The size of struct nfgenmsg, and the nested attributes of ctnetlink (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
 const (
 	nfgenmsgLen = 4
 
@@ -38,7 +39,7 @@ const (
 	ctaTCPFlagsReply = 5
 )
 
-// parse decodes the body of one message, which follows the netlink header.
+// parse decodes a conntrack entry from the body of one message, which follows the netlink header.
 func parse(m []byte) (Entry, error) {
 	if len(m) < nfgenmsgLen {
 		return Entry{}, netlink.ErrTruncated

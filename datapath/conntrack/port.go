@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// All sockets of a process bind to netlink ports of one range. An event carries the port of the socket that requested
-// the change, so a Listener can recognize the changes of its own process.
+// All conntrack sockets of a process bind to netlink port IDs of one range, which follows from its PID. An event carries the
+// port ID of the socket that requested the change, so a Listener can recognize the changes of its own process.
 const (
 	ownPorts = 1 << 6 // the size of the range; further concurrent sockets are not recognized
 	ownRange = 3 << 30

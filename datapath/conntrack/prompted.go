@@ -26,7 +26,7 @@ func (e *Entry) prompts() uint8 {
 // Promptable reports whether the connection of an entry from a Dump is open and can take another prompt without harm.
 func (e *Entry) Promptable() bool { return e.Open() && e.prompts() != promptedTwice }
 
-// counted returns the correction that counts one more prompt.
+// withOneMorePrompt returns the correction that counts one more prompt.
 func (e *Entry) counted() Entry {
 	change := flagChange{promptedTwice, promptFlags | maxAckSet}
 	if e.prompts() == 0 {

@@ -20,7 +20,8 @@ func Size() (count, most int, err error) {
 	return count, most, errors.Join(countErr, maxErr)
 }
 
-// roomFor returns how many of n replicated entries may be written without filling the table beyond 90%.
+// roomFor returns how many of n replicated entries may be written without filling the table beyond 90%. w.room is the number
+// that may still be written before the table's size is read again.
 func (w *Writer) roomFor(n int) int {
 	if n > w.room {
 		w.room = n + recountAfter

@@ -10,7 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refine replaces a socket filter's last instruction, which accepts the event, by further checks.
+// This file extends the classic BPF socket filter of a Listener (filter.go), so that the kernel selects conntrack events by
+// their source address.
+
+// appendChecks replaces a socket filter's last instruction, which accepts the event, by further checks.
 func refine(program, end []bpf.Instruction) []bpf.Instruction {
 	return slices.Concat(program[:len(program)-1], end)
 }
@@ -23,7 +26,7 @@ var findAddresses = []bpf.Instruction{
 	bpf.StoreScratch{Src: bpf.RegA},
 }
 
-// fromAny returns the end of a socket filter. It accepts an event if the last 32 bits of the original source are those of
+// acceptSources returns the end of a socket filter. It accepts an event if the last 32 bits of the original source are those of
 // one of the sources.
 func fromAny(sources []netip.Addr) []bpf.Instruction {
 	accept := bpf.RetConstant{Val: math.MaxUint32}
@@ -42,11 +45,11 @@ func fromAny(sources []netip.Addr) []bpf.Instruction {
 	return append(program, bpf.RetConstant{})
 }
 
-// mostMuted is how many sources fromNone may drop. That many fit a socket filter with the smallest default of
+// mostMuted is how many sources dropSources may drop. That many fit a socket filter with the smallest default of
 // net.core.optmem_max.
 const mostMuted = 24
 
-// fromNone returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.
+// dropSources returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.
 func fromNone(sources []netip.Addr) []bpf.Instruction {
 	program := slices.Clone(findAddresses)
 	for _, kind := range []uint32{ctaIPv4Src, ctaIPv6Src} {

@@ -40,7 +40,7 @@ type Entry struct {
 	id         uint32     // CTA_ID: guards against deleting a successor of the same tuple
 	tcpFlags   uint8      // from a Dump: the flags that either direction has
 	replyAcked bool       // from a Dump: the reply direction has maxAckSet
-	change     flagChange // for a correction
+	change     flagChange // the TCP flags that an update is to change; see liberal.go
 }
 
 // Counters of one direction.
@@ -73,6 +73,7 @@ func (e *Entry) Pod() netip.Addr {
 // ID returns the kernel's id, which distinguishes the entry from earlier and later ones with the same tuple.
 func (e *Entry) ID() uint32 { return e.id }
 
+// The message types and attributes of ctnetlink (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
 const (
 	newEntry    = unix.NFNL_SUBSYS_CTNETLINK << 8   // IPCTNL_MSG_CT_NEW
 	getEntries  = unix.NFNL_SUBSYS_CTNETLINK<<8 | 1 // IPCTNL_MSG_CT_GET

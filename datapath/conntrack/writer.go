@@ -45,6 +45,7 @@ func (w *Writer) Put(entries []Entry) error {
 	if len(exist) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
 	}
+	// EEXIST means that the original or the reply tuple is taken.
 	// An update cannot change the translation. An entry with another one is left from an earlier connection.
 	if refused, err = w.each(exist, (*Entry).lookupByReply); err == nil {
 		outdated, _ := sift(exist, refused, unix.ENOENT, "look up")
@@ -117,7 +118,7 @@ func (e *Entry) lookupByReply(r *netlink.Request, seq uint32) error {
 	return nil
 }
 
-// sift returns the entries that were refused with the expected errno, and an error for each other refusal.
+// splitRefusals returns the entries that were refused with the expected errno, and an error for each other refusal.
 func sift(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
 	if len(refused) == 0 {
 		return nil, nil

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// A newly elected holder may have missed changes that a standby got from the previous holder. This file compares how far each
+// conntrack table has followed the replication, and merges such a standby's table into the holder's.
+
 // Position says how much of the replication streams a conntrack table has received: everything from before the election term
 // Term, and the batches of Term up to Seq.
 type Position struct{ Term, Seq uint64 }
@@ -33,7 +36,7 @@ const (
 	maxTouched = 1 << 16
 )
 
-// Raise moves the log to a later election term, in which the same gateway is still the holder.
+// AdvanceTerm moves the log to a later election term, in which the same gateway is still the holder.
 func (l *Log) Raise(term uint64, now time.Duration) {
 	if term <= l.Term {
 		return
@@ -63,7 +66,7 @@ func (l *Log) touch(now time.Duration, k Key) {
 	}
 }
 
-// Lacks reports whether a standby's table has flows that the holder's lacks. That happens when the holder did not
+// IsBehind reports whether a standby's table has flows that the holder's lacks. That happens when the holder did not
 // follow an earlier holder to the end, or never heard of it. If neither has a position, as after a restart of all
 // gateways, either table may have more.
 func (l *Log) Lacks(standby Position, now time.Duration) bool {

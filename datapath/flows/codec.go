@@ -9,8 +9,8 @@ import (
 	"net/netip"
 )
 
-// A message consists of version, kind, packing, term, seq and a body, which has the fields of a Hello or a list of
-// changes. The body is compressed if that makes it shorter.
+// This file has the wire format of conntrack replication. A message consists of version, kind, packing (plain or deflate),
+// term, seq and a body, which has the fields of a Hello or a list of changes. The body is compressed if that makes it shorter.
 const (
 	headLen = 3 + 8 + 8
 	plain   = 0
@@ -236,6 +236,7 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 	return append(out, b[:]...)
 }
 
+// cutChange decodes the first change in b, as appendChange wrote it, and returns the rest of b.
 func cutChange(b []byte) (Change, []byte, error) {
 	op, callback, addr := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
 	if b[0]&flagIPv6 != 0 {

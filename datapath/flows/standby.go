@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// Standby is the receiving end of one stream: it turns messages into changes to the local table.
+// Standby is the receiving end of the stream by which a holder replicates one VIP's connections. It turns the messages, first a
+// snapshot and then numbered batches, into changes to the local conntrack table.
 type Standby struct {
-	term      uint64
+	term      uint64   // the highest known election term
 	have      Position // the table's position before the stream
-	exact     bool
+	exact     bool     // the table had nothing beyond that position
 	phase     phase
-	next      uint64
+	next      uint64       // the number of the next batch
 	end       uint64       // the first batch that is wholly newer than the snapshot
 	unmatched map[Key]Flow // local flows that the snapshot has not listed so far
 }

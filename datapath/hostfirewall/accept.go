@@ -27,7 +27,7 @@ type Accepts struct {
 	Table  string // the owner of the rules: a host's agent and gateway each have their own
 	Tunnel tunnel.Config
 	Names  uint16   // the holder's TCP port for agents
-	Inlets []string // see netfilter.Table
+	Inlets []string // beside Cilium, the devices by which BPF programs hand packets to netfilter
 }
 
 // commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
@@ -104,7 +104,7 @@ type change struct {
 	remove  []string // lines of the chain's listing
 }
 
-// keepAll replaces the rules whose iptables comment begins with mark by the wanted ones, at the end of each chain.
+// syncRules replaces the rules whose iptables comment begins with tag by the wanted ones, at the end of each chain.
 func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
 	return compare(ctx, ipv6, mark, want, func(c change) error { return c.apply(ctx, mark) })
 }
@@ -158,7 +158,7 @@ func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 	return errors.Join(errs...)
 }
 
-// alreadyKept asks the kernel whether keepAll would leave a chain of iptables-nft as it is.
+// alreadyInSync asks the kernel whether syncRules would leave a chain of iptables-nft as it is.
 func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
 	drops, rules, err := nft.FilterChain(ipv6, chain)
 	for i, comment := range rules {

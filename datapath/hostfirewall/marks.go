@@ -12,7 +12,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// LegacyOthers returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
+// Other software's iptables rules can overwrite Sallyport's mark bits, use its conntrack zone, or suppress conntrack events.
+// This file finds such rules in the output of iptables-legacy-save.
+
+// LegacyWrites returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
 // nft sees the rules of iptables-nft.
 func LegacyOthers(ctx context.Context) ([]netfilter.Writes, error) {
 	var all []netfilter.Writes
@@ -99,7 +102,7 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 	return mark, zone
 }
 
-// mutesNew reports whether a rule suppresses conntrack's events of new connections.
+// suppressesNewEvents reports whether a rule suppresses conntrack's events of new connections.
 func mutesNew(rule []string) bool {
 	i := slices.Index(rule[:len(rule)-1], "--ctevents")
 	return i >= 0 && !slices.Contains(strings.Split(rule[i+1], ","), "new")

@@ -66,7 +66,7 @@ func legacyTables(ipv6 bool) []string {
 
 func hasLegacyFilter(ipv6 bool) bool { return slices.Contains(legacyTables(ipv6), "filter") }
 
-// Legacy names the chains of iptables-legacy at the hook, where the host has any.
+// LegacyChains names the chains of iptables-legacy at the hook, where the host has any.
 func Legacy(at netfilter.Hook) (chains []string) {
 	for _, ipv6 := range []bool{false, true} {
 		if hasLegacyFilter(ipv6) {

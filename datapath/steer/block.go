@@ -8,6 +8,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// A block is a CIDR of further egress IPs that belongs to a VIP. Its 16-bit ID fits the sequence number of a ping.
+
 // BlockProbe returns the name of a chain that an agent has only if it knows the block of egress IPs with this ID.
 func BlockProbe(id uint16) string { return fmt.Sprintf("block-probe-%x", id) }
 

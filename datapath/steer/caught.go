@@ -24,8 +24,9 @@ const Proxied = "l7_proxied"
 // toProxy is the fwmark of packets that Cilium redirects to a proxy.
 var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagic}
 
-// Caught describes the packets that the agent's nftables rules act on. Beside a CNI that bypasses netfilter, BPF programs use
-// it to decide which packets to redirect there.
+// Caught describes the packets that the agent's nftables rules act on. Beside a CNI that bypasses netfilter, as Cilium does,
+// BPF programs use it to decide which packets to catch and redirect there. A source address maps to a class, which is a list of
+// destinations that pods with the same routes share.
 type Caught struct {
 	Pods   map[netip.Addr]Sender
 	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
@@ -33,7 +34,7 @@ type Caught struct {
 	Classes map[string][]nf.Target
 	// Except has the destinations that no class has, whatever its targets.
 	Except []netip.Prefix
-	// NoPods may be in Ranges, but belong to no pod.
+	// NonPodAddrs may be in Ranges, but belong to no pod.
 	NoPods []netip.Addr
 }
 
@@ -48,10 +49,12 @@ func NewCaught() *Caught {
 	return &Caught{Pods: map[netip.Addr]Sender{}, Ranges: map[netip.Prefix]Sender{}, Classes: map[string][]nf.Target{}}
 }
 
-// Add adds one address family's packets: those that Table, AddHairpin and Responses.Into act on.
+// Add adds one address family's packets: those that Table, AddHairpin and Responses.AddTo act on. h has the node's pod CIDRs
+// and the pods that the agent knows.
 func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r Responses) {
 	const found = 1
-	// Hairpin connections and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
+	// Some packets to VIPs must be caught: those of hairpin connections, and those of pods without a usable route. So the
+	// excluded CIDRs that contain a VIP do not go into Except, and are subtracted only from the routes' own targets.
 	var ofVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {

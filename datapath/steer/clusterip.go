@@ -12,7 +12,8 @@ import (
 const ByClusterIP = "held_cluster_ip"
 
 // RejectClusterIPs adds the rules that reject the packets which ByClusterIP counts. A route cannot steer them, because routes
-// match after DNAT. The rules come after the route lookups of Table and DropFromIPVS.
+// match after DNAT. The rules come after the route lookups of Table and DropFromIPVS. They look up the destination twice:
+// before DNAT in c.Listed, and after DNAT in c.Outside. DNS and the API servers of s stay reachable.
 func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 	if len(c.Listed.Sources) == 0 {
 		return

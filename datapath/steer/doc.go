@@ -13,7 +13,7 @@
 // No route may match the cluster's own addresses. Subtracting them from each destination would cost routes times nodes,
 // so they are in separate hash sets, one for each prefix length, which are checked between the two maps.
 //
-// # Unknown pods
+// # Pods that the agent does not know
 //
 // A pod that the agent does not know yet may be selected, so its packets to any route's destination are dropped. The
 // drop comes after the conntrack lookup, so that the pod's replies to inbound connections still pass. It comes before

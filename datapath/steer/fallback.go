@@ -10,9 +10,10 @@ import (
 // FallbackName is the name of the table that Fallback returns.
 const FallbackName = TableName + "_shut"
 
-// Fallback returns a simpler table that fails closed while the kernel rejects t, a result of Table. It only filters, so it
-// needs no NAT. It rejects the connections that t would steer, and drops those that t would drop as unknown or unselected,
-// unless an earlier version of t still sends them into the tunnel device.
+// Fallback returns a simpler nftables table that fails closed while the kernel rejects t, a result of Table. It only filters,
+// so it needs no NAT. It rejects the connections that t would steer, and drops those that t would drop because the pod is
+// unknown or not selected, unless an earlier version of t still sends them into the tunnel device. It is built from t: the
+// chains that drop are copied, and every result of the route lookup leads to a reject instead of a VIP's mark.
 func Fallback(t nf.Table, device string) nf.Table {
 	out := nf.Table{Name: FallbackName, IPv6: t.IPv6}
 	forward := nf.Chain{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{
@@ -22,7 +23,8 @@ func Fallback(t nf.Table, device string) nf.Table {
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}}
 	for _, c := range t.Chains {
-		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) { // of holdBack and DropRouteless
+		// These are the chains of unmatchedDrops and DropRouteless.
+		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) {
 			out.Chains = append(out.Chains, withoutNotes(c))
 		}
 		for _, r := range c.Rules {

@@ -5,16 +5,17 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// The names of two classifiers, which are lookups in nftables maps, and of an nftables set.
 const (
-	held      = "held"      // classifier: destinations that unknown pods may not reach
-	exclusive = "exclusive" // classifier: destinations of exclusive routes
-	known     = "known"     // set: the node's pods that the agent knows
+	held      = "held"      // finds the destinations that unknown pods may not reach
+	exclusive = "exclusive" // finds the destinations of exclusive routes
+	known     = "known"     // has the node's pods that the agent knows
 )
 
-// holdBack has the rules for packets that no route has matched. They drop packets to a route's destination from pods that the
-// agent does not know yet, and packets to an exclusive route's destination from pods that it does not select. The drop comes
-// before conntrack confirms the connection, which happens on the way out (net/netfilter/nf_conntrack_proto.c). So no entry with
-// the wrong path is left, and a retransmission is classified again.
+// unmatchedDrops has the rules for packets that no route has matched. They drop packets to a route's destination from pods that
+// the agent does not know yet, and packets to an exclusive route's destination from pods that it does not select. The drop
+// comes before conntrack confirms the connection, which happens on the way out (net/netfilter/nf_conntrack_proto.c). So no
+// entry with the wrong path is left, and a retransmission is classified again.
 type holdBack struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier

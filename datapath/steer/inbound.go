@@ -6,6 +6,10 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// This file builds the agent's nftables chains for packets that arrive through the tunnel: replies to the pods' connections,
+// gateways' probes, and callbacks, which are partners' inbound connections through a VIP. b.noMark matches a fwmark or ct mark
+// in which Sallyport's bits are zero.
+
 type receiveChains struct {
 	prerouting, atPort, input, stranger nf.Chain // for the outer packet
 	inner, poolProbe                    nf.Chain // for the inner packet
@@ -23,7 +27,7 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	if len(b.fromVIP) > 0 {
 		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.fromVIP})
 	}
-	// Unknown senders are dropped only at the input hook. Before conntrack, such a packet may still be a reply to a pod whose
+	// The drop of unknown senders waits for the input hook. Before conntrack, such a packet may still be a reply to a pod whose
 	// source port was masqueraded to the tunnel's port.
 	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: remotes}, Action: nf.Goto{Chain: "stranger"}},

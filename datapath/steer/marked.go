@@ -13,7 +13,7 @@ import (
 // VPNs, sets the same bits. So a ct mark is trusted only if it is one of Values, and the connection is from a sender or to a
 // callee. All lists are sorted.
 type Marked struct {
-	// Values are the ct marks of current and former VIPs, and the mark of connections that are to be reset (see Ended).
+	// Values are the ct marks of current and former VIPs, and the mark of connections that are to be reset (see ResetMark).
 	Values []uint32
 	// Senders are the addresses of the pods that a route selects or has selected. A connection stays steered after its pod is
 	// deselected.
@@ -31,7 +31,7 @@ const (
 	callees = "callees"
 )
 
-// With returns a copy of m that also has the plan's selected pods, the ct marks of the VIPs, and Ended.
+// With returns a copy of m that also has the plan's selected pods, the ct marks of the VIPs, and ResetMark.
 func (m Marked) With(marks tunnel.Marks, plan cluster.Plan, vips []tunnel.PolicyRoute) Marked {
 	m.Values = append(slices.Clone(m.Values), Ended(marks).Value)
 	for _, v := range vips {

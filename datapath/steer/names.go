@@ -7,8 +7,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// CloseNamesPort adds a rule that drops pods' packets to the holder's TCP port for agents. That port reveals the hostnames of
-// all routes of the VIP.
+// CloseHolderAPIPort adds a rule that drops pods' packets to the TCP port on a VIP at which the holder answers the agents. That
+// port reveals the hostnames of all routes of the VIP.
 func CloseNamesPort(t *nf.Table, port uint16) {
 	const vips = "vips"
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})

@@ -7,7 +7,7 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// SparePublishedPorts exempts from steering the connections that the host has DNATed to a container in one of its own networks,
+// ExemptPublishedPorts exempts from steering the connections that the host has DNATed to a container in one of its own networks,
 // as for a published port. No gateway could reach that container.
 func SparePublishedPorts(t *nf.Table, networks []netip.Prefix) {
 	c := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Hook == nf.PreroutingTranslated })]

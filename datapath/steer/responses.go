@@ -45,7 +45,7 @@ func (r Responses) Queue(number uint16) nf.Queue {
 	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Field()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
 }
 
-// Into adds the rules to the agent's table. It adds none unless a route has a host name.
+// AddTo adds the rules to the agent's table. It adds none unless a route has a host name.
 func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges) {
 	hosts := plan.Hosts()
 	if len(hosts) == 0 {

@@ -13,7 +13,8 @@ import (
 const tcp = 6
 
 // Retries describes the TCP connections that routes match, for which package sockops shortens the retransmission timeouts. It
-// is a lookup in two steps: the class of the source, then the longest prefix of the destination within that class.
+// is a lookup in two steps: the class of the source, then the longest prefix of the destination within that class. Pods with
+// the same routes share a class.
 type Retries struct {
 	Classes      map[netip.Addr]int
 	Destinations map[Destination][]nf.Ports // sorted, disjoint, never empty

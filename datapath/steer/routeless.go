@@ -8,17 +8,20 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// A pod is routeless if it names an EgressRoute that it cannot use. To fail closed, its packets to addresses outside the
+// cluster are dropped.
+
 // NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
 // packets to the destinations of a route that only blocks.
 const NoRoute = "held_no_route"
 
 const (
 	routeless = "routeless"   // the set of the pods that name an unusable route, and their chain
-	outside   = "outside"     // classifier: the addresses outside the cluster
-	inPool    = "masqueraded" // classifier and chain for the pod pool
+	outside   = "outside"     // finds the addresses outside the cluster
+	inPool    = "masqueraded" // the classifier and the chain for the addresses of the CNI's pod pool
 )
 
-// exempt returns the rules that keep DNS and the API server reachable.
+// exemptDNSAndAPIServer returns the rules that keep DNS and the API server reachable.
 func exempt(s cluster.Routeless) []nf.Rule {
 	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
 	rules := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
@@ -29,8 +32,8 @@ func exempt(s cluster.Routeless) []nf.Rule {
 	return rules
 }
 
-// DropRouteless adds the rules that block the external traffic of routeless pods, which name a route that they cannot use. The
-// rules come after those of Table and DropFromIPVS, so that a pod's usable routes and the exclusive routes still apply.
+// DropRouteless adds the rules that block the external traffic of routeless pods. The rules come after those of Table and
+// DropFromIPVS, so that a pod's usable routes and the exclusive routes still apply.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return

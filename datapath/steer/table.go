@@ -42,7 +42,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.UnknownPodRa
 	}
 }
 
-// builder has the values that the paths of a packet share.
+// builder has the values that the functions which build the table's chains share. Those are in outbound.go and inbound.go.
 type builder struct {
 	cfg    tunnel.Config
 	v6     bool
@@ -50,12 +50,13 @@ type builder struct {
 	vips   []tunnel.PolicyRoute
 	marked Marked
 
-	none           nf.Masked // no mark of Sallyport
+	none           nf.Masked // matches a fwmark or ct mark in which Sallyport's bits are zero
 	tcp, udp, icmp nf.Protocols
 	marks          map[netip.Addr]uint32 // by VIP
 	insides        []netip.Addr          // the VIPs' tunnel addresses
 
-	// These lead to the chains of chainsOfVIPs: by a VIP's mark, or by a tunnel packet's source.
+	// The names of the chains of chainsOfVIPs, by a VIP's mark: for a new connection, for one that is pinned to the VIP, and
+	// for a callback. chainByOuterSource finds the chain by a tunnel packet's source instead.
 	toNew, toPinned, calledBy map[uint32]string
 	fromVIP                   nf.GotoBySource
 }
@@ -70,7 +71,7 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 		vip := v.VIP.String()
 		b.marks[v.VIP], b.insides = v.Mark, append(b.insides, v.Inside)
 		b.toNew[v.Mark], b.toPinned[v.Mark], b.calledBy[v.Mark] = toVIP+vip, toVIP+"pinned-"+vip, "called-by-"+vip
-		if !v.OfNode { // that node may hold other VIPs, whose replies would pass for this one's callbacks
+		if !v.OfNode { // otherwise Inside is a node's: replies through its other VIPs would pass for this one's callbacks
 			b.fromVIP[v.Inside] = atPortFrom + vip
 		}
 	}
@@ -82,7 +83,7 @@ func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, 
 // noVIPMark is the fwmark of a packet whose route has no VIP of this address family.
 func (b *builder) noVIPMark() nf.Masked { return b.mark(b.cfg.Marks.Value(b.cfg.Marks.Down())) }
 
-// blocked is the classifier's value for a route that is not in effect. It is no VIP's mark.
+// blockedValue is the classifier's value for a route that is not in effect. It is no VIP's mark.
 func (b *builder) blocked() uint32 { return ^b.none.Mask }
 
 // markOf returns the classifier's value for a route's packets.

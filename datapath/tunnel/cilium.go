@@ -2,11 +2,15 @@ package tunnel
 
 import "strings"
 
-// CiliumMagic has the bits in which every fwmark of Cilium has a value. A mask may include them beside a field in the
-// lowest seven bits. A mark is then Sallyport's only if these bits are zero, so both can use the same field.
+// This file has the fwmark bits and the device names that let Sallyport run on a node with the CNI Cilium.
+
+// CiliumMagicMask has the fwmark bits in which Cilium puts the type of a mark, its "magic". They are nonzero in every mark of
+// Cilium. Sallyport's mask may include them, in addition to its own bits among the lowest seven, as in 0xf1f. Its own marks
+// then have zero there, so they never match a mark of Cilium, even one that uses the same low bits.
 const CiliumMagic = 0xf00
 
-// Field returns the bits of the mask that hold the slot.
+// SlotBits returns the bits of the mask that hold the slot, the number that stands for a VIP in a mark. That is the whole mask,
+// unless it includes CiliumMagicMask as described there.
 func (m Marks) Field() uint32 {
 	if low := m.Mask &^ CiliumMagic; m.Mask&CiliumMagic == CiliumMagic && 0 < low && low < 0x80 {
 		return low
@@ -14,11 +18,11 @@ func (m Marks) Field() uint32 {
 	return m.Mask
 }
 
-// HiddenPrefix begins the names of Sallyport's devices beside Cilium, which attaches its programs to every device with
-// an address unless the name begins with "cni".
+// CiliumIgnoredPrefix begins the names of Sallyport's devices on a node with Cilium. Cilium attaches its BPF programs to every
+// device with an address, unless the name begins with "cni".
 const HiddenPrefix = "cnisally"
 
-// HeldPrefix begins the names of the devices that have a holder's VIPs, with every CNI.
+// VIPDevicePrefix begins the names of the devices on which a holder configures its VIPs. It is used with every CNI.
 const HeldPrefix = HiddenPrefix + "-"
 
 // IsDeviceName reports whether a tunnel device may have the name.

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 )
 
-// On a gateway with several networks, each VIP has an outward table, with its routes to the partners. A packet from the
-// tunnel selects that table by the VIP's fwmark.
+// On a gateway with several networks, each VIP has an outward table: a routing table with its routes to the partners.
+// A packet from the tunnel selects that table by the VIP's fwmark.
 
 // OutwardTable returns the outward table of a VIP.
 func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
@@ -16,7 +16,7 @@ func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Tab
 // uses the same fwmarks.
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
 
-// OutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
+// CheckOutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
 func (c Config) OutwardRoom() error {
 	switch {
 	case c.outwardPriority() < 1 || c.Unmarked() == lastPriority:

@@ -2,7 +2,8 @@ package tunnel
 
 import "net/netip"
 
-// Pending describes what the kernel lacks of a Plan.
+// Pending describes in words what the kernel lacks of a Plan: the faults of the tunnel device, and the missing ip rules and
+// kernel routes.
 type Pending struct {
 	Device []string `json:"device,omitempty"`
 	Rules  []string `json:"rules,omitempty"`

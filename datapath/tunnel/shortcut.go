@@ -9,14 +9,14 @@ const fewVIPs = 2
 // lastPriority is the last rule priority before that of the main table.
 const lastPriority = 32765
 
-// Unmarked returns the priority of our rules for packets without a mark. It follows the rules for marks, and the
+// UnmarkedPriority returns the priority of our rules for packets without a mark. It follows the rules for marks, and the
 // shortcut ends there.
 func (c Config) Unmarked() int { return min(c.RulePriority+1, lastPriority) }
 
 // shortcutPriority returns the priority just before our first rule for a mark.
 func (c Config) shortcutPriority() int { return c.RulePriority - 3 }
 
-// Skips reports whether the shortcut leads past rules of the priority.
+// ShortcutSkips reports whether the shortcut leads past rules of the priority.
 func (c Config) Skips(priority int) bool {
 	return c.shortcutPriority() <= priority && priority <= c.RulePriority
 }

@@ -18,7 +18,7 @@ import (
 var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 
 // hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. Cilium attaches at the
-// tail of tcx, and tcx runs before tc filters. twin loads a second copy of a program.
+// tail of tcx, and tcx runs before tc filters. loadCopy loads a second copy of a program.
 func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
 	const loopback = 1 // its index in every network namespace
 	tcx := links{filepath.Join(dir, "links"), twin}
@@ -28,7 +28,8 @@ func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hoo
 	return tcx
 }
 
-// links attaches programs by tcx, and pins the links in dir.
+// tcxHooks implements tc.Hooks with tcx links. It pins the links in dir, so that the programs stay attached when the agent
+// ends.
 type links struct {
 	dir  string
 	twin func(*ebpf.Program) (*ebpf.Program, error)
@@ -56,6 +57,8 @@ func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
 	return ids, nil
 }
 
+// Put implements tc.Hooks. If a pinned link from an earlier call or process is still first, it only replaces that link's
+// program.
 func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
 	earlier, err := link.LoadPinnedLink(pin, nil)
@@ -65,7 +68,7 @@ func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 		if earlier.Update(p.Program) == nil && isFirst() {
 			return nil
 		}
-		// tcx cannot reorder a link, and accepts a program only once at a hook. The earlier link may still be catching packets,
+		// tcx cannot reorder a link, and accepts a program only once at a hook. The old link may still be catching packets,
 		// so a second copy of the program is attached first, and only then is that link removed.
 		if head, err = h.twin(p.Program); err != nil {
 			return err

@@ -11,7 +11,10 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
-// byTunnel is BY_TUNNEL of maps.h.
+// A TCP connection that began before a route matched it stays on Cilium's BPF path, and has no conntrack entry. The programs
+// record such connections in the map sally_older. This file lets the agent list them, and send one through netfilter.
+
+// byTunnel is BY_TUNNEL of maps.h. As a connection's value in the map sally_paths, it sends the packets to netfilter.
 const byTunnel uint64 = 0
 
 // Bypassing is a TCP connection that a pod opened while no route matched it. It may have closed since.

@@ -36,9 +36,11 @@ const oldestKernel = "5.10"
 // checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
 const checkEvery = 2 * time.Second
 
-// Catch manages one node's BPF programs, which catch pods' packets and redirect them to netfilter.
+// Catcher loads, attaches and configures one node's BPF programs. Cilium forwards pods' packets past netfilter, so the programs
+// catch those that Sallyport's nftables rules must see. They redirect them to an "inlet": a veth device whose ingress leads
+// through netfilter.
 type Catch struct {
-	dir    string
+	dir    string // where maps and links are pinned
 	tunnel tunnel.Config
 	other  uint16 // see otherPort of New
 	log    *slog.Logger
@@ -46,14 +48,14 @@ type Catch struct {
 	mu      sync.Mutex
 	kernel  *catchObjects // nil before the first Apply
 	hooks   tc.Hooks
-	tables  *tables // nil: the maps must be read again
-	caught  *steer.Caught
-	owners  cluster.Owners
+	tables  *tables        // nil: the maps must be read again
+	caught  *steer.Caught  // the packets to redirect, as of the last Apply
+	owners  cluster.Owners // the pod that has each address
 	host    devices
 	settled bool // the last sync of the devices has succeeded
 }
 
-// New returns a Catch, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
+// New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
 // the tunnel's, whose packets must go to netfilter so that pods cannot reach it.
 func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catch {
 	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, other: otherPort, log: log}
@@ -82,6 +84,7 @@ func (c *Catch) Apply(caught *steer.Caught, owners cluster.Owners) error {
 	return c.write()
 }
 
+// inspectsDNS reports whether the DNS responses of any pod must be redirected.
 func hasNames(c *steer.Caught) bool {
 	for _, s := range c.Ranges {
 		if s.Named {
@@ -147,7 +150,7 @@ func (c *Catch) spec() (*ebpf.CollectionSpec, error) {
 	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)})
 }
 
-// twin loads a program a second time, with the same maps.
+// loadCopy loads a program a second time, with the same maps.
 func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
 	info, infoErr := p.Info()
 	spec, err := c.spec()
@@ -163,11 +166,11 @@ func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
 	return loaded.DetachProgram(info.Name), nil
 }
 
-// keep lists the network devices, and brings the inlets (see inlet.go), the BPF maps and the attached programs in sync with
-// them.
+// relistAndSync is syncKernel with a new list of the network devices.
 func (c *Catch) keep() error { return c.keepAt(true) }
 
-// keepAt is keep, and uses the last list of the devices and their addresses unless relist is set.
+// syncKernel brings the inlets, the BPF maps and the attached programs in sync with the network devices. It uses the last list
+// of the devices and their addresses unless relist is set.
 func (c *Catch) keepAt(relist bool) (err error) {
 	defer func() { c.settled = err == nil }()
 	in, err := keepInlets(c.dir)
@@ -195,6 +198,7 @@ func (c *Catch) keepAt(relist bool) (err error) {
 	return nil
 }
 
+// write updates the BPF maps. After an error, the next call reads them from the kernel again.
 func (c *Catch) write() (err error) {
 	if c.tables == nil {
 		c.tables, err = readTables(&c.kernel.catchMaps)
@@ -248,14 +252,14 @@ func (c *Catch) Devices() []string {
 	return c.host.watched
 }
 
-// Homes returns, for each pod address, the index of the interface that its packets come from. It is empty before the programs
-// are loaded.
+// PodInterfaces returns, for each pod address, the index of the interface that its packets come from. It is empty before the
+// programs are loaded.
 func (c *Catch) Homes() map[netip.Addr]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	homes := map[netip.Addr]int{}
 	if c.kernel != nil {
-		entries, _ := read[address, uint32](c.kernel.SallyHomes) // without a home, the API server decides
+		entries, _ := read[address, uint32](c.kernel.SallyHomes) // for a pod without an entry, the API server decides
 		for pod, index := range entries {
 			homes[pod.addr()] = int(index)
 		}
@@ -263,7 +267,7 @@ func (c *Catch) Homes() map[netip.Addr]int {
 	return homes
 }
 
-// ForgetHome removes an address that Homes has returned.
+// ForgetPodInterface removes an address that PodInterfaces has returned.
 func (c *Catch) ForgetHome(pod netip.Addr) error {
 	return c.kernel.SallyHomes.Delete(address(pod.As16()))
 }

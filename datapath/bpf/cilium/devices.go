@@ -29,7 +29,7 @@ type devices struct {
 }
 
 // readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that leads out
-// of the node. The programs for DNS are attached only if names is true, which means that a route has FQDN destinations.
+// of the node. The programs for DNS are attached only if withDNS is true, which means that a route has FQDN destinations.
 func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, error) {
 	links, err := listwatch.Whole(netlink.LinkList)
 	addrs, addrErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })

@@ -7,27 +7,35 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The keys and values of maps.h.
+// The keys and values of the BPF maps, with the layouts of maps.h. To decide whether a packet must go to netfilter, the programs
+// look up its source to get a class, then class and destination to get a set of ports, and then that set and the port.
+// In the keys of the LPM tries, Bits is the prefix length, which includes a Class or a Set.
 type (
+	// address is an IPv6 address, or an IPv4-mapped one.
 	address [16]byte
-	source  struct {
-		Owner        uint64
-		Class        uint32
-		NoPod, Named bool
+	// source is the value for a pod's address or a pod CIDR.
+	source struct {
+		Owner        uint64 // tells a pod from the next one with its address
+		Class        uint32 // 0: netfilter needs to see no destination
+		NoPod, Named bool   // the address is no pod's; the pod's DNS responses are inspected
 		_            uint16
 	}
+	// addrRange is the key for a pod CIDR.
 	addrRange struct {
 		Bits uint32
 		At   address
 	}
+	// target is the key for a destination CIDR of a class. Its value is the number of a set of ports, or 0 for all ports.
 	target struct {
 		Bits, Class uint32
 		At          address
 	}
+	// port is the key for a range of ports in a set.
 	port struct {
 		Bits, Set uint32
 		At        [4]byte // zero, protocol, port
 	}
+	// flow is the key for a connection.
 	flow struct {
 		Pod, Peer        address
 		PortsAndProtocol uint64
@@ -36,7 +44,8 @@ type (
 
 func (a address) addr() netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// slot returns the address's index in sally_served.
+// slot returns the address's index in the array sally_served, which records whether the tunnel has had a packet for a pod.
+// Addresses with the same last 12 bits share a slot.
 func (a address) slot() uint32 { return uint32(a[14]&0xf)<<8 | uint32(a[15]) }
 
 // bitsOf returns the length of a prefix after IPv4 is mapped into IPv6.
@@ -50,7 +59,8 @@ type class struct {
 	ports   map[port]uint32
 }
 
-// newClass returns the entries for the union of the targets. numberOf gives each different set of ports a number.
+// newClass returns the entries for the union of the targets. numberOf gives each different set of ports a number. nf.Flatten
+// cuts the targets into disjoint boxes of addresses, protocols and ports, and the loop takes one address range at a time.
 func newClass(number uint32, from []nf.Target, numberOf func(ports string) uint32) class {
 	c := class{number: number, from: from, targets: map[target]uint32{}, ports: map[port]uint32{}}
 	for boxes := nf.Flatten(from); len(boxes) > 0; {

@@ -22,7 +22,7 @@ var inletMAC = net.HardwareAddr{2, 0x53, 0x41, 0x4c, 0, 1}
 
 func isMissing(err error) bool { return errors.As(err, &netlink.LinkNotFoundError{}) }
 
-// keepInlets creates and configures the inlets as needed. Their alias is dir, which tells Remove where the pins are.
+// ensureInlets creates and configures the inlets as needed. Their alias is dir, which tells Remove where the pins are.
 func keepInlets(dir string) (inlets, error) {
 	if _, err := netlink.LinkByName(steer.Inlet); isMissing(err) {
 		attrs := netlink.NewLinkAttrs()
@@ -38,7 +38,7 @@ func keepInlets(dir string) (inlets, error) {
 	return inlets{packets, responses}, errors.Join(err, responsesErr)
 }
 
-// keepInlet returns the device's index. Packets come in from addresses that are routed elsewhere, so its rp_filter is
+// ensureInlet returns the device's index. Packets come in from addresses that are routed elsewhere, so its rp_filter is
 // loose. Even a loose filter needs an address on the device, and one in 127.0.0.0/8 affects nothing else.
 func keepInlet(name, alias string, number byte) (uint32, error) {
 	l, err := netlink.LinkByName(name)
@@ -66,7 +66,7 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 	return uint32(attrs.Index), nil
 }
 
-// differs reports whether an IPv4 sysctl of the device is known to have another value. udev applies the host's sysctl.d
+// sysctlDiffers reports whether an IPv4 sysctl of the device is known to have another value. udev applies the host's sysctl.d
 // to a new device, possibly after the agent has set it up.
 func differs(device, setting string, want int) bool {
 	have, err := sysctl.OfDevice(device, setting)

@@ -66,7 +66,9 @@ func (m *mirror[K, V]) trim(want map[K]V) error {
 	return nil
 }
 
-// tables keeps the BPF maps equal to a steer.Caught.
+// tables writes the BPF maps that tell the programs which packets to redirect to netfilter, as a steer.Caught describes them. A
+// pod or a pod CIDR maps to a class, which is a numbered list of destinations. A destination maps to a numbered set of ports.
+// entries.go has the keys and values.
 type tables struct {
 	kernel  *catchMaps
 	pods    mirror[address, source]
@@ -74,10 +76,10 @@ type tables struct {
 	targets mirror[target, uint32]
 	ports   mirror[port, uint32]
 
-	classes map[string]class
-	except  []netip.Prefix
+	classes map[string]class  // as of the last write, by name
+	except  []netip.Prefix    // Caught.Except of the last write
 	sets    map[string]uint32 // the number of each set of ports
-	// last is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
+	// lastNumber is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
 	last uint32
 }
 
@@ -172,7 +174,8 @@ func (t *tables) numberOf(ports string) uint32 {
 	return t.sets[ports]
 }
 
-// forget deletes the connections of the pods that are not in next, so that a new pod with the same address inherits none.
+// forgetRemovedPods deletes the connections of the pods that are not in next, so that a new pod with the same address inherits
+// none.
 func (t *tables) forget(next map[address]source) error {
 	gone := map[address]bool{}
 	for a, s := range t.pods.have {
@@ -183,7 +186,7 @@ func (t *tables) forget(next map[address]source) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	shared := map[uint32]bool{}
+	shared := map[uint32]bool{} // the slots of sally_served that a remaining pod uses too
 	for a := range next {
 		shared[a.slot()] = shared[a.slot()] || !gone[a] && !next[a].NoPod
 	}

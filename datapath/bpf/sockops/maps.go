@@ -8,6 +8,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// The program shortens a connection's timeouts only if two BPF maps match it. The first maps a pod's address to its class,
+// which pods with the same routes share. The second maps class and destination to port ranges.
+
 // portRanges is how many ranges of ports a destination has room for.
 const portRanges = 8
 

@@ -26,11 +26,12 @@ type Program struct {
 // Plan has the programs that belong at each site, before those of other software.
 type Plan map[Site][]Program
 
-// Hooks is one of the kernel's two ways to run a program at a site.
+// Hooks is one of the kernel's two ways to run a program at a site: tcx links or tc filters.
 type Hooks interface {
 	// List returns the programs at a site, in the order in which they run.
 	List(s Site) ([]ebpf.ProgramID, error)
 	// Put attaches a program before all those of other software, and then removes its predecessor of the same name.
+	// isFirst reports whether the program is attached there now, with no program of other software before it.
 	Put(s Site, p Program, isFirst func() bool) error
 	// Prune detaches the programs that Put has attached, in any process, and that are not wanted.
 	Prune(want Plan) error
@@ -56,6 +57,7 @@ func (want Plan) Pending(h Hooks) (faults []string) {
 	return slices.Compact(faults)
 }
 
+// eachMisplaced calls visit for each program that is not attached at its site, or runs after a program that is not in the plan.
 func (want Plan) eachMisplaced(h Hooks, visit func(s Site, p Program, isFirst func() bool)) {
 	ids := map[*ebpf.Program]ebpf.ProgramID{}
 	own := map[ebpf.ProgramID]bool{}

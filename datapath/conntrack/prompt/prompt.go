@@ -34,8 +34,9 @@ func batchEvery(limit int) time.Duration {
 	return batchSize * time.Second / time.Duration(perSecond)
 }
 
-// Send prompts the local pods that have opened the connections, and returns how many prompts it has sent. It skips a pod
-// that is no neighbour of this host.
+// Send prompts the local pods that have opened the connections, and returns how many prompts it has sent. A prompt is a SYN-ACK
+// outside the window, which makes the pod send an ACK. From that ACK, a new holder creates the conntrack entry that it lacks.
+// Send skips a pod that is no neighbour of this host.
 func Send(ctx context.Context, connections []conntrack.Entry) (sent int, err error) {
 	kernel, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 	noticeSize = 8
 )
 
-// Notify sends a notice, which may be lost. Inside is the VIP's tunnel end, and from is this host's.
+// Notify sends a notice to the node, which may be lost. inside is the VIP's tunnel address, and from is this host's.
 func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
 	return send(cfg, inside, from, node, NoticeID, nil)
 }
@@ -53,7 +53,7 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 	return errors.Join(err, conn.Close())
 }
 
-// Notices calls heard with the source of each notice of one address family, and ticketed with each ticket, until ctx ends.
+// Notices calls onNotice with the source of each notice of one address family, and onTicket with each ticket, until ctx ends.
 // Anybody who can ping the host can forge both.
 func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr), ticketed func(inside netip.Addr, ticket []byte)) error {
 	pings, err := net.ListenIP(icmpNetwork(v6), nil)

@@ -13,8 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Bypassing is like Plan, for the packets that Cilium forwards in BPF. It lets their route lookups fail. The packets
-// that Cilium hands to netfilter have a fwmark and are not affected, nor are the host's own and those of a gateway.
+// Bypassing plans ip rules and kernel routes that block the packets from the sources to the destinations which Cilium forwards
+// in BPF, past netfilter. It makes their route lookups fail. The packets that Cilium hands to netfilter have a fwmark and are
+// not affected, nor are the host's own and those of a gateway.
 func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
 	p := tunnel.OneTable(v6, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
@@ -31,6 +32,7 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 	if err := errors.Join(err, linksErr); err != nil {
 		return p, fmt.Errorf("list the host's devices: %w", err)
 	}
+	// Three rule priorities: the exempt packets jump to after, past the rules that look up the blocking table.
 	exempt, blocked, after := cfg.Unmarked()+1, cfg.Unmarked()+2, cfg.Unmarked()+3
 	// The kernel ignores a rule that skips to a priority without a rule. No packet matches this one.
 	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(nobody, nobody.BitLen()), From: cfg.Device})

@@ -23,7 +23,7 @@ const (
 const minMTU = 1280
 
 // Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the
-// host, so Check does not change them. all.rp_filter=1 does not harm the device, whose own 2 overrides it; Refused
+// host, so Check does not change them. all.rp_filter=1 does not harm the device, whose own 2 overrides it; RPFilterDrops
 // reports what a strict filter drops on other interfaces.
 //
 // Check finds the underlay through the device, so before the first Apply it checks only host-wide settings.
@@ -88,7 +88,8 @@ func (a *Applier) Check() []cluster.Problem {
 // reporter adds a problem to the result of Check.
 type reporter func(object cluster.Object, format string, args ...any)
 
-// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
+// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface. reportOutage is for
+// the problems that stop all forwarding, and report for the others.
 func (a *Applier) checkIPv6(found, stopped reporter) {
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// directPlan is a plan that was passed to ApplyRoutes.
+// routeOnlyPlan is a plan that was passed to ApplyRoutes: ip rules and kernel routes that do not lead into the tunnel.
 type directPlan struct {
 	tunnel.Plan
 	damaged bool // the kernel may lack a part of it
@@ -89,7 +89,7 @@ func (a *Applier) lister(plan tunnel.Plan, at end) routeLister {
 	}
 }
 
-// lacks returns the requests that would add the plan's missing ip rules and routes.
+// missingRequests returns the requests that would add the plan's missing ip rules and routes.
 func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err error) {
 	plan.Shortcut = nil // packets arrive without it
 	rules, _, errRules := a.diffRules(plan)
@@ -97,7 +97,8 @@ func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err 
 	return rules, routes, errors.Join(errRules, err)
 }
 
-// damage marks the plans for which hit returns true as needing Repair, and reports whether there are any. The caller holds mu.
+// markForRepair marks the plans for which hit returns true as needing Repair, and reports whether there are any. The caller
+// holds mu.
 func (a *Applier) damage(hit func(tunnel.Plan) bool) (found bool) {
 	for _, p := range a.direct {
 		if hit(p.Plan) {

@@ -7,10 +7,10 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// end is this host's end of the tunnel, which all routes into it name.
+// localEnd is this host's end of the tunnel: the values that all kernel routes into the tunnel have in common.
 type end struct {
 	vni uint32
-	oif int
+	oif int // the index of the tunnel device
 	// local is the outer source. Left to itself, the kernel would choose the VIP if that is the remote and this host
 	// holds it, and the VIP is no node's address.
 	local netip.Addr
@@ -19,7 +19,7 @@ type end struct {
 	devices map[string]int
 }
 
-// from returns the outer source of a route's packets.
+// outerSource returns the outer source of a route's packets.
 func (at end) from(r tunnel.Route) netip.Addr {
 	if r.Src.IsValid() {
 		return r.Src
@@ -27,7 +27,7 @@ func (at end) from(r tunnel.Route) netip.Addr {
 	return at.local
 }
 
-// end returns this host's tunnel end for the plan's routes into the device with the index oif.
+// localEnd returns this host's tunnel end for the plan's routes into the device with the index oif.
 func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
 	at := end{vni: a.cfg.VNI, oif: oif, local: plan.Local, mtu: plan.MTU}
 	if !plan.Local.Is6() {

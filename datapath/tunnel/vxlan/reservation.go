@@ -11,10 +11,13 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Reserve reserves a fwmark slot for each VIP, by adding the reservation rules (see tunnel.Rule.To) of the plan that planned
-// returns. It returns the marks with all slots that are then reserved on this host. A host's agent and gateway must agree on
-// the slots, and a connection keeps the mark of its slot for life. The kernel's order of the ip rules decides which reservation
-// was first.
+// A slot is the number that stands for a VIP in a fwmark. A host's agent and gateway share the slots through the kernel: each
+// reserves one by adding an ip rule that routes nothing, and has the VIP as its destination.
+
+// Reserve reserves a fwmark slot for each VIP, by adding the reservation rules (see tunnel.Rule.ReservedFor) of the plan that
+// planned returns. It returns the marks with all slots that are then reserved on this host. A host's agent and gateway must
+// agree on the slots, and a connection keeps the mark of its slot for life. The kernel's order of the ip rules decides which
+// reservation was first.
 //
 // Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless,
 // because each family has its own rules and routes. If the VIPs do not fit, the plan covers those that have a slot.

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file diagnoses drops by the kernel's reverse-path filter (rp_filter). It changes nothing.
+
 // strictFilter is the rp_filter that drops a packet if its answer would leave by another interface.
 const strictFilter = 1
 
@@ -23,7 +25,7 @@ const (
 	StrictWithoutAddress
 )
 
-// Refused reports whether a strict reverse-path filter would drop a packet with the mark that arrives on the interface.
+// RPFilterDrops reports whether a strict reverse-path filter would drop a packet with the mark that arrives on the interface.
 func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -40,7 +42,7 @@ func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool,
 // LacksRouteBack reports whether the tunnel device's loose filter would drop an IPv4 packet, because this host has no
 // route to its source.
 func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
-	if _, err := a.Lookup(from, 0); err == nil { // refuses alone would also be true of a blackhole route to the destination
+	if _, err := a.Lookup(from, 0); err == nil { // rejectsSource alone would also be true of a blackhole route to the destination
 		return false
 	}
 	a.mu.Lock()
@@ -49,7 +51,7 @@ func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
 	return err == nil && a.refuses(dev.index, from, to, mark)
 }
 
-// refuses asks the kernel to route a packet as if it arrived on the interface, and reports whether it rejects the source.
+// rejectsSource asks the kernel to route a packet as if it arrived on the interface, and reports whether it rejects the source.
 func (a *Applier) refuses(index int, from, to netip.Addr, mark uint32) bool {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: unix.AF_INET, Dst_len: 32, Src_len: 32}}
 	_, err := a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_SRC, from.AsSlice()),

@@ -62,15 +62,15 @@ func (k key) compare(other key) int {
 	return cmp.Or(cmp.Compare(k.dst.Bits(), other.dst.Bits()), cmp.Compare(k.metric, other.metric))
 }
 
-// entry is a route as the kernel lists it.
+// kernelRoute is a route as the kernel lists it.
 type entry struct {
 	key
 	protocol uint8
 	kind     uint8 // such as unix.RTN_THROW
 	via      netip.Addr
 	src      netip.Addr // the preferred source
-	remote   netip.Addr
-	local    netip.Addr
+	remote   netip.Addr // the outer destination, for a route into the tunnel
+	local    netip.Addr // the outer source
 	vni      uint64
 	oif      int
 	mtu      int
@@ -79,9 +79,9 @@ type entry struct {
 	// checksum is set if the outer UDP header gets a checksum. Over IPv6 the far end drops packets without one (RFC
 	// 8200, section 8.1).
 	checksum bool
-	// plain is false for a route with a TOS, which can exist beside ours with the same key.
+	// noTOS is false for a route with a TOS, which can exist beside ours with the same key.
 	plain bool
-	// odd is set if the route has an attribute that ours never have.
+	// foreignAttrs is set if the route has an attribute that ours never have.
 	odd bool
 	// message is the kernel's own message for the route. Sent back as RTM_DELROUTE, it deletes the route.
 	message []byte

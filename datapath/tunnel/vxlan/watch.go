@@ -17,8 +17,8 @@ import (
 
 // Watch follows the kernel's events until ctx is done.
 //
-// It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
-// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when an
+// It calls reapply when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
+// then large packets are lost. It also calls reapply for a new ip rule that forbids tunnel.Plan.Shortcut, and when an
 // interface that has lost its routes can have them again.
 //
 // It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
@@ -47,7 +47,7 @@ func (w *watch) follower() listwatch.Follower {
 type watch struct {
 	applier *Applier
 	mtus    mtus
-	device  link // ours, as of its last event
+	device  link // the tunnel device, as of its last event
 	moved   func()
 	repair  func(what string)
 }
@@ -134,7 +134,8 @@ func (w *watch) checkDevice() {
 	}
 }
 
-// lost returns the name of the address, rule or route of ours that other software has removed or replaced in this event, or "".
+// removedByOthers returns the name of the address, rule or route of ours that other software has removed or replaced in this
+// event, or "".
 func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	if len(m.Data) < unix.SizeofIfAddrmsg {
 		return ""
