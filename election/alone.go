@@ -8,7 +8,10 @@ import (
 	"time"
 )
 
-// meetWithin is how long a member that has started may need to find the others.
+// This file implements `sallyport alone`, by which an operator lets one gateway hold the VIPs without a quorum while the others
+// are down.
+
+// discoveryTime is how long a member that has started may need to find the others.
 const meetWithin = 3 * time.Second
 
 // MayRunAlone returns why RunAlone would refuse, or nil.
@@ -49,7 +52,7 @@ func (m *Machine) Alone() bool {
 	return slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.alone })
 }
 
-// rejoin ends the effect of RunAlone on this VIP once there is a quorum or another holder.
+// endAloneIfJoined ends the effect of RunAlone on this VIP once there is a quorum or another holder.
 func (c *vipState) rejoin(now time.Duration) {
 	if !c.alone {
 		return

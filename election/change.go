@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// The voters change in two rollouts. In the first, each member gets the new voters and Config.Previous. It then needs a
-// majority of both lists, so its quorums overlap with those of every other member. Once it has heard that no previous
-// voter runs with the previous list any more, the new list is enough. The second rollout removes Config.Previous.
+// This file changes the set of voters safely, like Raft's joint consensus. That takes two rollouts. In the first, each member
+// gets the new voters and Config.PreviousVoters. It then needs a majority of both lists, so its quorums overlap with those of
+// every other member. Once it has heard that no previous voter runs with the previous list any more, the new list is enough.
+// The second rollout removes Config.PreviousVoters.
 
 // Change identifies a change of the voters by the digests of the two lists. The zero value is no change.
 type Change struct {
@@ -24,7 +25,7 @@ func digest(voters []string) uint32 {
 	return max(1, crc32.ChecksumIEEE([]byte(strings.Join(slices.Sorted(slices.Values(voters)), "\x00"))))
 }
 
-// change returns the value of Message.Change for this member's messages. It is zero unless Config.Previous is set.
+// change returns the value of Message.Change for this member's messages. It is zero unless Config.PreviousVoters is set.
 func (m *Machine) change() Change {
 	if len(m.cfg.Previous) == 0 {
 		return Change{}
@@ -39,7 +40,7 @@ func (m *Machine) Involves(c Change) bool {
 	return m.members.named && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
 }
 
-// agrees reports whether the sender's number of voters fits this member's.
+// voterCountFits reports whether the sender's number of voters fits this member's.
 func (m *Machine) agrees(msg Message) bool {
 	if msg.Change != (Change{}) {
 		return m.Involves(msg.Change)
@@ -47,7 +48,8 @@ func (m *Machine) agrees(msg Message) bool {
 	return msg.Replicas == m.cfg.Replicas || (len(m.cfg.Previous) > 0 && msg.Replicas == len(m.cfg.Previous))
 }
 
-// peer reports whether this member may exchange votes with id: id is a voter, or takes part in the change of the voters.
+// exchangesVotesWith reports whether this member may exchange votes with id: id is a voter, or takes part in the change of the
+// voters.
 func (m *Machine) peer(id string) bool {
 	if m.seated(id) {
 		return true
@@ -56,7 +58,7 @@ func (m *Machine) peer(id string) bool {
 	return p != nil && m.Involves(p.change)
 }
 
-// outgoing reports whether the member is only one of the previous voters.
+// isOutgoingVoter reports whether the member is only one of the previous voters.
 func (m *Machine) outgoing(id string) bool {
 	return len(m.cfg.Previous) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
@@ -75,7 +77,7 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	case msg.Leaving && len(m.cfg.Previous) == 1:
 		// A sole voter has no majority while it restarts. It has released its VIPs, and is expected back with the new list.
 		p.changedAt = now
-	case list == 0: // only a hello has the list
+	case list == 0: // only the periodic hello message has the list
 	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.Previous):
 		// It has the new number of voters, but no names for them. So it has not gone back to the previous voters.
 	case list != m.members.lists.To:
@@ -85,7 +87,7 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	}
 }
 
-// unchanged reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
+// mayUseOldVoters reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
 func (m *Machine) unchanged(id string) bool {
 	if p := m.members.known[id]; p != nil {
 		return p.changedAt == 0 || m.last < p.changedAt
@@ -93,7 +95,7 @@ func (m *Machine) unchanged(id string) bool {
 	return id != m.cfg.ID && m.cfg.Earlier.Changed != m.change()
 }
 
-// Unchanged returns the previous voters that the first rollout of a change has not reached, as far as this member knows.
+// UnchangedVoters returns the previous voters that the first rollout of a change has not reached, as far as this member knows.
 func (m *Machine) Unchanged() []string {
 	return slices.DeleteFunc(slices.Clone(m.cfg.Previous), func(id string) bool { return !m.unchanged(id) })
 }

@@ -9,7 +9,7 @@
 // The package is pure: the caller feeds time, messages and randomness to a Machine and carries out what it returns.
 //
 // docs/design.md walks through the lease. voter.go makes the promises, quorum.go works out the lease from them, and holder.go
-// renews it. A member "stands" when it becomes a candidate, and "bids" when it asks for binding votes. It has a "seat" if its
+// renews it. A member campaigns, or "stands", by asking first for pre-votes and then for binding votes. It has a "seat" if its
 // vote counts. A "hello" is the periodic message with its voters and VIPs.
 //
 // # Different settings

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// A voter promises a holder to support no other member for a lease. A restart must not break that promise, so a member abstains
+// at its start until any promise of its previous run has ended. This file works out how long that is, and what to store for it.
+
 // Memory is what a member stores for its next run.
 type Memory struct {
 	// Promise is how long a promise of this member may last; 0 if that is not known. Danger: before a run with a longer
@@ -13,13 +16,13 @@ type Memory struct {
 	// Changed is the change of the voters whose first rollout is over. It is stored because the voters that have left cannot
 	// confirm it again.
 	Changed Change `json:"changed,omitzero"`
-	// Reach has the Reach of each VIP, unless that is Withheld.
+	// Reach says of each VIP whether it has been announced on its network. The VIPs that are Unannounced are left out.
 	Reach map[string]Reach `json:"reach,omitempty"`
 	// Distrusted are the VIPs for which this member has had a fault as the holder. See Status.Distrusted.
 	Distrusted []string `json:"distrusted,omitempty"`
 }
 
-// Memory returns what the caller should pass to the next run, as Config.Earlier.
+// Memory returns what the caller should pass to the next run, as Config.PreviousRun.
 func (m *Machine) Memory() (memory Memory) {
 	memory.Reach = map[string]Reach{}
 	for _, c := range m.vipStates {
@@ -42,8 +45,8 @@ func (m *Machine) Memory() (memory Memory) {
 	return memory
 }
 
-// unsure reports whether this member's previous run may have made a promise of unknown length that still binds it. No holder
-// relies on a promise for longer than its own lease, so the doubt ends once the timings of all voters are known.
+// mayHaveUnknownPromise reports whether this member's previous run may have made a promise of unknown length that still binds
+// it. No holder relies on a promise for longer than its own lease, so the doubt ends once the timings of all voters are known.
 func (m *Machine) unsure() bool {
 	if m.sure || m.cfg.Earlier.Promise != 0 || m.last >= m.started+m.cfg.Slowest {
 		return false
@@ -54,7 +57,7 @@ func (m *Machine) unsure() bool {
 	})
 }
 
-// outwait makes a member that has not voted yet wait until a promise of its previous run has ended.
+// waitOutPromise makes a member that has not voted yet wait until a promise of its previous run has ended.
 func (m *Machine) outwait(promise time.Duration) {
 	if promise > m.earlierPromise && (m.last < m.voteFrom || m.unsure()) {
 		m.earlierPromise = min(promise, maxLease)

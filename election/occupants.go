@@ -5,14 +5,17 @@ import (
 	"time"
 )
 
-// report is a list of VIP addresses that are configured on another member's host. That member is their "occupant". It repeats
-// the list with each hello, and sends nothing if the list is empty.
+// A gateway must not claim a VIP that is already configured on another gateway's host. So the members tell each other of such
+// addresses.
+
+// addressReport is a list of VIP addresses that are configured on another member's host. That member is their "occupant". It
+// repeats the list with each periodic hello message, and sends nothing if the list is empty.
 type report struct {
 	addrs []string
 	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
 }
 
-// hear stores the list from a message, and reports whether it has changed. Most messages have no list, so an empty one clears
+// update stores the list from a message, and reports whether it has changed. Most messages have no list, so an empty one clears
 // the report only after expiry.
 func (r *report) hear(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
 	if len(addrs) > 0 {

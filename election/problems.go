@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// abstainReason returns why this member neither votes nor stands, or "" if it takes part.
+// abstainReason returns why this member neither votes nor campaigns, or "" if it takes part.
 func (m *Machine) abstainReason() string {
 	ms := &m.members
 	switch {
@@ -26,7 +26,7 @@ func (m *Machine) abstainReason() string {
 	return ""
 }
 
-// dissents reports whether p is alive and contradicts this member's configuration. The timeout allows for p's own
+// hasConfigMismatch reports whether p is alive and contradicts this member's configuration. The timeout allows for p's own
 // timing, which may be slower.
 func (m *Machine) dissents(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing

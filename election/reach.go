@@ -6,7 +6,8 @@ type Reach uint8
 
 // The values of Reach.
 const (
-	// Withheld means that no holder has announced the VIP yet, or that another host has its address. A holder must probe first.
+	// Unannounced means that no holder has announced the VIP yet, or that another host has its address. A holder must probe
+	// first.
 	Withheld Reach = iota
 	// Announced means that a successor announces the VIP without a probe.
 	Announced

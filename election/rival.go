@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Promises rule out two holders only among members that count the same voters, and whose clocks run. Where that fails,
-// the members that hear each other still end up with one holder:
+// The voters' promises rule out two holders of a VIP only among members that count the same voters, and whose clocks run.
+// Where that fails, a second holder is a "rival", and the members that hear each other still end up with one holder:
 //
-//   - Nobody stands for a VIP while a member with other voters holds it.
+//   - Nobody campaigns for a VIP while a member with other voters holds it.
 //   - Of two holders, the one with precedence answers the other's heartbeat with an objection, and the other lets go.
 //     A heartbeat alone deposes nobody, because it may be a replay.
 //   - A holder lets go if a member with other voters goes on holding. That one cannot hear its objection.
@@ -25,7 +25,7 @@ type rival struct {
 	until   time.Duration // when it counts as gone; 0 once that was handled
 }
 
-// Overhear processes a message of a gateway that has no vote here, and does what has become due.
+// StepNonVoter processes a message of a gateway that has no vote here, and does what has become due.
 func (m *Machine) Overhear(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
@@ -38,7 +38,7 @@ func (m *Machine) Overhear(now time.Duration, msg Message) Ready {
 // name. The others ignore such a member, but as a sole voter it would still elect itself.
 func (m *Machine) NameTaken() { m.namelessUntil = m.last + m.cfg.Timing.Lease }
 
-// countsOthers reports whether a known member has a different set of voters than this one.
+// hasOtherVoters reports whether a known member has a different set of voters than this one.
 func (m *Machine) countsOthers(id string) bool {
 	ms := &m.members
 	p := ms.known[id]
@@ -99,7 +99,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 	}
 }
 
-// takenUntil returns until when a member with other voters is known to hold the VIP.
+// foreignHolderUntil returns until when a member with other voters is known to hold the VIP.
 func (c *vipState) takenUntil() time.Duration {
 	if c.rival.foreign {
 		return c.rival.until
@@ -107,7 +107,7 @@ func (c *vipState) takenUntil() time.Duration {
 	return 0
 }
 
-// outliveRival adds a held VIP to Ready.Announce when a rival has gone, because neighbours may have learnt the rival's MAC.
+// announceAfterRival adds a held VIP to Ready.Announce when a rival has gone, because neighbours may have learnt the rival's MAC.
 func (c *vipState) outliveRival(now time.Duration) {
 	if c.rival.until == 0 || now < c.rival.until {
 		return

@@ -2,9 +2,9 @@ package election
 
 import "slices"
 
-// Selection has, for each VIP that only some members may hold, the names of those members. A member that has never been
-// heard is listed as "". Like impairment, a selection plays no part in votes and promises: it only tells a member for whom
-// it need not wait. A member stays out of an election by SetEligible.
+// Selection has, for each VIP that only some members may hold, the names of those members. A member that has never been heard
+// is listed as "". A selection plays no part in votes and leases: it only tells a member for whom it need not wait before it
+// campaigns or spreads VIPs. To keep this member itself from holding a VIP, the caller uses SetEligible.
 type Selection map[string][]string
 
 // Admits reports whether the member may hold the VIP.
@@ -14,7 +14,7 @@ func (s Selection) Admits(vip, member string) bool {
 }
 
 // Select sets the selection. Conntrack entries of a VIP that this member may not hold are not replicated to it, so Select
-// undoes Filled for such a VIP.
+// undoes ConntrackSynced for such a VIP.
 func (m *Machine) Select(s Selection) {
 	m.selection = s
 	for _, c := range m.vipStates {
@@ -24,7 +24,7 @@ func (m *Machine) Select(s Selection) {
 	}
 }
 
-// whole reports whether all members that may hold the VIP are among the live voters.
+// allAdmittedLive reports whether all members that may hold the VIP are among the live voters.
 func (m *Machine) whole(vip string, voters []string) bool {
 	members, restricted := m.selection[vip]
 	if !restricted {

@@ -1,5 +1,7 @@
 package election
 
+// This file estimates encoded sizes, so that the election's messages can be split to fit into one UDP datagram each.
+
 // datagramRoom is how many bytes a datagram of 1,400 has for names and entries. The rest is for the encryption, the
 // gossip's frame and the other fields of a Message.
 const datagramRoom = 1240

@@ -3,13 +3,12 @@ package election
 import "time"
 
 // A member that has just started lacks the holder's conntrack entries, and would SNAT those connections to other source ports.
-// So it becomes a candidate later than the members that are "filled" with the entries. This plays no part in votes and
-// promises.
+// So it becomes a candidate later than the members that have the entries. This plays no part in votes and promises.
 
-// emptyWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
+// unsyncedWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
 const emptyWait = 500 * time.Millisecond
 
-// Filled tells the machine that this member has received the VIP's conntrack entries.
+// ConntrackSynced tells the machine that this member has received the VIP's conntrack entries.
 func (m *Machine) Filled(now time.Duration, vip string) Ready {
 	now = m.advance(now)
 	if c := m.vipState(vip); c != nil {
@@ -19,7 +18,7 @@ func (m *Machine) Filled(now time.Duration, vip string) Ready {
 	return m.flush()
 }
 
-// waitForFilled returns the extra delay of this member's candidacy while it lacks the VIP's conntrack entries. Call it only if
+// unsyncedDelay returns the extra delay of this member's candidacy while it lacks the VIP's conntrack entries. Call it only if
 // the VIP has had a holder, or an election that this member missed. Otherwise no member is known to have entries.
 func (c *vipState) waitForFilled() time.Duration {
 	if !c.m.cfg.Replicates || c.filled {

@@ -15,7 +15,7 @@ import (
 type Config struct {
 	// Name of this member, unique in the group: the node's name.
 	Name string
-	// Advert goes to the other members in the answers to their probes. It must fit into a datagram.
+	// Advert is opaque data that goes to the other members in the answers to their probes. It must fit into a datagram.
 	Advert []byte
 	// AdvertChanged, if not nil, is called when a member's Advert is first heard or has changed. It must not block.
 	AdvertChanged func()

@@ -10,6 +10,8 @@ import (
 	"time"
 )
 
+// memberlist reports its troubles only as log lines. This file passes them to slog, and turns the known ones into Problems.
+
 // wrongKeyText is how memberlist says that it cannot decrypt (security.go).
 const wrongKeyText = "no installed keys could decrypt the message"
 
@@ -20,7 +22,7 @@ const repeatAfter = 30 * time.Second
 // lines that the log's writer cannot keep up with are dropped.
 type logLines struct {
 	log   *slog.Logger
-	note  func(text string) (known bool)
+	note  func(text string) (known bool) // gets each warning; a known one is logged only at debug level
 	queue chan entry
 }
 
@@ -117,8 +119,8 @@ func kindOf(text string) string {
 	return text
 }
 
-// noteLine turns a memberlist warning that a user can fix into a Problem. It reports whether the line is known. A known line is
-// not logged as a warning.
+// reportKnownWarning turns a memberlist warning that a user can fix into a Problem. It reports whether the line is known. A
+// known line is not logged as a warning.
 func (g *Gossip) noteLine(text string) (known bool) {
 	from, hasFrom := fromOf(text)
 	switch {

@@ -17,7 +17,7 @@ const (
 	// answerValidFor is how long an answered ping proves that a member is there; silenceValidFor is how long silence
 	// proves that it is not.
 	answerValidFor, silenceValidFor = muteFor, nameBoundFor
-	// proofTimeout is how long a member is pinged before it counts as silent.
+	// pingTimeout is how long a member is pinged before it counts as silent.
 	proofTimeout = nameBoundFor
 )
 
@@ -27,8 +27,8 @@ type namedAddr struct {
 	addr netip.AddrPort
 }
 
-// proofs records which addresses answer pings for a name that several seem to use. A received datagram is no proof:
-// somebody without the key may have recorded it while the member was there, and replayed it.
+// pingResults records which addresses answer pings for a member name that several addresses seem to use (see names.go). A
+// received datagram is no proof that a member is there: somebody without the key may have recorded it earlier, and replayed it.
 type proofs struct {
 	asks  chan namedAddr
 	found map[namedAddr]proof
@@ -36,7 +36,7 @@ type proofs struct {
 
 type proof struct {
 	asking, there bool
-	until         time.Time
+	until         time.Time // when the result expires
 }
 
 func newProofs() proofs {
@@ -68,7 +68,7 @@ func (p proofs) forget(now time.Time) {
 	}
 }
 
-// prove pings the members that lookup asks about, until ctx ends.
+// runPings pings the members that lookup asks about, until ctx ends.
 func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
 	for {
 		select {

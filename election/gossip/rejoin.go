@@ -56,7 +56,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 	}
 }
 
-// peersToJoin returns the peers to join now, and marks them as joining. It first drops expired peers, names and proofs.
+// peersToJoin returns the peers to join now, and marks them as joining. It first drops expired peers, names and ping results.
 func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 	g.mu.Lock()
 	defer g.mu.Unlock()
