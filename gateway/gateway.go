@@ -46,71 +46,73 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Gateway is the gateway daemon.
+// Gateway is the gateway daemon. It takes part in the election for each VIP, and SNATs the traffic of the VIPs that it holds.
+// Subpackages do most of the work: New connects them, and Run runs them.
 type Gateway struct {
 	cfg Config
-	// configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	// configured are the VIPs as the flags give them. cfg.VIPs also has each cloud VIP's uplink and anchor: the private address
+	// of this host that the cloud maps the VIP to.
 	configured []vip.VIP
 	log        *slog.Logger
 	metrics    *server.Metrics
-	applied    *apply.Applied
+	applied    *apply.Applied // the result of the last apply
 	started    time.Time
-	priority   string
-	raised     bool
-	locked     uint64 // bytes of the program
-	notLocked  string // the reason
-	wasReady   atomic.Bool
+	priority   string      // describes the scheduling priority in effect
+	raised     bool        // false if the kernel refused the higher priority
+	locked     uint64      // how much of the executable is locked in memory
+	notLocked  string      // why locking failed, or ""
+	wasReady   atomic.Bool // Ready has succeeded at least once
 
-	view     *view.View
-	pods     *podstore.Roster
-	loop     *reconcile.Loop
-	tunnel   *vxlan.Applier
-	filter   *apply.Filter
-	conflict *check.Conflicts
+	view     *view.View       // the cached cluster state
+	pods     *podstore.Roster // the cluster's pods; the view has only those that concern a gateway
+	loop     *reconcile.Loop  // applies the view; see applier
+	tunnel   *vxlan.Applier   // maintains the VXLAN device, ip rules and kernel routes
+	filter   *apply.Filter    // maintains the gateway's nftables tables
+	conflict *check.Conflicts // finds other software that uses our fwmarks or conntrack zone
 
-	gossip   *gossip.Gossip
-	host     *layer2.Host
-	fence    *fence.Fence
-	owner    *holder.Owner
-	arp      *arp.Announcer
-	routed   *routed.Announcer
-	cloud    *cloud.Announcer
-	splitter *splitter
-	nextHops *nexthop.Watch
+	gossip   *gossip.Gossip    // membership of the gateways, and transport for the election
+	host     *layer2.Host      // this host's interfaces and addresses
+	fence    *fence.Fence      // drops the packets of each VIP that has no lease here
+	owner    *holder.Owner     // runs the election, and adds and removes the VIPs
+	arp      *arp.Announcer    // announces VIPs by ARP or NDP
+	routed   *routed.Announcer // announces VIPs that the network routes
+	cloud    *cloud.Announcer  // announces VIPs that a cloud's API moves
+	splitter *splitter         // splits GRO-merged packets before they are relayed
+	nextHops *nexthop.Watch    // checks that the VIPs' routers answer
 	// assess is the loop that checks this host for faults and tells the election. assessing keeps an older result from
 	// replacing a newer one.
 	assess    *reconcile.Loop
 	assessing sync.Mutex
-	stale     staleView
-	// outageSearch runs only with a Reporter.
+	stale     staleView // times an outage of the API server
+	// outageSearch finds the routes whose traffic cannot pass at all. It runs only with a Reporter.
 	outageSearch *reconcile.Loop
 
-	mu       sync.Mutex
-	plan     cluster.Plan
-	problems []cluster.Problem
-	outcome  outcome
-	watched  []cluster.Problem // of the last assessment
-	outages  []cluster.Outage
-	episodes conditions.Outages
-	wanted   *wanted // nil before the first view
+	mu       sync.Mutex         // guards the fields from plan to desired
+	plan     cluster.Plan       // built from the view by the last apply
+	problems []cluster.Problem  // found in the view by the last apply
+	outcome  outcome            // of the last apply, for the Reporter
+	watched  []cluster.Problem  // found by the last run of the health checks
+	outages  []cluster.Outage   // found by the last run of outageSearch
+	episodes conditions.Outages // how long each VIP's traffic has been failing
+	wanted   *wanted            // the desired kernel state; nil before the first view
 
-	page     *statuspage.Page
-	mirror   *replication.Mirror
-	arrivals *arrivals.List
+	page     *statuspage.Page    // the HTML status page
+	mirror   *replication.Mirror // replicates conntrack entries between the gateways
+	arrivals *arrivals.List      // new pods that agents have reported ahead of the API server
 
-	env   part.Env
-	parts []part.Part
+	env   part.Env    // what the parts may use of the gateway
+	parts []part.Part // the gateway's features; see addParts
 	// These parts also have a step in an apply, or in another sequence whose order matters.
-	agents  *agents.Probe
-	allowed *allowlistserver.List
-	blocks  *blocks.Watch
-	egress  *egress.Routes
-	fast    *offload.Path
+	agents  *agents.Probe         // checks and notifies the nodes' agents
+	allowed *allowlistserver.List // serves the egress IPs that partners must allow
+	blocks  *blocks.Watch         // checks that routers deliver the blocks of egress IPs
+	egress  *egress.Routes        // routes each VIP's packets out of the VIP's interface
+	fast    *offload.Path         // the BPF fast path
 
-	board    *news.Board
-	partners partners.Watch
-	keys     atomic.Pointer[keyState]
-	stopped  atomic.Bool // the gateway has given up its VIPs for good
+	board    *news.Board              // advertises key fingerprints and failing partners by gossip
+	partners partners.Watch           // finds partners that have stopped answering
+	keys     atomic.Pointer[keyState] // the last reading of the gossip key file
+	stopped  atomic.Bool              // the gateway has given up its VIPs for good
 }
 
 // New builds a Gateway, locks the program in memory and raises the priority of the process. It starts nothing.

@@ -21,7 +21,11 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// addAnnouncers creates the Announcer for each kind of VIP.
+// This file connects the Gateway to holder.Owner, which runs the election and adds and removes the VIPs. It also has the
+// accessors through which replication and the HTTP server read the election's state.
+
+// addAnnouncers creates the Announcer for each kind of VIP: moved by ARP or NDP, routed by the network, or moved by a cloud's
+// API.
 func (r *Gateway) addAnnouncers() (err error) {
 	r.arp, err = holder.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env holder.Env) (*arp.Announcer, error) {
@@ -44,6 +48,7 @@ func (r *Gateway) addAnnouncers() (err error) {
 	return err
 }
 
+// routedConfig returns the settings for the routed VIPs, which live on the segment: the VXLAN network between the gateways.
 func (r *Gateway) routedConfig() routed.Config {
 	cfg := routed.Config{
 		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
@@ -59,26 +64,28 @@ func (r *Gateway) routedConfig() routed.Config {
 	return cfg
 }
 
-// State implements replication.Holds.
+// State implements replication.Election. It returns the VIP's holder and term, and this gateway's role.
 func (r *Gateway) State(addr netip.Addr) election.Status { return r.owner.State(addr) }
 
-// Changed implements replication.Holds.
+// Changed implements replication.Election. The channel is closed when the holder or term of any VIP next changes.
 func (r *Gateway) Changed() <-chan struct{} { return r.owner.Changed() }
 
-// Excluded implements replication.Holds.
+// ExcludedByNodeSelector implements replication.Election. It reports whether the VIP's option node= keeps this gateway from
+// holding it. sure is false if that may only be because the labels of this gateway's Node are not known yet.
 func (r *Gateway) Excluded(addr netip.Addr) (excluded, sure bool) {
 	labelled := r.owner.KnowsLabels() // first, because the labels may arrive in between
 	excluded = r.owner.Excluded(addr)
 	return excluded, labelled || !excluded
 }
 
-// TookOver implements replication.Holds.
+// TookOver implements replication.Election. It reports whether this gateway holds the VIP because its last holder failed.
 func (r *Gateway) TookOver(addr netip.Addr) bool {
 	_, taken := r.owner.TakenOver()[addr.String()]
 	return taken
 }
 
-// Filled implements replication.Holds.
+// MarkSynced implements replication.Election. It tells the election that this standby has the VIP's conntrack entries, so that
+// it no longer delays its candidacy.
 func (r *Gateway) Filled(addr netip.Addr) { r.owner.Filled(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
@@ -92,10 +99,10 @@ func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (sta
 // RunAlone lets this gateway hold VIPs without a quorum.
 func (r *Gateway) RunAlone(confirmed bool) (status.Alone, error) { return r.owner.RunAlone(confirmed) }
 
-// Handlers returns the HTTP handlers that a gateway serves in addition to those of every program.
+// Handlers returns the HTTP handlers that a gateway serves in addition to those that an agent has too.
 func (r *Gateway) Handlers() map[string]http.Handler { return r.allowed.Handlers() }
 
-// Healthy implements server.Program.
+// Healthy implements server.Program. It returns an error if the election, the reconcile loop or nftables hangs.
 func (r *Gateway) Healthy() error {
 	return errors.Join(r.owner.Healthy(), r.loop.Stuck(), r.filter.Stuck())
 }

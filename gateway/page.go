@@ -47,6 +47,7 @@ func (c Config) pagePort() uint16 {
 	return uint16(number)
 }
 
+// forHelm rewords the problems for a Helm installation, whose users set the chart's values and not flags.
 func forHelm(problems []cluster.Problem) (reworded []cluster.Problem) {
 	for _, p := range problems {
 		p.Field = status.ForHelm(p.Field)

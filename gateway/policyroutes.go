@@ -15,8 +15,11 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// This file completes and checks the Config at startup, with facts of this host: the cloud VIPs' private addresses, an fwmark
+// for each VIP's policy routing, and whether the blocks of egress IPs are safe to use.
+
 // resolveAnchors finds the uplinks of cloud VIPs, and their anchors: the private addresses of this host that the cloud maps the
-// VIPs to. Conntrack entries contain the anchors, so a change needs a restart: see watchPremises.
+// VIPs to. Conntrack entries contain the anchors, so a change needs a restart: see watchHostAddresses.
 func (c *Config) resolveAnchors(host *layer2.Host) error {
 	if c.VoteOnly {
 		return nil
@@ -52,6 +55,7 @@ func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	return nil
 }
 
+// tunnelRemotes pairs each VIP with the address that nodes tunnel its traffic to.
 func remotes(vips []vip.VIP) []tunnel.Remote {
 	remotes := make([]tunnel.Remote, 0, len(vips))
 	for _, v := range vips {
@@ -60,6 +64,7 @@ func remotes(vips []vip.VIP) []tunnel.Remote {
 	return remotes
 }
 
+// blocks returns the block of each VIP that has one: a CIDR of further egress IPs that moves with the VIP.
 func (c *Config) blocks() cluster.Blocks { return vip.Blocks(c.VIPs) }
 
 // checkBlocks rejects a block whose rules would cut this host off.

@@ -56,7 +56,8 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 	return keys, slices.Compact(waitsFor)
 }
 
-// describeRotation names the gateways whose key files differ from this one's. That is a problem if a step is put off.
+// describeRotation adds to a status the gateways whose key files differ from this one's. That is a problem if this gateway
+// delays a step of the rotation for them, and otherwise a note.
 func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 	state := r.keys.Load()
 	if state == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// splitFailureEffect tells the user what missing tc filters cause.
 const unsplit = "relayed uploads lose the packets that GRO has merged"
 
 // splitter maintains the tc filters that split GRO-merged packets. The relays between gateways, for handovers and for routed
@@ -32,6 +33,8 @@ func newSplitter(log *slog.Logger) *splitter {
 	return s
 }
 
+// maintainSplitFilters installs the filters, and checks them again when the host's network settings change, until the context
+// ends.
 func (r *Gateway) keepSplitting(ctx context.Context) error {
 	return r.splitter.loop.RunOn(ctx, r.host.Changes(ctx, layer2.Settings))
 }

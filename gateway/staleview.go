@@ -12,7 +12,7 @@ import (
 const (
 	// noticedWithin covers client-go's health check, which pings a silent server after 30 s.
 	noticedWithin    = 35 * time.Second
-	reconnectsWithin = time.Minute
+	reconnectsWithin = time.Minute // how long a standby keeps reporting the fault after its end
 )
 
 // staleView tracks whether the gateway's problems include the fault StaleView, and when they first and last did.

@@ -11,12 +11,15 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
+// Each agent periodically sends the holder a "hello", which lists the VIPs and blocks that the node's rules have. The holder
+// keeps the last hello of each node, and need not probe the node for what that hello confirms.
+
 const (
 	// hellosPerSecond is the rate that a holder asks of all agents together.
 	hellosPerSecond = 80
 	// helloDelay allows for a hello that is late, as when its first SYN went to the previous holder.
 	helloDelay = 2 * time.Second
-	// helloLasts is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
+	// helloValidFor is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
 	// rules stay.
 	helloLasts = time.Minute
 )
@@ -30,7 +33,7 @@ func helloEvery(nodes int) time.Duration {
 type hello struct {
 	until time.Time
 	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
-	// stopped has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire early, because
+	// dropFaults has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire early, because
 	// an agent that restarts after the repair does not revoke them.
 	stopped      map[bool]cluster.Faults
 	stoppedUntil time.Time
@@ -59,7 +62,7 @@ func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcom
 	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
 }
 
-// confirmed reports whether the node's last hello has the question's VIP and, for a question about a block, one of blockIDs.
+// confirmedByHello reports whether the node's last hello has the check's VIP and, for a check of a block, one of blockIDs.
 func (p *Probe) confirmed(q question, blockIDs []uint16) bool {
 	last, _ := p.hellos.Load(q.node)
 	h, _ := last.(hello)

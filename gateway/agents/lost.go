@@ -20,9 +20,9 @@ import (
 // holder then deletes their conntrack entries.
 
 const (
-	// mostListed limits the answer to one node.
+	// maxListed limits the answer to one node.
 	mostListed = 250_000
-	// listingRest is the pause after a listing, as a multiple of its duration. Many nodes may boot at once.
+	// listingPauseFactor is the pause after a listing, as a multiple of its duration. Many nodes may boot at once.
 	listingRest = 4
 )
 
@@ -117,7 +117,8 @@ func tupleOf(c holderapi.Connection) conntrack.Tuple {
 	return t.WithPorts(c.Pod.Port(), c.Partner.Port())
 }
 
-// SendTicket implements holderapi.Nodes.
+// SendTicket implements holderapi.Nodes. It sends the ticket to the node in a ping through the tunnel, from the VIP's inside
+// address. The agent then presents the ticket, to prove that it owns the node's address.
 func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	_, snap := p.env.Planned()
 	if _, err := nodeAt(snap, node); err != nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// outages returns the routes whose pods are all on nodes that have said that they drop the traffic.
+// outages returns an Outage for each route whose pods are all on nodes that drop their traffic. The nodes' agents report that in
+// their hellos, their periodic messages to the holder.
 func (p *Probe) outages(plan cluster.Plan) (outages []cluster.Outage) {
 	for _, v6 := range []bool{false, true} {
 		stopped := p.stoppedNodes(v6)
@@ -37,6 +38,8 @@ func (p *Probe) outages(plan cluster.Plan) (outages []cluster.Outage) {
 	return outages
 }
 
+// droppingNodes returns, by node name, the faults for which an agent has recently reported that it drops an address family's
+// traffic.
 func (p *Probe) stoppedNodes(v6 bool) map[string]cluster.Faults {
 	stopped := map[string]cluster.Faults{}
 	for node, last := range p.hellos.Range {

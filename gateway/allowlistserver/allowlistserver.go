@@ -29,7 +29,7 @@ type Group interface {
 	HasQuorum() bool
 }
 
-// List is a gateway's allowlist.
+// List serves the allowlist over HTTP: the egress IPs of each route, which partners' firewalls must allow.
 type List struct {
 	env      part.Env
 	view     View
@@ -39,7 +39,7 @@ type List struct {
 	last     atomic.Pointer[func() learnt] // nil before the first view
 }
 
-// learnt is the allowlist of one plan. carriers maps each egress IP to its VIP, which differs for an address of a block.
+// computedList is the allowlist of one plan. vipOf maps each egress IP to its VIP, which differs for an address of a block.
 type learnt struct {
 	list     allowlist.List
 	carriers map[netip.Addr]netip.Addr

@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip/announce"
 )
 
+// A block is a CIDR of further egress IPs that moves with a VIP. If it is on-link, the holder also answers ARP or NDP for those
+// of its addresses that are in use, and announces them when it gets the VIP.
+
 // addBlocks creates an announcer for the block of egress IPs of each VIP that has one.
 func (a *Announcer) addBlocks() {
 	a.blocks = map[netip.Addr]*announce.Block{}
@@ -32,7 +35,7 @@ func (a *Announcer) Learn(plan cluster.Plan) {
 	a.spares.learn(plan.VIPs)
 }
 
-// Count tells each block's announcer which source addresses have connections.
+// SetConnectedSources tells each block's announcer which source addresses have connections.
 func (a *Announcer) Count(sources []netip.Addr) {
 	for _, b := range a.blocks {
 		b.Count(sources)

@@ -28,20 +28,21 @@ const conflictReportFor = time.Minute
 type conflicts struct {
 	host *layer2.Host
 	vips []vip.VIP
-	// since reports whether this replica holds the VIP of an address, and since when.
+	// heldSince reports whether this replica holds the VIP of an address, and since when.
 	since func(addr netip.Addr) (since time.Duration, held bool)
 	now   func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
-	// claimed is spares.claimedByOther. It may be nil.
+	// claimed is told of each conflict, and may be nil. It reports whether the VIP is spare (unused, and so not defended), and
+	// whether it is withheld (not announced, and so in no conflict). See duplicateDetector.claimedByOther.
 	claimed func(v vip.VIP) (spare, withheld bool)
 	log     *slog.Logger
 
 	mu   sync.Mutex
-	seen map[string]layer2.Conflict
+	seen map[string]layer2.Conflict // the last conflict, by address and MAC
 	// counts by VIP
 	counts   map[netip.Addr]uint64
-	defences map[netip.Addr]*vip.Defence
+	defences map[netip.Addr]*vip.Defence // decides when to announce a VIP again, by VIP
 }
 
 // listen watches the VIP's interfaces for conflicts until the context ends. moved signals that the VIP may be on other
@@ -103,7 +104,7 @@ func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
 	}
 }
 
-// note records and logs a conflict for a held VIP, and may announce the VIP again to defend it.
+// handleConflict records and logs a conflict for a held VIP, and may announce the VIP again to defend it.
 func (c *conflicts) note(found layer2.Conflict) {
 	since, held := c.since(found.Addr)
 	if !held {
@@ -131,7 +132,8 @@ func (c *conflicts) note(found layer2.Conflict) {
 	}
 }
 
-// judge reports whether the packet counts as another host's, and whether to announce the VIP again. It records the former.
+// classify reports whether the packet counts as another host's, and if so records it. It also reports whether to announce the VIP
+// again.
 func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration) (foreign, announce bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

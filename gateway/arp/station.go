@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Station does the layer 2 work for this host's VIPs. It adds their addresses, announces them, and announces them again if
-// another host uses them.
+// LocalAnnouncer does the layer 2 work for this host's VIPs. It adds their addresses, announces them, and announces them again if
+// another host uses them. The Announcers of this package and of package routed both embed it.
 type Station struct {
 	env       holder.Env
 	announcer *announce.Announcer
@@ -26,7 +26,7 @@ type Station struct {
 	listeners []task.Task  // for conflicts, one for each VIP
 }
 
-// NewStation returns a Station. The relay takes over an address's packets just before the address is removed.
+// NewLocalAnnouncer returns a LocalAnnouncer. The relay takes over an address's packets just before the address is removed.
 func NewStation(env holder.Env, r announce.Relay) *Station {
 	s := &Station{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
 	s.announcer.SetRelay(r)
@@ -69,7 +69,7 @@ func (s *Station) probeClaimed(ctx context.Context) {
 	}
 }
 
-// Claim calls Place, and then lets the VIP's packets take the fast path.
+// Claim calls AddAndAnnounce, and then lets the VIP's packets take the fast path.
 func (s *Station) Claim(v vip.VIP) error {
 	if err := s.Place(v); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (s *Station) Claim(v vip.VIP) error {
 	return s.env.Fence.AllowPass(v.Addrs(), true)
 }
 
-// Place adds the VIP's addresses and announces them.
+// AddAndAnnounce adds the VIP's addresses and announces them.
 func (s *Station) Place(v vip.VIP) error {
 	if err := s.announcer.Claim(v); err != nil {
 		return err

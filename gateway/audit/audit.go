@@ -73,8 +73,8 @@ type Directory struct {
 
 	selected []cluster.PlannedPod // sorted by address
 	byAddr   map[netip.Addr]Pod   // an index of Pods, built on first use
-	routes   map[uint16]route
-	// named has the same routes. A route's ID can change, and can pass to another route.
+	routes   map[uint16]route     // by ID: the routes that are audited, or once were
+	// byName has the same routes. A route's ID can change, and can pass to another route.
 	named map[routeName]route
 }
 
@@ -115,7 +115,7 @@ func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 // Audits reports whether any route is audited, or once was.
 func (d *Directory) Audits() bool { return d != nil && len(d.routes) > 0 }
 
-// Concerns reports whether the route is audited, or once was.
+// AuditsRoute reports whether the route is audited, or once was.
 func (d *Directory) Concerns(route uint16) bool {
 	if !d.Audits() {
 		return false

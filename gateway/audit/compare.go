@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// Conntrack events can be lost, so the Tracker also compares its connections with dumps of the conntrack table. This file has
+// that comparison, and the records that the Tracker writes when the gateway stops. The methods append to out, and return it.
+
 // Missing is a connection that the tracker has and a dump of the table did not list.
 type Missing struct {
 	key Key
@@ -14,7 +17,7 @@ type Missing struct {
 
 // Compare reconciles the tracker with a dump of the table. It enters the connections that the tracker lacks. If first is
 // true, it does not record those that have closed already: that was an earlier run's job. It returns the connections
-// that only the tracker has, whose Gone observations may still be on their way; see Miss.
+// that only the tracker has, whose Gone observations may still be on their way; see EndMissing.
 func (b *Tracker) Compare(out []Record, present []Observation, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
 	there := make(map[Key]bool, len(present))
 	for i := range present {
@@ -50,7 +53,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 	return out, missing
 }
 
-// Miss appends end records for the missing connections that the tracker still has. Call it after all events from before the
+// EndMissing appends end records for the missing connections that the tracker still has. Call it after all events from before the
 // dump were seen.
 func (b *Tracker) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {

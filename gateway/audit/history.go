@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// History collects the time spans, holder records and lost records of audit logs. Gaps computes from them where the logs may be
-// incomplete.
+// History collects what audit logs say about their own completeness: the time that each covers, who held each VIP (HolderEvent),
+// and where records are missing (LostEvent). Gaps computes from that where a search may miss connections.
 type History struct {
 	Spans   []Span   `json:"spans"`
 	Holders []Record `json:"holders"`
@@ -24,7 +24,7 @@ type Span struct {
 	From, To time.Time
 }
 
-// Loss is a lost record, with the time of its gateway's previous line. That time is zero if there is no such line.
+// Loss is a LostEvent record, with the time of its gateway's previous line. That time is zero if there is no such line.
 type Loss struct {
 	Record   Record
 	Previous time.Time
@@ -76,7 +76,7 @@ type Gap struct {
 	To      time.Time  `json:"to"`
 	VIP     netip.Addr `json:"vip,omitzero"`      // zero if no log names a holder
 	Gateway string     `json:"gateway,omitempty"` // the VIP's holder
-	// Cause is that of a lost record. Without one, the holder's log was not read, or does not cover the time.
+	// Cause is that of a LostEvent. Without one, the holder's log was not read, or does not cover the time.
 	Cause string `json:"cause,omitempty"`
 }
 
@@ -167,8 +167,8 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 	return joined(gaps)
 }
 
-// vouching returns the time spans in which the holder's logs cover the term. Each begins at a record in which the holder names
-// itself. A gateway that has moved has a log on each of its nodes, and only the log with that record has the connections.
+// coveredSpans returns the time spans in which the holder's logs cover the term. Each begins at a record in which the holder
+// names itself. A gateway that has moved has a log on each of its nodes, and only the log with that record has the connections.
 func (h *History) vouching(t term, holders []Record) (spans []Span) {
 	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))
@@ -205,7 +205,7 @@ func uncovered(from, to time.Time, spans []Span) (parts []Span) {
 	return parts
 }
 
-// joined sorts the gaps by time, and joins those that overlap and differ only in their times.
+// mergeGaps sorts the gaps by time, and joins those that overlap and differ only in their times.
 func joined(gaps []Gap) []Gap {
 	slices.SortFunc(gaps, func(a, b Gap) int {
 		return cmp.Or(a.From.Compare(b.From), a.VIP.Compare(b.VIP), strings.Compare(a.Gateway, b.Gateway), strings.Compare(a.Cause, b.Cause))

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Question asks for the connections that overlap a range of time. A zero field matches any value.
+// Question is a query of the audit log. It asks for the connections that overlap a range of time. A zero field matches any
+// value.
 type Question struct {
 	From, To       time.Time
 	Route          string

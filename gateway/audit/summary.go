@@ -13,7 +13,7 @@ type Group struct {
 	Route     string     `json:"route"`
 	Namespace string     `json:"namespace"`
 	VIP       netip.Addr `json:"vip"`
-	// Destination is zero in the Row of all destinations beyond mostRows.
+	// Destination is zero in the Row of all destinations beyond maxRows.
 	Destination     netip.Addr `json:"destination,omitzero"`
 	DestinationPort uint16     `json:"destinationPort,omitempty"` // 0 for callbacks, whose callers choose any port
 	Protocol        string     `json:"protocol,omitempty"`
@@ -28,10 +28,10 @@ type Row struct {
 	Last        time.Time `json:"last"`
 }
 
-// mostRows bounds the memory for a route to the whole internet.
+// maxRows bounds the memory for a route to the whole internet.
 const mostRows = 50_000
 
-// Summary counts connections.
+// Summary counts the connections that a search of the audit log has found, with one Row for each Group.
 type Summary map[Group]*Row
 
 // Add counts a connection.

@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// When the routers do not answer pings from a VIP or from its block of egress IPs, real traffic shows whether they drop its
+// packets or only filter pings. This file has the two measures: nftables counters, and samples of TCP acknowledgements.
+
 // traffic is a reading of the nftables counters of a block or VIP. They miss packets on the fast path, but each direction of a
 // busy connection passes through netfilter once a second.
 type traffic struct {
@@ -27,8 +30,8 @@ func counterNames(of string, vip netip.Addr) (sent, replies string) {
 	return fmt.Sprintf("%s_sent_%x", of, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", of, vip.AsSlice())
 }
 
-// Counting returns the chains, for the gateway's table of one address family, that count the traffic of the blocks and of the
-// VIPs whose pings get no reply.
+// CounterChains returns the chains, for the gateway's table of one address family, that count the traffic of the blocks and of
+// the VIPs whose pings get no reply.
 func (w *Watch) Counting(v6 bool) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}

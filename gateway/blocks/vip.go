@@ -30,7 +30,7 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// betweenVIPs keeps the pings of many VIPs below a router's rate limit.
+// pauseBetweenVIPs keeps the pings of many VIPs below a router's rate limit.
 const betweenVIPs = 50 * time.Millisecond
 
 // vipWatch is what the tests of one VIP remember.
@@ -38,12 +38,12 @@ type vipWatch struct {
 	progress progressWatch
 	index    int  // of the router's interface
 	advanced bool // a connection has made progress since the last test
-	// latest has the last sampled segment of each connection, and fresh counts those that differed from the one before.
+	// latest has the last sampled segment of each connection, and newSegments counts those that differed from the one before.
 	latest map[[2]netip.AddrPort]layer2.Acknowledgement
 	fresh  uint64
 }
 
-// mostSampled bounds the connections that a vipWatch remembers.
+// maxSampled bounds the connections that a vipWatch remembers.
 const mostSampled = 10000
 
 // read takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
@@ -71,7 +71,7 @@ func (v *vipWatch) stop() {
 	v.advanced = false
 }
 
-// counted reports whether a VIP's traffic must be counted after this test.
+// inDoubt reports whether the VIP is in doubt after this test, so that its traffic must be counted.
 func (t deliveryTest) counted() bool { return t.total && !t.filtered }
 
 // watchVIPs tests the held VIPs that routes use, until the context ends.
@@ -162,7 +162,7 @@ func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch
 	return t, err
 }
 
-// noteVIP records a test, and has the counting rules and the election follow it.
+// recordVIPTest records a test, and has the counting rules and the election follow it.
 func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
 	last := w.vips.last(addr)
 	w.vips.note(addr, t)
@@ -175,7 +175,7 @@ func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
 	}
 }
 
-// countingVIPs returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
+// vipCounterRules returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
 // healthy site, after a firewall has forgotten an idle connection. So keepalives never count. Data, and the datagrams of
 // flows that have had a reply, count only if a router has answered the VIP's pings before, on any gateway.
 func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {

@@ -36,10 +36,10 @@ type Announcer struct {
 
 // state is this gateway's state of one cloud VIP.
 type state struct {
-	claimed  bool
-	settled  bool   // in the kernel
+	claimed  bool   // the VIP's address is on this host
+	settled  bool   // the outbound relay is off in the kernel
 	received uint64 // packets that other gateways had relayed at the last look
-	failure  string // that was logged last
+	failure  string // the error that was logged last
 }
 
 // New returns an Announcer for VIPs that the routed Announcer also has.
@@ -65,7 +65,7 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	for _, v := range env.VIPs {
 		a.states[v.Addr] = &state{}
 	}
-	// An unchecked anchor may lead out by another public address.
+	// Until the mover's check has passed, the cloud may map this host's private address to another public address.
 	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].Barred() == "" })
 	return a
 }
@@ -88,11 +88,11 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// lookEvery is how often a holder checks for relayed packets, which show that the cloud delivers the VIP elsewhere. If the
+// relayCheckEvery is how often a holder checks for relayed packets, which show that the cloud delivers the VIP elsewhere. If the
 // address is moved away, the holder's outgoing packets are lost until it notices.
 const lookEvery = 100 * time.Millisecond
 
-// follow tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
+// syncMovers tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
 // this gateway holds a VIP.
 func (a *Announcer) follow() (holds bool) {
 	counts, _ := a.routed.Counts() // the routed Announcer reports a failure

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// mostFormer limits the former partners, because each costs a kernel route and its lookups.
+	// maxFormerPartners limits the former partners, because each costs a kernel route and its lookups.
 	mostFormer = 4096
 	// pruneEvery is how often former partners without connections are removed. It also gives a standby the time to receive its
 	// conntrack entries after a boot.
 	pruneEvery = time.Minute
-	// heldEvery is how often inheritAll looks for a VIP that the gateway has begun to hold.
+	// heldPollEvery is how often recoverFormerPartners looks for a VIP that the gateway has begun to hold.
 	heldEvery = 250 * time.Millisecond
 )
 
@@ -36,7 +36,7 @@ type former struct {
 	Partner netip.Addr `json:"partner"`
 }
 
-// in reports whether one of the routes has the partner.
+// isDestinationOf reports whether one of the routes has the partner.
 func (f former) in(routes []cluster.PlannedRoute) bool {
 	return slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
@@ -51,7 +51,7 @@ type formerPartners struct {
 	// connected returns the partners of the outbound connections.
 	connected func() (map[former]bool, error)
 
-	inherited sync.Map // the VIP's interface for each former that inherit has found since the last follow
+	inherited sync.Map // the VIP's interface for each former partner that was found in conntrack since the last follow
 
 	kept   []former
 	pruned time.Time
@@ -107,7 +107,7 @@ func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Ti
 	return errors.Join(err, atomicfile.Write(p.file, 0o600, text))
 }
 
-// into adds a route without a name for each former partner that no route has. The plan is of one address family.
+// addToPlan adds a route without a name for each former partner that no route has. The plan is of one address family.
 func (p *formerPartners) into(v6 bool, plan cluster.Plan) cluster.Plan {
 	current := plan.Routes
 	plan.Routes = slices.Clip(current)
@@ -120,7 +120,7 @@ func (p *formerPartners) into(v6 bool, plan cluster.Plan) cluster.Plan {
 	return plan
 }
 
-// connected is formerPartners.connected.
+// connected returns the VIP and partner of each outbound connection in conntrack that has not closed.
 func (o *Routes) connected() (map[former]bool, error) {
 	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
@@ -132,7 +132,7 @@ func (o *Routes) connected() (map[former]bool, error) {
 	return found, err
 }
 
-// inheritAll finds the partners whose destinations were removed before this gateway started. It looks when the gateway
+// recoverFormerPartners finds the partners whose destinations were removed before this gateway started. It looks when the gateway
 // first holds a VIP, because it then has the VIP's connections.
 func (o *Routes) inheritAll(ctx context.Context) {
 	ctx, end := context.WithCancel(ctx)
@@ -154,8 +154,8 @@ func (o *Routes) inheritAll(ctx context.Context) {
 	})
 }
 
-// inherit finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a partner that
-// the host's routes send out of another interface needs a route.
+// recoverFromConntrack finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a
+// partner that the host's routes send out of another interface needs a route.
 func (o *Routes) inherit(interfaces map[netip.Addr]string) {
 	connected, err := o.connected()
 	if err != nil {

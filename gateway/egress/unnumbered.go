@@ -11,9 +11,10 @@ import (
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
-// unnumbered returns those of the VIPs' interfaces that have no IPv4 address, so that rp_filter is strict on them. They need
+// unnumberedInterfaces returns those of the VIPs' interfaces that have no IPv4 address. The kernel's reverse-path filter
+// (rp_filter) is strict on such an interface even in loose mode, so they need the special routes of
 // sourceroute.ThroughUnnumbered. It returns none if a sysctl makes any of the interfaces strict, because that needs the usual
-// shared table.
+// routes in the table that the VIPs share.
 func (o *Routes) unnumbered(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {

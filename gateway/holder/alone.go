@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// RunAlone lets this gateway hold VIPs until a quorum is back. Unless the operator has confirmed, it only checks.
+// RunAlone lets this gateway hold VIPs without a quorum of voters, until a quorum is back. It is the operator's override for
+// when the other gateways are down. Unless confirmed is true, it only checks whether that is possible.
 func (o *Owner) RunAlone(confirmed bool) (status.Alone, error) {
 	answer := status.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
 	machine := o.electionLoop.machine

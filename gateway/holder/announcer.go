@@ -52,7 +52,7 @@ type Election interface {
 	OtherGateways() []netip.Addr
 }
 
-// Env is what an Announcer works with.
+// Env is what the Owner provides to an Announcer.
 type Env struct {
 	// VIPs are those that it announces, as the flags give them. Current fills in the interfaces that a VIP has now.
 	VIPs     []vip.VIP
@@ -85,7 +85,7 @@ func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (
 	return a, nil
 }
 
-// announcers passes each call on to the VIP's Announcer.
+// announcers passes each call on to the Announcer of the VIP.
 type announcers struct {
 	all     []Announcer
 	byVIP   map[netip.Addr]Announcer

@@ -5,29 +5,29 @@ import "time"
 const (
 	claimRetryMin = 50 * time.Millisecond
 	claimRetryMax = time.Second
-	// claimPatience is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
+	// claimTimeout is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
 	// that time.
 	claimPatience = time.Second
-	// hangLeases is how many leases a Claim may take before it counts as hung, if that is longer than claimPatience.
+	// hangLeases is how many leases a Claim may take before it counts as hung, if that is longer than claimTimeout.
 	hangLeases = 3
-	// barMin and barMax bound how long a gateway stays ineligible for a VIP that it has failed to add.
+	// minIneligible and maxIneligible bound how long a gateway stays ineligible for a VIP that it has failed to add.
 	barMin = 2 * time.Second
 	barMax = time.Minute
 )
 
-// attempts tracks the consecutive failures to add one VIP to this host (Announcer.Claim), across leases. It sets the retry
+// claimBackoff tracks the consecutive failures to add one VIP to this host (Announcer.Claim), across leases. It sets the retry
 // backoff, and when to leave the VIP to other gateways. All times are of one monotonic clock.
 type attempts struct {
 	begun time.Duration // time of the first failure in this lease
 	next  time.Duration // earliest time of the next try
 	pause time.Duration // between the last try and the next; 0: none failed on this lease
-	bar   time.Duration // how long this replica was barred the last time
+	bar   time.Duration // the last result of giveUp
 }
 
 // due reports whether to try now.
 func (a *attempts) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
 
-// fail records a failed try. Once claimPatience has run out, it returns how long this gateway should stay ineligible for the
+// fail records a failed try. Once claimTimeout has run out, it returns how long this gateway should stay ineligible for the
 // VIP, longer each time. Before that it returns 0.
 func (a *attempts) fail(now time.Duration) (bar time.Duration) {
 	if a.pause == 0 {
@@ -54,7 +54,7 @@ func (a *attempts) barIfOverdue(now time.Duration) time.Duration {
 	return a.giveUp(now)
 }
 
-// giveUp returns how long this gateway should stay ineligible for the VIP. The time doubles with each call, up to barMax.
+// giveUp returns how long this gateway should stay ineligible for the VIP. The time doubles with each call, up to maxIneligible.
 func (a *attempts) giveUp(now time.Duration) time.Duration {
 	a.begun = now // report only once, though the lease may take a moment to end
 	a.bar = min(max(barMin, 2*a.bar), barMax)

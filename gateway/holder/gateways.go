@@ -16,8 +16,8 @@ func (o *Owner) Gateways() []status.Gateway {
 	return o.electionLoop.electors.gateways(o.cfg.Gossip.Members(), o.cfg.NodeName, view.Nodes)
 }
 
-// gateways lists the voters among the members, and the configured voters that were never heard. A gateway that has changed its
-// address is listed only at the latest one.
+// gateways lists the voters among the members, and the configured voters from which no message has arrived. A gateway that has
+// changed its address is listed only at the latest one.
 func (e electors) gateways(members []gossip.Member, ownNode string, nodes []cluster.Node) (all []status.Gateway) {
 	add := func(g status.Gateway) {
 		if !slices.ContainsFunc(all, func(listed status.Gateway) bool { return listed.Name == g.Name }) {

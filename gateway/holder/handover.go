@@ -64,7 +64,7 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 }
 
 // HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
-// the name of a gateway or of its node; "" means any gateway that is fit.
+// the name of a gateway or of its node; "" means any eligible gateway.
 //
 // Nothing changes until the successor has all connections but the latest. Then the address is removed and packets wait at
 // the relay; the successor gets the remaining connections; the fence closes; the successor is elected, announces itself, and
@@ -73,14 +73,14 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (statu
 	return o.grant(ctx, addr, wish{to: to})
 }
 
-// wish has the constraints on the successor in a handover.
+// successorChoice has the constraints on the successor in a handover.
 type wish struct {
-	to string // "": any
+	to string // the name of a gateway; "": any
 	// leaving is true if this gateway stops, so that an impaired successor is better than none.
 	leaving bool
 }
 
-// grant checks that a requested handover is possible, and carries it out.
+// checkAndHandOver checks that a requested handover is possible, and carries it out.
 func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done status.Handover, err error) {
 	done = status.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (status.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }

@@ -8,9 +8,9 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 )
 
-// Heard is a readiness check. It returns an error unless this gateway could form a quorum with each of the live voters: they
-// must count each other's votes, and gossip datagrams must pass both ways. Each voter has to reply only once. Otherwise a
-// gateway that later stops receiving would make all others unready.
+// CheckVotersReachable is a readiness check. It returns an error unless this gateway could form a quorum with each of the live
+// voters: they must count each other's votes, and gossip datagrams must pass both ways. Each voter has to reply only once.
+// Otherwise a gateway that later stops receiving would make all others unready.
 func (o *Owner) Heard() error {
 	e := o.electionLoop
 	e.mu.Lock()
@@ -30,8 +30,8 @@ func (o *Owner) Heard() error {
 	return err
 }
 
-// heardBy implements Heard for the gateway named self. theirs are the voters that the others count, or nil if that is not
-// known. answers reports whether a member replies to datagrams.
+// checkReachable implements CheckVotersReachable for the gateway named self. othersVoters are the voters that the others count,
+// or nil if that is not known. answers reports whether a member replies to datagrams.
 func (e electors) heardBy(self string, live []gossip.Member, theirs []string, answers func(gossip.Member) bool) error {
 	if theirs != nil && !slices.Contains(theirs, self) {
 		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(theirs, ", "), self, e.flag())

@@ -78,22 +78,22 @@ type Owner struct {
 	log     *slog.Logger
 	started time.Time
 	lease   time.Duration
-	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
+	// spreadSlot is the length of this replica's time slot for rebalancing the VIPs; 0: spreading is off.
 	spreadTurn time.Duration
 
-	announcers   announcers
-	watch        *watch
-	electionLoop *electionLoop
-	leaseApplier *leaseApplier
-	handovers    handovers
-	retreats     *reconcile.Loop
-	assessed     atomic.Bool // SetFaults was called since the last confirmedRetreats
-	listings     *nodeListings
-	heard        atomic.Bool // all live voters have answered once
+	announcers   announcers      // add the VIPs to this host and announce them
+	watch        *watch          // tracks whether this host is eligible for each VIP
+	electionLoop *electionLoop   // drives the election's state machine
+	leaseApplier *leaseApplier   // opens the fence and adds the address for each lease
+	handovers    handovers       // those in progress
+	retreats     *reconcile.Loop // hands VIPs over while this gateway is impaired
+	assessed     atomic.Bool     // SetFaults was called since the last confirmedImpairedMoves
+	listings     *nodeListings   // the Nodes that list a VIP as their address
+	heard        atomic.Bool     // all live voters have answered once
 }
 
-// periodsKept is how many periods of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
-// unhealthy one to see what is wrong.
+// periodsKept is how many periods, each with one holder or none, the status page shows of a VIP: some weeks of a healthy
+// cluster, and enough of an unhealthy one to see what is wrong.
 const periodsKept = 64
 
 // New returns an Owner without Announcers. It starts nothing.
@@ -283,8 +283,8 @@ func (o *Owner) leave(ctx context.Context) {
 	all.Wait()
 }
 
-// guard makes the fence also filter outgoing announcements on an interface. It runs at normal thread priority, so that the
-// nftables transaction does not take the CPU from packets.
+// fenceInterface makes the fence also filter outgoing announcements on an interface. It runs at normal thread priority, so that
+// the nftables transaction does not take the CPU from packets.
 func (o *Owner) guard(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
 	return err
@@ -307,5 +307,5 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 // OnMove before Run.
 func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
 
-// Translated tells the Owner whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
+// SetRulesApplied tells the Owner whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
 func (o *Owner) Translated(addr netip.Addr, is bool) { o.watch.translated(addr, is) }

@@ -14,10 +14,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// A gateway is "impaired" for a VIP while its health checks find a fault that harms the VIP's traffic, such as a silent router.
+// It stays eligible, because all gateways may have that fault, but it hands the VIP to a healthier gateway if there is one.
+
 const (
-	// retreatEvery is how often an impaired gateway looks for VIPs to hand over.
+	// impairedCheckEvery is how often an impaired gateway looks for VIPs to hand over.
 	retreatEvery = 100 * time.Millisecond
-	// answersDue is how long a handover waits for the answers of all voters before it chooses an impaired successor.
+	// waitForAllAnswers is how long a handover waits for the answers of all voters before it chooses an impaired successor.
 	answersDue = 500 * time.Millisecond
 )
 
@@ -58,13 +61,13 @@ func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 	return told
 }
 
-// Filled tells the election that this host has received the VIP's conntrack entries.
+// MarkSynced tells the election that this host has received the VIP's conntrack entries.
 func (o *Owner) Filled(addr netip.Addr) {
 	o.electionLoop.ask(func(now time.Duration) election.Ready { return o.electionLoop.machine.Filled(now, addr.String()) })
 }
 
-// retreat hands VIPs to healthier gateways while faults of this host harm their traffic. It returns when stop ends, but first
-// finishes the handovers that have begun.
+// handOverWhileImpaired hands VIPs to healthier gateways while faults of this host harm their traffic. It returns when stop
+// ends, but first finishes the handovers that have begun.
 func (o *Owner) retreat(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
@@ -94,9 +97,9 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 	_ = o.retreats.RunNow(stop) // it has no error
 }
 
-// confirmedRetreats returns the possible successors of each VIP to hand over now. It returns them only if SetFaults was called
-// since its last call, and otherwise requests a new health check. Routine checks are further apart than the time for which the
-// election tolerates a fault. Without this confirmation, a fault of a millisecond could move a VIP.
+// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. It returns them only if SetFaults was
+// called since its last call, and otherwise requests a new health check. Routine checks are further apart than the time for
+// which the election tolerates a fault. Without this confirmation, a fault of a millisecond could move a VIP.
 func (o *Owner) confirmedRetreats() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}
@@ -130,6 +133,7 @@ func (w wish) tooImpaired(name string, accepted map[string]election.Health, own 
 	return ""
 }
 
+// impairedMoves returns the VIPs that the election wants moved off this impaired gateway, each with its possible successors.
 func (e *electionLoop) retreats() map[string][]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// opener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
+// fenceOpener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
 type opener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
@@ -28,7 +28,7 @@ type claimer interface {
 
 // leaseApplier applies leases to the kernel: it opens the fence, adds the VIP's address and announces it.
 //
-// The election's goroutine renews the fence in the same turn as the lease. If another goroutine did that and hung, the
+// The election's goroutine renews the fence in the same step as the lease. If another goroutine did that and hung, the
 // VIP would be silent here while the lease kept it from all other gateways. Addresses are added and removed in the
 // background, in one goroutine per VIP.
 type leaseApplier struct {
@@ -36,7 +36,7 @@ type leaseApplier struct {
 	claimer claimer
 	now     func() time.Duration // CLOCK_BOOTTIME
 	log     *slog.Logger
-	// unfit is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
+	// giveUp is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
 	// gateways. It may be nil.
 	unfit func(v vip.VIP, why string, pause time.Duration)
 
@@ -160,6 +160,7 @@ func (k *leaseApplier) noteProgress() {
 	}
 }
 
+// claim adds and announces the VIP, and gives it up if that keeps failing.
 func (k *leaseApplier) claim(p *vipState) {
 	defer k.kick()
 	err := k.claimer.Claim(p.vip)

@@ -17,13 +17,16 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
+// A gateway saves a little of the election's state (election.Memory) in --state-dir for its next run. For example, the next run
+// must know how long a vote of this one may still bind it, and which VIPs have been announced before.
+
 const (
-	// rememberEvery is how often the election's memory is compared with its file.
+	// saveEvery is how often the election's state is compared with its file.
 	rememberEvery = time.Second
 	mostMemory    = 64 << 10 // bytes
 )
 
-// memory is the election's memory, with the name of its gateway.
+// savedElection is the file's content: the state, with the name of its gateway.
 type memory struct {
 	Name string `json:"name"`
 	election.Memory
@@ -31,7 +34,7 @@ type memory struct {
 
 func (c Config) memoryFile() string { return filepath.Join(c.StateDir, "gateway-election.json") }
 
-// recall returns what the previous run of this gateway has stored.
+// loadElectionState returns what the previous run of this gateway has stored.
 func (c Config) recall(log *slog.Logger) election.Memory {
 	var stored memory
 	text, err := safefile.Read(c.memoryFile(), mostMemory)
@@ -60,7 +63,7 @@ func (c Config) store(m election.Memory) error {
 	return atomicfile.Write(c.memoryFile(), 0o600, text)
 }
 
-// remember keeps the election's memory in its file until ctx ends.
+// keepElectionStateSaved writes the election's state to its file whenever it has changed, until ctx ends.
 func (o *Owner) remember(ctx context.Context) error {
 	var stored election.Memory
 	loop := reconcile.New("election state", o.log, func(context.Context) error {

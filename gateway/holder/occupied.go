@@ -27,7 +27,7 @@ type occupied struct {
 	addrs []netip.Addr // of all VIPs
 	// why returns what occupies an address, or "".
 	why func(netip.Addr) string
-	// spare exempts an address from the fence, or ends the exemption.
+	// exemptFromFence exempts an address from the fence, or ends the exemption.
 	spare   func(addr netip.Addr, spared bool) error
 	changed func() // must not block
 	log     *slog.Logger

@@ -13,27 +13,27 @@ import (
 
 // pauseLog logs each stall of the election loop that is nearly long enough for a failover, with its cause, such as page faults
 // or CPU throttling. The kernel's counters only grow, so finding the cause needs a reading from shortly before the stall: the
-// baseline. The loop's turns (steps) start the readings, and do not wait for them.
+// baseline. The loop's steps start the readings, and do not wait for them.
 type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
 
 	lastTurn    time.Duration
-	tolerated   time.Duration // between that turn and the next
+	tolerated   time.Duration // between that step and the next
 	nextReading time.Duration
-	baseline    *priority.Counters // the latest reading at that turn; a later one may include the pause
+	baseline    *priority.Counters // the latest reading at that step; a later one may include the pause
 	latest      atomic.Pointer[priority.Counters]
 	readers     sync.WaitGroup
 }
 
-// noteTurn records a turn, and the lease that is in effect after it. Calls must not overlap.
+// noteStep records a step of the loop, and the lease that is in effect after it. Calls must not overlap.
 func (p *pauseLog) noteTurn(now, lease time.Duration) {
 	gap := now - p.lastTurn
 	before := p.baseline
 	p.baseline = p.latest.Load()
 	paused := before != nil && gap > p.tolerated
 	p.lastTurn = now
-	p.tolerated = lease * 2 / 3 // an idle election takes two turns in a lease
+	p.tolerated = lease * 2 / 3 // an idle election takes two steps in a lease
 	if !paused && now < p.nextReading {
 		return
 	}
@@ -49,7 +49,7 @@ func (p *pauseLog) noteTurn(now, lease time.Duration) {
 	})
 }
 
-// mostPauses limits the pauses that a gateway remembers.
+// maxPauses limits the pauses that a gateway remembers.
 const mostPauses = 64
 
 // notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed. The

@@ -14,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// This file finds the interfaces on which each VIP belongs, and follows their link state. It also detects the changes of the
+// host's own addresses and routers after which the gateway must restart.
+
 // followHost keeps the state of the VIPs' interfaces, and the choice of those interfaces, up to date until ctx is done.
 func (w *watch) followHost(ctx context.Context) {
 	links := w.host.Changes(ctx, layer2.Links)
@@ -79,8 +82,8 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 	return changed
 }
 
-// place finds each VIP's interfaces, or the reason why this host cannot hold the VIP. It reports whether the result has
-// changed.
+// resolveInterfaces finds each VIP's interfaces, or the reason why this host cannot hold the VIP. It reports whether the result
+// has changed.
 func (w *watch) place() (changed bool, err error) {
 	if w.voteOnly {
 		return false, nil
@@ -173,7 +176,7 @@ func (w *watch) interfaces() []vip.Interface {
 	return w.seen
 }
 
-// holdable returns the VIPs whose interfaces exist here, and that node= does not keep from this gateway.
+// holdable returns the VIPs whose interfaces exist here, and whose option node= does not exclude this gateway.
 func (w *watch) holdable() (vips []vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,7 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// placementNotes reports a prefer= without effect, a VIP that avoids this gateway, and one that may lack node=.
+// placementNotes returns the status notes about which gateway holds a VIP. The option node= of --vip restricts a VIP to some
+// nodes, and prefer= names those that it should return to. A note says that prefer= has no effect, that a VIP does not return to
+// this gateway after a fault, or that it may need node= because the gateways are in several subnets.
 func (o *Owner) placementNotes() (notes []cluster.Problem) {
 	note := func(v vip.VIP, format string, args ...any) {
 		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Placement, Message: fmt.Sprintf(format, args...)})

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// These methods make the leaseApplier repeat the claim of a VIP that this gateway already holds. A claim adds the VIP's
+// addresses to the interface, and announces them.
+
 // reclaimMissing adds the addresses of held VIPs again if they are missing from addrs, the VIP addresses that the host has. A
 // network manager or "ip addr flush" may have removed them, or the agent while the fence was closed.
 func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
@@ -24,7 +27,7 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 	}
 }
 
-// announce has a held VIP added and announced again, unless it is withdrawn for a handover.
+// reannounce has a held VIP added and announced again, unless it is withdrawn for a handover.
 func (k *leaseApplier) announce(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// roster lists the gateways that could hold a VIP, alive or not, with their nodes.
+// roster lists the gateways that could hold a VIP, alive or not, with their nodes. It serves to match gateways against two
+// options of --vip: node= restricts a VIP to some nodes, and prefer= names the preferred ones.
 type roster []stationed
 
-// stationed is a gateway and the node that it runs on.
+// gatewayNode is a gateway and the node that it runs on.
 type stationed struct {
 	name string // "" for a --join address that has never answered
 	node cluster.Node
@@ -68,7 +69,7 @@ func (r roster) nodes() (names []string) {
 	return names
 }
 
-// mistyped returns an error if the terms of a node= option match fewer than two gateways, unless they are the name of one
+// checkSelector returns an error if the terms of a node= option match fewer than two gateways, unless they are the name of one
 // gateway's node.
 func (r roster) mistyped(terms cluster.NodeTerms) error {
 	const cure = "correct node=, or run gateways on two nodes that match"

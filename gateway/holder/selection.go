@@ -72,7 +72,7 @@ func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip
 	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.of(v) == before[v.Addr] })
 }
 
-// Excluded reports whether node= keeps this gateway from the VIP.
+// ExcludedByNodeSelector reports whether node= keeps this gateway from the VIP.
 func (o *Owner) Excluded(addr netip.Addr) bool {
 	return o.watch.exclusions.of(o.electionLoop.vips[addr.String()])
 }
@@ -83,7 +83,7 @@ func (o *Owner) KnowsLabels() bool {
 	return seen
 }
 
-// reselect updates the exclusions, and tells all that depend on them.
+// updateExclusions updates the exclusions, and tells all that depend on them.
 func (o *Owner) reselect(nodes []cluster.Node) {
 	changed := o.watch.exclusions.update(nodes, o.cfg.Name, func(addr netip.Addr) string { return o.State(addr).Holder })
 	for _, v := range changed {
@@ -126,7 +126,7 @@ func (o *Owner) misplaced(v vip.VIP) bool {
 	return !v.Nodes.Match(node) && o.State(v.Addr).Role == election.Holder
 }
 
-// moveToItsNodes hands the VIP to one of the successors, if one has its connections and is as healthy as this gateway.
+// moveToMatchingNode hands the VIP to one of the successors, if one has its connections and is as healthy as this gateway.
 func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, successors []string) {
 	began := o.electionLoop.now()
 	o.electionLoop.offer(v.Addr)
@@ -166,7 +166,8 @@ func (o *Owner) selection(all roster) election.Selection {
 	return selection
 }
 
-// Mistyped returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's node.
+// CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's
+// node.
 func (o *Owner) Mistyped(addr netip.Addr) error {
 	terms := o.electionLoop.vips[addr.String()].Nodes
 	if terms == nil {

@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
+// "Spreading" rebalances the VIPs, so that the gateways carry similar shares of them. The election computes the moves
+// (election.Layout), and this file carries them out as handovers. It also chooses the successor for other handovers.
+
 // spread hands VIPs over, one at a time, until the used ones are evenly spread. It returns when stop ends, but first
 // finishes a handover that has begun: an interrupted one loses the packets that wait.
 func (o *Owner) spread(ctx, stop context.Context) {
@@ -59,7 +62,7 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	return election.Move{}, false
 }
 
-// pools returns the routes' VIPs, as election.Layout needs them.
+// pools returns the lists of VIPs that routes use, as election.Layout needs them.
 func (o *Owner) pools() (pools [][]string) {
 	plan, _ := o.cfg.View()
 	for _, vips := range plan.Pools() {
@@ -124,6 +127,8 @@ func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time
 	return e.machine.Spread(e.now(), pools, zones, since)
 }
 
+// acceptsMove reports whether the move's target has accepted an offer made at or after since, and is neither impaired nor
+// recovering.
 func (e *electionLoop) welcomes(move election.Move, since time.Duration) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

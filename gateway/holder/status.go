@@ -15,10 +15,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// This file has the Owner's read-only accessors, and what it adds to a gateway's status.
+
 // VIPs returns all VIPs by their names in the election, with their interfaces filled in.
 func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
 
-// Holdable returns the VIPs whose interfaces exist here now, and that are not Excluded.
+// Holdable returns the VIPs whose interfaces exist here now, and whose node= does not exclude this gateway.
 func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
 
 // Interfaces returns the host's interfaces as of the last change of an address, without listing them again. A gateway
@@ -81,7 +83,7 @@ func (o *Owner) Periods(addr netip.Addr) []election.Period { return o.electionLo
 // WasHeldOn reports whether a gateway on the node was seen to hold the VIP.
 func (o *Owner) WasHeldOn(addr netip.Addr, node string) bool { return o.listings.wasHeldOn(addr, node) }
 
-// stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
+// stuckAfter is how long the election loop may go without a step before the gateway is unhealthy.
 const stuckAfter = 10 * time.Second
 
 // Healthy returns an error if the election or the loop of an announcer hangs.

@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// vipState is the lease applier's state of one VIP. All times are of CLOCK_BOOTTIME.
+// vipState is the leaseApplier's state of one VIP: its lease, whether its fence is open, and how far its claim has got. A claim
+// adds the VIP's address to an interface and announces it. All times are of CLOCK_BOOTTIME.
 type vipState struct {
 	vip       vip.VIP
 	until     time.Duration // end of the lease; 0: no lease
@@ -16,7 +17,7 @@ type vipState struct {
 	openUntil time.Duration // when the fence closes
 
 	renewErr error // why renewing the fence fails; nil while it works
-	// yieldAt is when to give the VIP up if renewing the fence still fails.
+	// giveUpAt is when to give the VIP up if renewing the fence still fails.
 	yieldAt       time.Duration
 	renewFailures attempts
 
@@ -52,7 +53,7 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool)
 	return false
 }
 
-// mustYield returns why and for how long to leave the VIP to another gateway. That is needed if the lease continues, but
+// mustGiveUp returns why and for how long to leave the VIP to another gateway. That is needed if the lease continues, but
 // renewing the fence fails or a change of the address hangs. Otherwise pause is 0.
 func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration) {
 	if p.until <= now {
@@ -130,7 +131,7 @@ func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered boo
 	return fresh, false, p.tries.fail(now)
 }
 
-// trouble returns why the VIP is leased but not in place, or "".
+// failureReason returns why the VIP is leased but not in place, or "".
 func (p *vipState) trouble(now time.Duration) string {
 	switch {
 	case p.renewErr != nil:

@@ -23,9 +23,9 @@ type watch struct {
 	host    *layer2.Host
 	changes chan eligibility
 	log     *slog.Logger
-	// guard extends the fence to the announcements on an interface.
+	// fenceInterface extends the fence to the announcements on an interface.
 	guard         func(ctx context.Context, iface string) error
-	warnUnguarded sync.Once // logs a failure of guard only once
+	warnUnguarded sync.Once // logs a failure of fenceInterface only once
 
 	voteOnly   bool      // no VIP may be held here
 	configured []vip.VIP // as the flags give them
@@ -33,8 +33,8 @@ type watch struct {
 	own, routers []netip.Addr
 	// moved are called when a VIP's interface has come, gone or changed. They must not block.
 	moved      []func()
-	occupied   occupied
-	exclusions *exclusions
+	occupied   occupied    // VIP addresses that belong to some host
+	exclusions *exclusions // VIPs whose node= does not match this node
 	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
 	unannounceable func(v vip.VIP) string
 
@@ -44,12 +44,12 @@ type watch struct {
 	misconfigured map[string]string      // why each VIP cannot be held here, or ""
 	absent        map[string]bool        // whether an interface of each VIP is missing
 	links         map[string]layer2.Link // by name
-	seen          []vip.Interface        // as of the last call of place
+	seen          []vip.Interface        // as of the last call of resolveInterfaces
 	// unfit has the reason for each VIP that could not be claimed here and is left to other gateways for a while.
 	unfit map[string]string
 	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
 	rulesApplied map[netip.Addr]bool
-	added        []layer2.Left                 // see readAdded
+	added        []layer2.Left                 // VIP addresses that other software has put on this host
 	faults       map[netip.Addr]cluster.Faults // by VIP
 }
 
@@ -75,7 +75,7 @@ func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, guard 
 	return w, errors.Join(err, w.readAdded())
 }
 
-// floating returns the VIP addresses that are neither this host's own nor its router's. Only these are fenced, and
+// fencedAddrs returns the VIP addresses that are neither this host's own nor its router's. Only these are fenced, and
 // removed when an earlier run left them behind.
 func (w *watch) floating() []netip.Addr {
 	all := slices.Collect(maps.Values(w.vips()))
@@ -130,7 +130,7 @@ func (w *watch) changed() {
 	}
 }
 
-// bar makes this replica ineligible for the VIP for the length of the pause.
+// setIneligibleFor makes this replica ineligible for the VIP for the length of the pause.
 func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
 	w.setUnfit(name, why)
@@ -138,7 +138,7 @@ func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
 	time.AfterFunc(pause, func() { w.setUnfit(name, "") })
 }
 
-// translated records whether a VIP's rules are in the kernel.
+// setRulesApplied records whether a VIP's rules are in the kernel.
 func (w *watch) translated(addr netip.Addr, is bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -155,7 +155,7 @@ func (w *watch) setUnfit(name, why string) {
 	w.changed()
 }
 
-// judge returns whether this gateway is eligible for the named VIP now, and if not, why.
+// eligibilityOf returns whether this gateway is eligible for the named VIP now, and if not, why.
 func (w *watch) judge(name string) eligibility {
 	w.mu.Lock()
 	v := w.resolved[name]

@@ -7,9 +7,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// yield returns the callback for a VIP that the lease applier cannot add. The callback calls bar, which leaves the VIP to the
-// other gateways. If the kernel merely hangs, it does so only if another gateway would take the VIP, because that host may be
-// just as slow. The lease applier reports a hang again after claimPatience.
+// giveUpFunc returns the callback for a held VIP that the leaseApplier cannot add to this host. The callback calls setIneligible,
+// which leaves the VIP to the other gateways for the length of the pause. If the kernel merely hangs, it does so only if another
+// gateway would take the VIP, because that host may be just as slow. The leaseApplier reports a hang again after claimTimeout.
 func (e *electionLoop) yield(bar func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
 	return func(v vip.VIP, why string, pause time.Duration) {
 		if why != hangReason {
@@ -24,7 +24,7 @@ func (e *electionLoop) yield(bar func(vip.VIP, string, time.Duration)) func(vip.
 	}
 }
 
-// hasSuccessor reports whether another gateway says within claimPatience that it would hold the VIP.
+// hasSuccessor reports whether another gateway says within claimTimeout that it would hold the VIP.
 func (e *electionLoop) hasSuccessor(addr netip.Addr) bool {
 	for began := e.now(); e.now()-began < claimPatience; {
 		e.offer(addr)

@@ -10,14 +10,15 @@ import (
 // fullTable decides whether a nearly full conntrack table counts as a fault in the election. It does only after the kernel has
 // dropped a packet for lack of room.
 type fullTable struct {
-	drops func() (uint32, error)
+	drops func() (uint32, error) // reads the kernel's count of packets that conntrack has dropped
 
 	mu sync.Mutex
-	// withRoom is the count of drops when the table last had room, or at the first reading.
+	// dropsWithRoom is the count of drops when the table last had room, or at the first reading.
 	withRoom *uint32
 }
 
-// judge clears the Harm of the problem about a full conntrack table, unless packets have been dropped since the table filled.
+// ignoreUnlessDropping clears the Harm of the problem about a full conntrack table, unless packets have been dropped since the
+// table filled. A problem without a Harm is still reported, but moves no VIP.
 func (f *fullTable) judge(problems []cluster.Problem) []cluster.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()

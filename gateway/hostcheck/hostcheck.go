@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// New returns the gateway's part. outward returns the fwmark with which a VIP's packets to partners are routed.
+// New returns the checks as a part (a feature) of the gateway. They cover rp_filter, arp_ignore, forwarding, and the general
+// checks of check.Obstacles. egressMark returns the fwmark with which a VIP's packets to partners are routed.
 func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
 	rpFilter := func() []cluster.Problem {
 		plan, vips := env.Plan(), env.Owner.VIPs()

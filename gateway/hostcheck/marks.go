@@ -19,12 +19,12 @@ import (
 
 const (
 	countUnmarkedEvery = 5 * time.Second
-	// unmarkedLasts is how long the problem is reported after the last drop. It keeps the VIP from returning at once, because
+	// unmarkedReportFor is how long the problem is reported after the last drop. It keeps the VIP from returning at once, because
 	// only a holder can see the fault.
 	unmarkedLasts = 5 * time.Minute
 )
 
-// lastingDrops watches a drop counter. A bad firewall rule makes it grow steadily, because retransmissions are dropped too. A
+// dropTrend watches a drop counter. A bad firewall rule makes it grow steadily, because retransmissions are dropped too. A
 // packet that was in flight during a change of the rules makes it grow only once.
 type lastingDrops struct {
 	read    bool // the first reading may have the drops of an earlier process
@@ -32,7 +32,7 @@ type lastingDrops struct {
 	grew    bool
 }
 
-// last takes in a reading, and reports whether the count has grown twice in a row.
+// keepsGrowing takes in a reading, and reports whether the count has grown twice in a row.
 func (d *lastingDrops) last(packets uint64) bool {
 	before := *d
 	*d = lastingDrops{read: true, packets: packets, grew: before.read && packets > before.packets}

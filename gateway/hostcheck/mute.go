@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// muteProblems reports the sysctls that would keep this host from answering ARP for a VIP.
+// arpIgnoreProblems reports the sysctls, such as arp_ignore=8, that would keep this host from answering ARP for a VIP.
 func muteProblems(env part.Env) (problems []cluster.Problem) {
 	for _, v := range env.Owner.Holdable() {
 		setting, err := env.Host.Mute(v)

@@ -10,12 +10,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// podRouteProblems reports selected pods to which this host has no route. No reply uses that route, but even the tunnel
-// device's loose reverse-path filter drops a packet without it. IPv6 has no such filter.
+// podRouteProblems reports selected pods to which this host has no route. No reply uses that route, but even the tunnel device's
+// loose reverse-path filter drops a packet without it. IPv6 has no such filter.
 //
-// It asks about one pod of each other node. A pod of this node loses its route before it leaves the view, and then falls
-// under Calico's blackhole route for the node's block. A dead node's pods can lose their route too, so the gateway is
-// impaired only if no pod has one.
+// It asks about one pod of each other node. A pod of this node loses its route before it leaves the view, and then falls under
+// Calico's blackhole route for the node's block. A dead node's pods can lose their route too, so the gateway is impaired only if
+// no pod has one. egressMark returns the fwmark with which a VIP's packets to partners are routed.
 func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, outward func(vip netip.Addr) uint32) []cluster.Problem {
 	holdable := func(a netip.Addr) bool {
 		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })

@@ -22,6 +22,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	suspect := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
 	var checked netip.Addr                                      // the VIP
 	var unnumbered []string                                     // these harm only their own VIPs, so each VIP gets a problem
+	// check asks the kernel whether it would accept a packet on iface from the address from to end. to is the VIP to name in the
+	// problem, and who says whether from is a node or a partner.
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := suspect[iface]; !known {
 			suspect[iface] = env.Tunnel.StrictnessOf(iface)
@@ -90,7 +92,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	return problems
 }
 
-// towardsNodes returns the interface on which the nodes' tunnel packets meet a filter, or "".
+// nodeFacingInterface returns the interface on which the nodes' tunnel packets meet a filter, or "".
 func towardsNodes(v vip.VIP) string {
 	switch {
 	case v.Via.IsValid():
@@ -134,8 +136,8 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 	return outages
 }
 
-// contested returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter accepts the
-// replies from such a range on only one interface.
+// overlappingDestinations returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter
+// accepts the replies from such a range on only one interface.
 func contested(v vip.VIP, vips map[string]vip.VIP, plan cluster.Plan) []netip.Prefix {
 	var own []cluster.Destination
 	var others []netip.Prefix

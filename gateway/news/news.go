@@ -33,7 +33,7 @@ type Failing struct {
 	Answered int64
 }
 
-// mostBytes leaves room in a datagram for memberlist's headers.
+// maxAdvertBytes leaves room in a datagram for memberlist's headers.
 const mostBytes = 1100
 
 // Board publishes this gateway's news.

@@ -9,9 +9,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Astray finds the next hops that reply to a ping from this host's own address, but not from a VIP that it holds. A
-// router with a frozen ARP entry does that, although it answers the VIP's ARP requests. In IPv6 the requests show it,
-// because the answer follows the entry. Astray takes up to two seconds.
+// PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds. A
+// router with a frozen ARP entry does that, although it answers the VIP's ARP requests. IPv6 needs no ping: the answer to a
+// neighbour solicitation follows the entry, so it goes missing too. PingProblems takes up to two seconds.
 func (w *Watch) Astray(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
 	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.own.IsValid() || !w.holds(p.From) })

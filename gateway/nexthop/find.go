@@ -15,6 +15,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// This file finds the next hops that the gateway must monitor by ARP or NDP. It asks the kernel how each VIP's packets to the
+// routes' destinations would be forwarded. A "path" is one next hop of one VIP.
+
 // When a VIP is added, all its next hops get an ARP or NDP request at once, so their number is limited.
 const (
 	maxRouters  = 8
@@ -33,7 +36,7 @@ type finder struct {
 	plan     cluster.Plan
 	floating []netip.Addr                // the addresses of all VIPs
 	tunnel   int                         // the index of the tunnel device
-	marks    map[netip.Addr]uint32       // of the VIPs that have an outward table
+	marks    map[netip.Addr]uint32       // of the VIPs that have their own routing table
 	subnets  map[string][]netip.Prefix   // the host's addresses, by interface
 	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
 

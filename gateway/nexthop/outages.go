@@ -9,13 +9,17 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// need lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
+// This file finds the routes that cannot pass any traffic because all their next hops have stopped answering ARP or NDP. A
+// "path" is one next hop of one VIP.
+
+// routeHops lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
 type need struct {
 	route string
 	hops  []uplink.Hop
 }
 
-// needs returns the needs of the VIP's routes. A subnet on the link is a next hop without an address, which never fails.
+// needs returns the next hops of each of the VIP's routes. A subnet on the link is a next hop without an address, which never
+// fails.
 func (f *finder) needs(v vip.VIP) (needs []need) {
 	index := f.host.Link(v.Outside()).Index
 	for i, route := range f.plan.Routes {
@@ -41,7 +45,7 @@ func (f *finder) needs(v vip.VIP) (needs []need) {
 	return needs
 }
 
-// neededBy attaches each need to the path of its first next hop, so that Outages checks it once. It returns paths.
+// attachRouteHops attaches each routeHops to the path of its first next hop, so that Outages checks it once. It returns paths.
 func neededBy(needs []need, paths []path) []path {
 	for i, p := range paths {
 		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n need) bool { return n.hops[0] != p.hop() })
@@ -75,7 +79,7 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 	return outages
 }
 
-// fails reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
+// isDown reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
 // next hop has a static neighbour entry, or if connections have recently worked despite them.
 func (w *Watch) fails(p path, verdict vip.Verdict) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]

@@ -20,14 +20,14 @@ type path struct {
 	// answersOwn and answersVIP are true if a working next hop is certain to reply to a request from this host's own address,
 	// and from the VIP.
 	answersOwn, answersVIP bool
-	// needed is true if no traffic passes unless the next hop answers one of the two.
+	// mustAnswer is true if no traffic passes unless the next hop answers one of the two.
 	needed bool
-	// aside is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
+	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
 	aside  bool
 	static string // the MAC of the next hop's static neighbour entry, or ""
 
-	needs []need // see neededBy
+	needs []need // of the routes whose first next hop this is; see attachRouteHops
 
 	sources []netip.Prefix // of the VIP's connections
 	subnets []netip.Prefix // of the interface

@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// This file turns the answers to the ARP and NDP requests into problems. A "path" is one next hop of one VIP, and a tick is one
+// round of requests (vip.AskEvery).
+
 // Problems returns a Problem for each next hop that does not reply to this gateway's ARP or NDP requests as it should.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
 
@@ -28,7 +31,7 @@ func (w *Watch) publish(problems []cluster.Problem) {
 // the election wait again, which must not delay the handover when one cut hits several next hops.
 const secondHopAfter = int(5 * time.Second / vip.AskEvery)
 
-// judge turns the state of each path into a problem or a note, and records the failed paths for Outages.
+// evaluatePaths turns the state of each path into a problem or a note, and records the failed paths for Outages.
 func (w *Watch) judge() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,7 +78,7 @@ func (w *Watch) Undecided(addr netip.Addr) bool {
 	return !w.searched || slices.ContainsFunc(w.paths, func(p path) bool { return p.vip == addr && w.nextHopProbers[p.link].Undecided(p.Hop) })
 }
 
-// explain returns what is wrong with the path, or "". The next hop's last ARP reply had the MAC heardAt.
+// explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.
 func (p path) explain(verdict vip.Verdict, heardAt string) string {
 	if verdict == vip.Heard {
 		if p.static == "" || heardAt == "" || heardAt == p.static {
@@ -113,7 +116,7 @@ type Router struct {
 	Own netip.Addr
 }
 
-// RoutersOfBoth returns the routers that both the VIP and the host itself can ask. A routed VIP has none.
+// RoutersWithOwnAddr returns the routers that both the VIP and the host itself can ask. A routed VIP has none.
 func (w *Watch) RoutersOfBoth(addr netip.Addr) (routers []Router) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,20 +9,23 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// A next hop may ignore ARP or NDP requests and still forward packets. So while none answers, the holder samples the VIP's TCP
+// segments for advancing acknowledgements. A "path" is one next hop of one VIP, and a tick is one round of requests.
+
 // progressLasts is for how many ticks an advancing TCP acknowledgement outweighs unanswered ARP or NDP requests.
 const progressLasts = int(2 * time.Second / vip.AskEvery)
 
 // trustLasts is for how many ticks that progress keeps the routes Ready, so that they do not flap with sparse traffic.
 const trustLasts = int(time.Minute / vip.AskEvery)
 
-// traffic looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
+// trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
 // VIP's next hops there answers.
 type traffic struct {
 	sample      *layer2.Sample
 	connections layer2.Progress
-	provenFor   int // ticks
-	trustedFor  int // ticks
-	age         int // ticks
+	provenFor   int // ticks left of progressLasts
+	trustedFor  int // ticks left of trustLasts
+	age         int // ticks since the sampling began
 }
 
 type vipLink struct {
@@ -30,7 +33,7 @@ type vipLink struct {
 	index int
 }
 
-// watchTraffic samples the VIPs whose next hops are in doubt. Only Ask calls it, without mu.
+// watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only Ask calls it, without mu.
 func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 	for l, t := range w.traffic {
 		if doubted[l] == nil {
@@ -63,8 +66,8 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 	}
 }
 
-// doubted returns the paths of the held VIPs on those links where no next hop replies. If one next hop of a link replies, all
-// sampled traffic may have come through it, and so proves nothing about the others.
+// unansweredPaths returns the paths of the held VIPs on those links where no next hop replies. If one next hop of a link
+// replies, all sampled traffic may have come through it, and so proves nothing about the others.
 func (w *Watch) doubted() map[vipLink][]path {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -85,12 +88,13 @@ func (w *Watch) doubted() map[vipLink][]path {
 	return paths
 }
 
-// carries reports whether connections prove that the path works.
+// provenByTraffic reports whether connections prove that the path works.
 func (w *Watch) carries(p path) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
 	return t != nil && t.provenFor > 0 && !p.aside
 }
 
+// leadsTo reports whether a partner's packets may come through the path: the partner is the next hop, or is not on the link.
 func (p path) leadsTo(partner netip.Addr) bool {
 	return partner == p.Hop || !slices.ContainsFunc(p.subnets, func(subnet netip.Prefix) bool { return subnet.Contains(partner) })
 }

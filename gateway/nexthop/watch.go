@@ -41,12 +41,12 @@ type Watch struct {
 	notes    atomic.Pointer[[]cluster.Problem]
 	failures atomic.Pointer[[]failure]
 
-	traffic map[vipLink]*traffic
-	closing sync.WaitGroup
+	traffic map[vipLink]*traffic // only the goroutine of Ask uses it
+	closing sync.WaitGroup       // the samples that are being closed
 
 	mu             sync.Mutex
 	claimed        map[netip.Addr]bool // addresses of VIPs
-	paths          []path
+	paths          []path              // one for each next hop of each VIP
 	nextHopProbers map[link]*vip.NextHopProber
 	macs           map[neighbour]net.HardwareAddr // of the last answer, until the next request
 	heardAt        map[neighbour]string           // the MAC of the last ARP reply
@@ -79,7 +79,7 @@ func New(cfg Config) *Watch {
 
 // Search keeps the list of next hops up to date until ctx is done.
 func (w *Watch) Search(ctx context.Context) error {
-	reader, err := w.cfg.Host.Reopen() // claims must not wait for these listings
+	reader, err := w.cfg.Host.Reopen() // its own netlink socket: adding a VIP must not wait for these dumps
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (w *Watch) exchange(answers *layer2.Answers) {
 	}
 }
 
-// follow replaces the paths with the result of a new search, and updates the probers' requests.
+// setPaths replaces the paths with the result of a new search, and updates the probers' requests.
 func (w *Watch) follow(paths []path) {
 	w.paths = paths
 	w.searched = true

@@ -12,8 +12,11 @@ import (
 	"github.com/sallyport/sallyport/gateway/news"
 )
 
+// This file decides when a partner counts as failing: it has answered a route before, and now leaves its new TCP connections
+// unanswered. Watch feeds it from conntrack events.
+
 const (
-	// A destination is failing after leastAttempts new connections without a reply, if the first and the last are failsAfter
+	// A destination is failing after minAttempts new connections without a reply, if the first and the last are failsAfter
 	// apart.
 	leastAttempts = 3
 	failsAfter    = 30 * time.Second
@@ -21,7 +24,7 @@ const (
 	doubtAfter = 10 * time.Second
 	// idleAfter is how long a verdict lasts without a connection.
 	idleAfter = 10 * time.Minute
-	// A destination remembers the mostTargets that answered last, each for knownFor.
+	// A destination remembers the maxTargets that answered last, each for knownFor.
 	mostTargets = 16
 	knownFor    = 24 * time.Hour
 )
@@ -68,7 +71,7 @@ type ledger struct {
 	known map[target]time.Time
 }
 
-// follow takes the current routes.
+// setRoutes takes the current routes.
 func (l *ledger) follow(routes []cluster.PlannedRoute) {
 	l.routes = make(map[uint16]*cluster.PlannedRoute, len(routes))
 	for i := range routes {
@@ -94,7 +97,7 @@ func (l *ledger) destinationOf(t target) (_ destination, found bool) {
 	return destination{route: t.route, source: t.source, name: cmp.Or(best.Host, best.CIDR.String()), ports: fmt.Sprint(best.Ports)}, true
 }
 
-// know records that the target has answered some gateway. The history is nil if no route has the target.
+// recordKnown records that the target has answered some gateway. The history is nil if no route has the target.
 func (l *ledger) know(t target, at time.Time) *history {
 	d, found := l.destinationOf(t)
 	if !found {
@@ -107,7 +110,7 @@ func (l *ledger) know(t target, at time.Time) *history {
 	return l.histories[d]
 }
 
-// answer records that the target has answered a new connection of this holder.
+// recordAnswer records that the target has answered a new connection of this holder.
 func (l *ledger) answer(t target, now time.Time) {
 	if h := l.know(t, now); h != nil {
 		h.answered = now
@@ -115,7 +118,7 @@ func (l *ledger) answer(t target, now time.Time) {
 	}
 }
 
-// try records new connections to the target. Call it after answer for the same period.
+// recordAttempts records new connections to the target. Call it after recordAnswer for the same period.
 func (l *ledger) try(t target, n int, now time.Time) {
 	at, known := l.known[target{route: t.route, to: t.to}]
 	if !known {
@@ -138,8 +141,8 @@ func (l *ledger) try(t target, n int, now time.Time) {
 	}
 }
 
-// judge marks the destinations that are failing, and removes old records. Call it before try, so that each attempt has had time
-// for its reply.
+// markFailing marks the destinations that are failing, and removes old records. Call it before recordAttempts, so that each
+// attempt has had time for its reply.
 func (l *ledger) judge(now time.Time) {
 	l.known = make(map[target]time.Time, len(l.known))
 	for d, h := range l.histories {
@@ -164,8 +167,8 @@ func (l *ledger) judge(now time.Time) {
 	}
 }
 
-// adopt copies another gateway's list of failing partners, told, for the egress IPs for which holds is true. It replaces this
-// gateway's own results for those IPs.
+// adopt copies another gateway's list of failing partners, advertised, for the egress IPs for which holds is true. It replaces
+// this gateway's own results for those IPs.
 func (l *ledger) adopt(holds func(source netip.Addr) bool, told []news.Failing, now time.Time) {
 	for d, h := range l.histories {
 		if holds(d.source) {

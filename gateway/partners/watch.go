@@ -25,9 +25,9 @@ import (
 )
 
 const (
-	// judgeEvery is also how long the events of new connections wait in the kernel.
+	// evaluateEvery is also how long the events of new connections wait in the kernel.
 	judgeEvery = 2 * time.Second
-	// mostPending limits the targets of one period, which a crawler or a scan could make countless.
+	// maxPending limits the targets of one period, which a crawler or a scan could make countless.
 	mostPending = 8192
 )
 
@@ -110,7 +110,7 @@ func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
 	}
 }
 
-// judge has the state that only the task uses.
+// evaluator has the state of the Watch's periodic task, which alone uses it.
 type judge struct {
 	*Watch
 	env      part.Env
@@ -122,6 +122,7 @@ type judge struct {
 	told     []news.Failing
 }
 
+// evaluate feeds the connection attempts and answers since its last call to the ledger, and publishes the failing partners.
 func (j *judge) period(now time.Time) {
 	held := j.env.Held()
 	holds := func(source netip.Addr) bool { return held[j.env.Blocks.VIP(source)] }
@@ -195,7 +196,7 @@ func (j *judge) adopt(now time.Time) {
 	}
 }
 
-// tell advertises the failing partners of the held VIPs to the other gateways.
+// advertise advertises the failing partners of the held VIPs to the other gateways.
 func (j *judge) tell(failures []failure, holds func(netip.Addr) bool) {
 	var own []news.Failing
 	for _, f := range failures {

@@ -16,7 +16,7 @@ import (
 // things. Either the VIP has just arrived and the feed has not begun, and the event is published once it does. Or this
 // kernel's table has diverged from the last holder's.
 type publisher struct {
-	feed atomic.Pointer[stream.Feed] // nil unless this gateway holds the VIP
+	feed atomic.Pointer[stream.Feed] // sends to the standbys; nil unless this gateway holds the VIP
 
 	// The current batch of events. Only the goroutine that reads the events uses these fields.
 	changes []flows.Change
@@ -71,7 +71,7 @@ func (p *publisher) inject(changes []flows.Change) {
 	}
 }
 
-// forget drops the early batches from before a time. If there were any, the table has diverged.
+// dropEarly drops the early batches from before a time. If there were any, the table has diverged.
 func (p *publisher) forget(before time.Duration) {
 	n := 0
 	for n < len(p.early) && p.early[n].at < before {
@@ -92,8 +92,8 @@ func (p *publisher) markLost() {
 	p.diverged = true
 }
 
-// begin starts publishing, including the early events since came, the time at which this gateway got the VIP. It calls lead to
-// create the feed, passing whether the table had diverged before that time.
+// begin starts publishing, including the early events since electedAt, the time at which this gateway got the VIP. It calls
+// newFeed to create the feed, passing whether the table had diverged before that time.
 func (p *publisher) begin(came time.Duration, lead func(diverged bool) *stream.Feed) *stream.Feed {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,7 +122,7 @@ func (p *publisher) hasDiverged() bool {
 	return p.diverged || len(p.early) > 0
 }
 
-// markInStep records that the table equals the holder's again.
+// markSynced records that the table equals the holder's again.
 func (p *publisher) markInStep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,16 +25,17 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Holds gives replication access to the election: who holds each VIP.
+// Election gives replication access to the election: who holds each VIP.
 type Holds interface {
 	State(vip netip.Addr) election.Status
 	// Changed returns a channel that is closed when the holder or term of any VIP changes.
 	Changed() <-chan struct{}
-	// Filled is called whenever this standby has caught up with the VIP's holder.
+	// MarkSynced is called whenever this standby has caught up with the VIP's holder.
 	Filled(vip netip.Addr)
 	// TookOver reports whether this gateway holds the VIP because its last holder has failed.
 	TookOver(vip netip.Addr) bool
-	// Excluded reports whether this gateway may not hold the VIP, and so needs none of its connections.
+	// ExcludedByNodeSelector reports whether this gateway may not hold the VIP, and so needs none of its connections. sure is
+	// false while the answer depends on Node labels that are not known yet.
 	Excluded(vip netip.Addr) (excluded, sure bool)
 }
 
@@ -72,14 +73,14 @@ type Mirror struct {
 	credentials *stream.Credentials
 	server      *stream.Server
 	timeouts    atomic.Pointer[conntrack.Timeouts]
-	tombstones  tombstones
+	tombstones  tombstones         // the deleted pods, routes and callbacks
 	audit       *recorder.Recorder // nil: nothing is recorded
 
 	replicators []*replicator
 	byVIP       map[netip.Addr]*replicator
-	anchors     conntrack.Anchors
-	overruns    atomic.Uint64
-	arrived     chan struct{} // signals that this gateway has become the holder of a VIP
+	anchors     conntrack.Anchors // the private addresses that stand for cloud VIPs in conntrack
+	overruns    atomic.Uint64     // how often the kernel has dropped conntrack events
+	arrived     chan struct{}     // signals that this gateway has become the holder of a VIP
 
 	listener atomic.Pointer[conntrack.Listener]
 }
@@ -286,8 +287,8 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// Unfit returns a Problem with only a Harm for each VIP whose replicated entries this standby's kernel rejects, so that no
-// handover chooses this gateway. Problems has the message for the user.
+// StandbyFaults returns a Problem with only a Harm for each VIP whose replicated entries this standby's kernel rejects, so that
+// no handover chooses this gateway. Problems has the message for the user.
 func (m *Mirror) Unfit() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
@@ -306,15 +307,15 @@ func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End records what has gone since the previous view: routes, callbacks, and the addresses of deleted pods, which are in over.
-// When it returns, no write of their connections to the kernel is in progress, and none will follow.
+// End records what has gone since the previous view: routes, callbacks, and the addresses of deleted pods, which are in
+// deletedPods. When it returns, no write of their connections to the kernel is in progress, and none will follow.
 func (m *Mirror) End(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	if m.tombstones.update(over, now, before, plan) {
 		m.Compare()
 	}
 }
 
-// Compare resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
+// Resync resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
 // still have, because the holder would not send them again.
 func (m *Mirror) Compare() {
 	for _, p := range m.replicators {

@@ -20,8 +20,9 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// replicator replicates one VIP's connections on this gateway: it publishes them as the holder, or follows the holder
-// as a standby.
+// replicator replicates one VIP's connections on this gateway: it publishes them as the holder, or follows the holder as a
+// standby. To follow is to receive the holder's stream of conntrack changes, and write them to this kernel. A standby's entries
+// see no packets, so they get long timeouts until this gateway takes over.
 type replicator struct {
 	mirror *Mirror
 	scope  conntrack.Scope
@@ -35,7 +36,7 @@ type replicator struct {
 	interrupt    func()           // ends that stream
 	bytes        uint64           // of earlier streams
 	snapshots    uint64
-	streamError  string         // why the last stream ended; "" while in step
+	streamError  string         // why the last stream ended; "" while in sync
 	failingSince time.Time      // since when streamError has been set
 	have         flows.Position // this kernel's position in the holders' streams
 	exact        bool           // this kernel has nothing beyond that position
@@ -167,7 +168,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	}
 }
 
-// forget deletes the entries of a former standby, which would otherwise stay for a day.
+// deleteEntries deletes the entries of a former standby, which would otherwise stay for a day.
 func (p *replicator) forget(ctx context.Context, _ role) {
 	p.mu.Lock()
 	p.have, p.exact, p.whole, p.keptAt = flows.Position{}, false, false, time.Time{}
@@ -191,7 +192,7 @@ func (p *replicator) position() (have flows.Position, exact bool) {
 	return p.have, p.exact && !p.lacking
 }
 
-// clearKept records that the entries no longer have a standby's long timeouts, and reports whether they had them until now.
+// clearExtended records that the entries no longer have a standby's long timeouts, and reports whether they had them until now.
 func (p *replicator) clearKept() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -200,7 +201,7 @@ func (p *replicator) clearKept() bool {
 	return !keptAt.IsZero()
 }
 
-// takeOver gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
+// restoreTimeouts gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
 func (p *replicator) takeOver(ctx context.Context) {
 	began := time.Now()
 	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
@@ -211,7 +212,7 @@ func (p *replicator) takeOver(ctx context.Context) {
 	}
 }
 
-// keep gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
+// extendTimeouts gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
 // that.
 func (p *replicator) keep(ctx context.Context) {
 	w, err := conntrack.NewWriter()
@@ -238,7 +239,7 @@ func (p *replicator) keep(ctx context.Context) {
 const (
 	followDelay  = 50 * time.Millisecond
 	restoreDelay = time.Second
-	// keepAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
+	// extendAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
 	keepAgainAfter = 6 * time.Hour
 )
 
@@ -332,7 +333,7 @@ func (p *replicator) resync() {
 	p.endStream()
 }
 
-// inStep records that this kernel has the holder's connections, and reports whether the entries still need a standby's
+// markSynced records that this kernel has the holder's connections, and reports whether the entries still need a standby's
 // timeouts.
 func (p *replicator) inStep(holder string, snapshot bool) (keep bool) {
 	p.mu.Lock()
@@ -383,7 +384,7 @@ func (p *replicator) refuses() bool {
 	return p.crowded && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
 }
 
-// refill fetches the entries for which the table had no room, once it is less than 80% full.
+// refetchIfRoom fetches the entries for which the table had no room, once it is less than 80% full.
 func (p *replicator) refill() {
 	p.mu.Lock()
 	due := p.crowded

@@ -9,14 +9,19 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 )
 
+// This file adapts one VIP's conntrack entries to the two interfaces of package stream: one for a standby, and one for the
+// holder. Both keep out the flows of deleted pods, routes and callbacks, which Mirror.tombstones records.
+
 // standbyTable is this kernel's conntrack table as a stream.Table.
 type standbyTable struct {
 	replicator *replicator
 	writer     *conntrack.Writer
 }
 
+// Flows returns every entry that could become a replicated flow.
 func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.Table() }
 
+// Live returns only the entries that are replicated flows now.
 func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
 
 // Apply writes the changes to the kernel, but deletes the flows that this gateway's view knows to be gone. If the
@@ -71,7 +76,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	return nil
 }
 
-// reportUnplanned calls Config.Unplanned. The caller holds the lock of the tombstones.
+// reportUnplanned calls Config.Unplanned for each flow whose pod the plan lacks. The caller holds the lock of the tombstones.
 func (m *Mirror) reportUnplanned(changes []flows.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Op != flows.Delete {

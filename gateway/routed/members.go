@@ -20,7 +20,8 @@ const (
 	silentAfter = 10 * time.Second
 )
 
-// members tracks which other hosts are on the segment.
+// members tracks which other hosts are on the segment, the VXLAN network on which routed and cloud VIPs live. These are the
+// other gateways, and with a cloud VIP all nodes too.
 type members struct {
 	cfg      Config
 	gateways map[netip.Addr]*gateway
@@ -34,6 +35,7 @@ type cloudMembers struct {
 	macs nodeMACs
 }
 
+// gateway is another gateway's host on the segment.
 type gateway struct {
 	name   string
 	listed time.Time // when gossip last had it
@@ -83,6 +85,7 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	return c.Members, c.macs
 }
 
+// withNodes adds the cluster's nodes to all, and computes the MAC of each member.
 func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, viewed bool) cloudMembers {
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; viewed {

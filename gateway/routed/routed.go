@@ -40,12 +40,14 @@ type Config struct {
 	Routes     *vxlan.Applier
 	Port       uint16 // of the segment
 	HealthPort uint16 // 0: none
-	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only.
+	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only. A new holder then copies its outgoing
+	// packets to the other gateways, until the cloud has moved the VIP.
 	Copies  bool
 	Members func() []gossip.Member
 }
 
-// Announcer implements holder.Announcer for routed VIPs. It also maintains the segment's device and the relay rules.
+// Announcer implements holder.Announcer for routed VIPs, whose packets the network may deliver to any gateway. It maintains the
+// segment, the VXLAN network between the gateways, and the relay rules that pass those packets over it to the holder.
 type Announcer struct {
 	*arp.Station
 	cfg     Config
@@ -53,23 +55,23 @@ type Announcer struct {
 	relay   *relay.RoutedRelay
 	loop    *reconcile.Loop
 	health  map[netip.Addr]*reconcile.Loop // by VIP; empty without a health port
-	mayCopy func(vip netip.Addr) bool
+	mayCopy func(vip netip.Addr) bool      // see SendCopiesIf
 
-	// Only tend uses these.
+	// Only syncSegment uses these.
 	segment *segment.Segment
-	hello   *segment.Hello
+	hello   *segment.Hello // frames that test the segment between the gateways
 	members members
-	exits   map[netip.Addr]*relay.Exit
+	exits   map[netip.Addr]*relay.Exit // the interface and router of each cloud VIP
 
 	mu        sync.Mutex
 	nodes     []cluster.Node
-	underlays []string
-	viewed    bool                  // nodes is of a view
-	ready     bool                  // the relay has been installed
-	failure   string                // of the last attempt to bring the kernel up to date
-	unfit     map[netip.Addr]string // by VIP
-	silent    []string              // gateways that are alive, but not heard on the segment
-	detours   map[netip.Addr]*detour
+	underlays []string               // the interfaces that carry the segment's packets
+	viewed    bool                   // nodes is of a view
+	ready     bool                   // the relay has been installed
+	failure   string                 // of the last attempt to bring the kernel up to date
+	unfit     map[netip.Addr]string  // by VIP
+	silent    []string               // gateways that are alive, but not heard on the segment
+	detours   map[netip.Addr]*detour // the packets that other gateways relay here, by VIP
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
@@ -153,12 +155,12 @@ func (a *Announcer) Wake() { a.loop.Kick() }
 
 const (
 	tendEvery = time.Second
-	// tendPause is the least time between two rounds. Every pod that starts changes a link.
+	// syncPause is the least time between two rounds. Every pod that starts changes a link.
 	tendPause = 20 * time.Millisecond
 )
 
-// tend brings the segment's device and the relay rules up to date. It records the relayed packets, the silent gateways and the
-// faults of the uplinks.
+// syncSegment brings the segment's device and the relay rules up to date. It records the relayed packets, the silent gateways
+// and the faults of the uplinks.
 func (a *Announcer) tend() error {
 	now := time.Now()
 	a.mu.Lock()

@@ -15,6 +15,9 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
+// The network may deliver a routed VIP's packets to any gateway, which relays them to the holder over the segment, a VXLAN
+// network. This file reports such detours when they last, and the faults of the segment.
+
 const (
 	// relayedTooLong is when relaying becomes a problem. It is meant for the seconds in which a route moves.
 	relayedTooLong = 30 * time.Second
@@ -66,7 +69,7 @@ func (a *Announcer) Describe(s *status.Status) {
 	if refused, err := a.segment.Refused(); err == nil {
 		s.Dropped[segment.Refused] = netfilter.Counts(refused)
 	}
-	counts, _ := a.relay.Counts() // tend reports a failure
+	counts, _ := a.relay.Counts() // syncSegment reports a failure
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	problem := func(of cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Events streams the view as server-sent events: once at the start, and again whenever it changes.
+// Events streams the page's data (View) as server-sent events: once at the start, and again whenever it changes.
 func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	select {
 	case p.readers <- struct{}{}:

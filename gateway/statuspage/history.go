@@ -5,11 +5,11 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Period is one entry of a VIP's history.
+// Period is one entry of a VIP's history on the status page: a time in which the VIP had one holder, or none.
 type Period struct {
 	election.Period
 
-	Unknown bool `json:"unknown,omitempty"` // this gateway did not run
+	Unknown bool `json:"unknown,omitempty"` // this gateway's process was stalled, so it cannot tell
 }
 
 // history returns the periods with this gateway's pauses cut out and marked as unknown. A gateway dates a change when it

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Route is a route that is in effect, or that has a problem.
+// Route is the status page's row for an EgressRoute that is in effect, or that has a problem.
 type Route struct {
 	Name    string   `json:"name"`
 	VIP     string   `json:"vip"`     // all of the route's VIPs
@@ -21,7 +21,7 @@ type Route struct {
 	Bytes   uint64   `json:"bytes"`
 
 	Connections int           `json:"connections"`
-	Fullest     *status.Ports `json:"fullest,omitempty"`
+	Fullest     *status.Ports `json:"fullest,omitempty"` // port use towards its fullest destination
 }
 
 // noHolder is the fault of a route with a VIP that has no holder.

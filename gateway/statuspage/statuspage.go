@@ -47,7 +47,7 @@ type Page struct {
 }
 
 const (
-	// mostReaders limits the concurrent readers.
+	// maxReaders limits the concurrent readers.
 	mostReaders = 32
 	// refreshEvery is how often the view is rebuilt while Changed is not called. A reader hears of it even if the view has
 	// not changed, and takes a longer silence for the gateway's loss.
@@ -56,7 +56,7 @@ const (
 	writeTimeout = 10 * time.Second
 )
 
-// New returns a Page that calls see for the view while it has readers: about once a second, and after Changed.
+// New returns a Page that calls buildView for the view while it has readers: about once a second, and after Changed.
 func New(see func(context.Context) View) *Page {
 	return &Page{see: see, readers: make(chan struct{}, mostReaders), news: make(chan struct{})}
 }

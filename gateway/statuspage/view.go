@@ -23,8 +23,8 @@ type View struct {
 	Version  string                `json:"version"`
 	Timing   string                `json:"timing"`
 	Started  time.Time             `json:"started"`
-	Live     bool                  `json:"live"`            // false: the view is an earlier run's
-	Error    string                `json:"error,omitempty"` // why the view is not in the kernel
+	Live     bool                  `json:"live"`            // false: the cluster state is an earlier run's
+	Error    string                `json:"error,omitempty"` // why the cluster state is not in the kernel
 	Gateways []Gateway             `json:"gateways"`
 	Outage   *Outage               `json:"outage,omitempty"`
 	VIPs     []VIP                 `json:"vips"`
@@ -129,7 +129,7 @@ type Site struct {
 	Port     uint16 // at which gateways serve their pages to other hosts; 0: they do not
 }
 
-// See builds the view.
+// BuildView builds the page's data from a gateway's status.
 func See(s status.Status, site Site) View {
 	faults := summary.Faults(s)
 	v := View{
@@ -181,7 +181,7 @@ func See(s status.Status, site Site) View {
 	return v
 }
 
-// steered counts the pods of each node, and sorts the nodes with the most pods first.
+// podsPerNode counts the pods of each node, and sorts the nodes with the most pods first.
 func steered(pods []status.Pod, names []string) []Node {
 	counts := make(map[string]int, len(names))
 	for _, name := range names {

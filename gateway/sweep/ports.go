@@ -20,7 +20,7 @@ func (f freedPorts) add(e *conntrack.Entry) {
 	}
 }
 
-// offer deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to moved. The
+// reassign deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to moved. The
 // next datagram of such a flow then gets the port.
 func (f freedPorts) offer(zone uint16, moved map[netip.Addr]bool) error {
 	if len(f) == 0 {

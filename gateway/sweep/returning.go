@@ -18,6 +18,9 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
+// This file lets open connections survive when their EgressRoute is deleted and soon created again. The deletion has removed
+// their conntrack entries.
+
 // When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That
 // is wrong for a connection that SNAT had *remapped* to another port. It would take the port of the connection that it
 // had to avoid, and the partner would answer it with that connection's ACKs and never with a reset. The holder
@@ -36,7 +39,7 @@ type remapped struct {
 	deleted time.Time
 }
 
-// remember saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
+// saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) remember(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
@@ -44,7 +47,7 @@ func (s *Sweeper) remember(e *conntrack.Entry) {
 	}
 }
 
-// restore writes the remembered entries that the plan admits again.
+// restoreRemapped writes the remembered entries that the plan admits again.
 func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var admitted []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
@@ -80,10 +83,10 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 // have been missing only on the holder's host. That gateway therefore tells the agents when the same route returns, even if it
 // has restarted or handed the VIP over since.
 
-// goneFor is how long a deleted route is remembered.
+// deletedRouteKeptFor is how long a deleted route is remembered.
 const goneFor = 24 * time.Hour
 
-// goneRoute is a route whose open connections were deleted.
+// deletedRoute is a route whose open connections were deleted.
 type goneRoute struct {
 	Created time.Time `json:"created"`
 	Deleted time.Time `json:"deleted"`
@@ -91,7 +94,7 @@ type goneRoute struct {
 	Held []netip.Addr `json:"held,omitempty"`
 }
 
-// restoreGone loads the deleted routes that the previous gateway process has saved.
+// loadDeletedRoutes loads the deleted routes that the previous gateway process has saved.
 func (s *Sweeper) restoreGone() {
 	text, err := safefile.Read(s.goneFile, savedview.Most)
 	if err == nil {
@@ -113,7 +116,7 @@ func (s *Sweeper) saveGone() {
 	}
 }
 
-// noteGone records the deleted routes that had open connections. orphaned has their IDs.
+// recordDeletedRoutes records the deleted routes that had open connections. orphaned has their IDs.
 func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
 	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.Deleted) > goneFor })
 	for _, r := range s.routes {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// verdict is what a sweep does to a conntrack entry.
+// verdict is what a sweep, one pass over conntrack after a change of the plan, does to an entry.
 type verdict string
 
 const (
@@ -27,13 +27,13 @@ type Change struct {
 	VIPs []netip.Addr // of this gateway
 
 	Before, After cluster.Plan
-	// Owners have the pod addresses now. Former are those that have lost an address, and nil in the first sweep.
+	// Owners maps each pod address to its pod now. Former has the pods that have lost an address, and is nil in the first sweep.
 	Owners, Former cluster.Owners
-	LostIDs        cluster.Renumbering
-	Readdressed    map[uint16]cluster.PlannedRoute
-	Permissions    cluster.Permissions
-	Revokes        bool              // a namespace may have lost a permission
-	Abandoned      *netfilter.Masked // the ct mark of abandoned flows, if entries have got it
+	LostIDs        cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
+	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
+	Permissions    cluster.Permissions             // which namespaces each route excludes
+	Revokes        bool                            // a namespace may have lost a permission
+	Abandoned      *netfilter.Masked               // the ct mark of UDP flows that have changed VIP, if any has got it
 }
 
 // concernsAll reports whether the change can end connections of pods that it has not changed.
@@ -42,8 +42,8 @@ func (c *Change) concernsAll() bool {
 		!cluster.SameConsent(c.Before.Callbacks, c.After.Callbacks)
 }
 
-// judge returns a pure function that gives an entry its verdict and its route. The entry must have the VIP in place of an
-// anchor.
+// verdictFunc returns a pure function that gives an entry its verdict and its route's ID. The entry must have the VIP in place
+// of the private address that a cloud maps it to.
 func (c *Change) judge() func(*conntrack.Entry) (verdict, uint16) {
 	names := map[uint16]string{}
 	if c.Revokes || c.Former == nil {
@@ -79,12 +79,12 @@ func (c *Change) abandoned(e *conntrack.Entry) bool {
 	return c.Abandoned != nil && e.Mark&c.Abandoned.Mask == c.Abandoned.Value
 }
 
-// ofFormerVIP reports whether only an earlier run had the entry's VIP. The rules refuse its packets.
+// hasRemovedVIP reports whether only an earlier run had the entry's VIP. The rules refuse its packets.
 func (c *Change) ofFormerVIP(e *conntrack.Entry) bool {
 	return c.Former == nil && !slices.Contains(c.VIPs, c.After.Blocks.VIP(e.VIP()))
 }
 
-// lostConsent reports whether a callback's caller is no longer allowed, or its port has another Service or none.
+// callerRevoked reports whether a callback's caller is no longer allowed, or its port has another Service or none.
 func (c *Change) lostConsent(e *conntrack.Entry, route uint16) bool {
 	if !e.Callback() {
 		return false
@@ -106,7 +106,7 @@ func connectionOf(e *conntrack.Entry) cluster.Connection {
 	return c
 }
 
-// stranded reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a
+// blocksServiceCaller reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a
 // callback to a pod that no longer answers at the port, or an outbound flow that uses the Service's port of the VIP and
 // so receives the caller's datagrams as its replies.
 func stranded(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
@@ -118,7 +118,7 @@ func stranded(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	return cluster.Stranded(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.Answering(callbacks, protocol, o.Dst, at) != ""
 }
 
-// hasFormerSource reports whether an unanswered UDP flow has an address that its route has lost. Such a flow may never end
+// hasRemovedSource reports whether an unanswered UDP flow has an address that its route has lost. Such a flow may never end
 // by itself. An agent ends it only if the route's VIP changes too.
 func hasFormerSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
 	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())

@@ -13,14 +13,14 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// excessOver is the least time over which drops are averaged.
+// dropsAveragedOver is the least time over which drops are averaged.
 const excessOver = 4 * time.Second
 
-// excess finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
+// bandwidthDrops finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
 // a note. A route that drops more than its bandwidth is a problem.
 type excess struct {
 	mu              sync.Mutex
-	at              time.Duration
+	at              time.Duration // when counts were read
 	counts          map[string]netfilter.Counts
 	problems, notes []cluster.Problem
 }
@@ -65,8 +65,8 @@ func (c *Census) reviewExcess() (problems, notes []cluster.Problem) {
 	})
 }
 
-// excessProblems returns the routes that drop far more than their bandwidth limit. It must be in Part.Watched, whose periodic
-// calls keep the counter readings recent.
+// bandwidthProblems returns the routes that drop far more than their bandwidth limit. It must be in Part.HealthChecks, whose
+// periodic calls keep the counter readings recent.
 func (c *Census) excessProblems() []cluster.Problem {
 	problems, _ := c.reviewExcess()
 	return problems

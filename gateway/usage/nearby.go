@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
+// When a partner does not answer, the status has a note about it. If the partner's address may really belong to a node of the
+// cluster, this file adds advice to that note.
+
 // hostSubnets returns this host's subnets, or none if they cannot be read.
 func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 	seen, _ := c.env.Host.Interfaces()
@@ -18,7 +21,7 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 	return subnets
 }
 
-// mostAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
+// maxAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
 const mostAdvised = 4
 
 // adviceForNodes returns advice for the note about unresponsive partners. It names those that are in one of this host's

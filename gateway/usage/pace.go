@@ -11,19 +11,24 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// The Census makes a gateway's only periodic conntrack dump, so it also refreshes the entries' timeouts (see
-// conntrack.Refresh). While few connections begin, it is "calm", and counts a large table less often.
+// The Census counts a gateway's connections by dumping conntrack, which is expensive for a large table. While the gateway is
+// quiet, meaning that few connections begin, it therefore counts less often. This file has that schedule, and the dump.
+//
+// It is the gateway's only periodic dump, so it also extends the timeouts of idle entries (see conntrack.Refresh).
 
 const (
-	// A calm census rests for calmFactor times the CPU time of a count, and at most for longestRest.
+	// On a quiet gateway, the next count may wait for quietCPUFactor times the CPU time of the last, and at most for
+	// maxCountDelay.
 	calmFactor  = 300
 	longestRest = time.Minute
-	// fewConnections are an eighth of the upper range of ports.
+	// A gateway is no longer quiet once maxQuietConnections have begun since the last count. That is an eighth of the upper
+	// range of SNAT source ports.
 	fewConnections = 4096
 )
 
-// calmFor returns how long the next count may be put off, or 0 if it may not. cost is the CPU time of the last count, and begun
-// is an upper bound of the connections that have begun since.
+// countDelay returns how long the next count may be put off. It returns 0 if connections are being restricted, or if so many have
+// begun that a namespace or pod may be near its limit. cost is the CPU time of the last count, and newConnections is an upper
+// bound of those that have begun since.
 func (v verdict) calmFor(cost time.Duration, begun int) time.Duration {
 	if len(v.restrictions) > 0 || begun >= min(v.shareRoom, v.limitRoom, fewConnections) {
 		return 0
@@ -31,7 +36,8 @@ func (v verdict) calmFor(cost time.Duration, begun int) time.Duration {
 	return min(calmFactor*cost, longestRest)
 }
 
-// routePackets returns the routes' packets that have passed netfilter. They include the first one of each connection.
+// routePackets returns the sum of the routes' nftables packet counters. They count the first packet of each connection, so their
+// growth is an upper bound of the new connections.
 func (c *Census) routePackets(ctx context.Context) (sum uint64, known bool) {
 	counts, err := c.cfg.Counters(ctx) // the status reports a failure
 	plan, _ := c.env.Planned()
@@ -41,7 +47,8 @@ func (c *Census) routePackets(ctx context.Context) (sum uint64, known bool) {
 	return sum, err == nil
 }
 
-// watchPackets returns a function that counts routePackets from now on, up to fewConnections.
+// packetsFromNow returns a function that reports how much routePackets has grown since this call, up to maxQuietConnections. It
+// also reports that maximum if the counters cannot be read.
 func (c *Census) watchPackets(ctx context.Context) func() int {
 	before, knownBefore := c.routePackets(ctx)
 	return func() int {
@@ -52,12 +59,13 @@ func (c *Census) watchPackets(ctx context.Context) func() int {
 	}
 }
 
+// gotVIPSince reports whether this gateway holds a VIP that it got after t, in CLOCK_BOOTTIME.
 func (c *Census) gotVIPSince(t time.Duration) bool {
 	return slices.ContainsFunc(c.env.States(), func(s election.Status) bool { return s.Role == election.Holder && s.Since > t })
 }
 
-// walk dumps the conntrack entries of the gateway's zone and passes each to see. It also refreshes their timeouts if half of
-// the refresh interval has passed, or if last is true because the gateway exits.
+// dumpAndRefresh dumps the conntrack entries of the gateway's zone and passes each to visit. It also refreshes their timeouts if
+// half of the refresh interval has passed, or if the gateway is exiting.
 func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) error {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, Last: last}
@@ -86,6 +94,7 @@ func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) 
 	return nil
 }
 
+// refreshAtExit refreshes the timeouts once more, because the next process may start only after short ones have expired.
 func (c *Census) refreshAtExit() {
 	if err := c.walk(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)

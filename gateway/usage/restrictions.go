@@ -16,7 +16,11 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// retellAfter is the least time between two Events about one restriction, which may come and go every second.
+// A restriction rejects or rate-limits the new connections of a pod that has reached its route's limit, or of a namespace that
+// nears its share of source ports or conntrack entries. This file reports the restrictions: in the log, Events, status and
+// trace.
+
+// repeatEventAfter is the least time between two Events about one restriction, which may come and go every second.
 const retellAfter = 10 * time.Minute
 
 // restrictions returns the restrictions that affect a VIP which this gateway holds: those that reject all new connections, and
@@ -43,7 +47,7 @@ func (c *Census) restrictions() (rejecting, pacing []snat.Restriction) {
 	return rejecting, pacing
 }
 
-// tellRestrictions logs the new restrictions, and records an Event on their pods. The census calls it after each count.
+// reportRestrictions logs the new restrictions, and records an Event on their pods. The census calls it after each count.
 func (c *Census) tellRestrictions() {
 	maps.DeleteFunc(c.told, func(_ snat.Restriction, at time.Time) bool { return time.Since(at) > retellAfter })
 	rejecting, _ := c.restrictions()

@@ -18,34 +18,36 @@ import (
 )
 
 const (
-	// glanceEvery is how often the size of a growing conntrack table is read while a share or a limit could be reached.
+	// fastPollEvery is how often the size of a growing conntrack table is read while a share or a limit could be reached.
 	glanceEvery = 100 * time.Millisecond
-	// reviewEvery is how often connections are counted while some are rejected, and how often a calm table's size is read.
+	// reviewEvery is how often connections are counted while some are rejected, and how often the size of a steady table is
+	// read.
 	reviewEvery = time.Second
-	// After a count, the census rests for restFactor times the CPU time of that count, unless a share is at stake.
+	// After a count, the Census waits for restFactor times the CPU time of that count, unless a namespace may reach its share.
 	restFactor = 20
 )
 
 // tenants turns each count of the connections into usage and restrictions by namespace and pod, and says when an early count is
-// needed. Standbys do the same with their replicated entries, so their rules are ready for a failover.
+// needed. Standbys do the same with their replicated entries, so their rules are ready for a failover. A namespace is restricted
+// at its fair share of source ports or conntrack entries, and a pod at its route's connectionsPerPod.
 type tenants struct {
 	fair bool          // see Config.FairShares
-	wake chan struct{} // tells a resting census that the tenants have changed
+	wake chan struct{} // tells a waiting Census that the tenants have changed
 
 	mu      sync.Mutex
 	plan    cluster.Plan
 	known   snat.Tenants
 	watched bool // a share or a limit could be reached
-	stale   bool // known has changed since the last count
+	stale   bool // knownTenants has changed since the last count
 	last    verdict
 }
 
-// verdict is the result of one count.
+// countResult is the result of one count.
 type verdict struct {
 	namespaces, pods []snat.User
 	restrictions     []snat.Restriction
-	restricts        bool // see snat.Config.Restricts
-	hidesGrowth      bool // see snat.Usage.HidesGrowth
+	restricts        bool // there are restrictions, or ever were
+	hidesGrowth      bool // a namespace could reach its share while conntrack does not grow
 	// shareRoom and limitRoom are by how many entries conntrack may grow before the shares, and the pods' limits, need a new
 	// count.
 	shareRoom, limitRoom int
@@ -69,7 +71,7 @@ func (t *tenants) learn(plan cluster.Plan) {
 	}
 }
 
-// judge computes the usage and the restrictions from a count, and reports whether the rules must change.
+// evaluate computes the usage and the restrictions from a count, and reports whether the rules must change.
 func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
 	t.mu.Lock()
 	plan := t.plan
@@ -98,7 +100,7 @@ func (t *tenants) verdict() verdict {
 	return t.last
 }
 
-// glance returns how long to wait before asking due. growing says whether the conntrack table has just grown.
+// pollInterval returns how long to wait before calling countIsDue. growing says whether the conntrack table has just grown.
 func (t *tenants) glance(growing bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,8 +113,8 @@ func (t *tenants) glance(growing bool) time.Duration {
 	return countEvery
 }
 
-// due reports whether to count early. cost is the CPU time of the last count, rested is the time since then, and grown is the
-// number of conntrack entries added since.
+// countIsDue reports whether to count early. cost is the CPU time of the last count, rested is the time since then, and grown is
+// the number of conntrack entries added since.
 func (t *tenants) due(cost, rested time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,9 +27,9 @@ import (
 )
 
 const (
-	// countEvery is how often connections are counted, unless the census is calm.
+	// countEvery is how often connections are counted, unless few are beginning.
 	countEvery = 15 * time.Second
-	// holderChangeTakes is how long a change of holder lasts, including the takeover of connections.
+	// holderChangeDuration is how long a change of holder lasts, including the takeover of connections.
 	holderChangeTakes = time.Second
 	// worstDestinations is how many destinations are reported per VIP.
 	worstDestinations = 10
@@ -42,7 +42,7 @@ type Config struct {
 	// Used is called with the outside addresses that have connections, and Connected with the sources, if there are blocks.
 	Used      func(map[netip.Addr]bool)
 	Connected func([]netip.Addr)
-	Tell      func([]conditions.Event) // may be nil
+	Tell      func([]conditions.Event) // records Kubernetes Events; may be nil
 }
 
 // Census periodically dumps conntrack, and counts the connections and source ports of each VIP. It does so on standbys too,
@@ -52,8 +52,8 @@ type Census struct {
 	cfg     Config
 	anchors conntrack.Anchors
 
-	excess excess
-	// told has the time of the last Event about each scope of a restriction. Only counts use it.
+	excess excess // finds the routes that exceed their bandwidth limit
+	// reportedAt has the time of the last Event about each scope of a restriction. Only counts use it.
 	told    map[snat.Restriction]time.Time
 	tenants tenants
 	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
@@ -62,12 +62,12 @@ type Census struct {
 	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
-	trend       snat.Trend
+	trend       snat.Trend // forecasts when source ports run out
 	connections map[netip.Addr]int
 	ports       map[netip.Addr][]snat.Forecast
 	routes      map[uint16]routeUse // by the route's number
-	silent      map[partner]silence
-	crowded     []snat.Crowded
+	silent      map[partner]silence // the partners that answer no TCP connection
+	crowded     []snat.Crowded      // the destinations for which source ports run short
 }
 
 // partner is a destination that a route's pods connect to through a VIP.
@@ -138,7 +138,7 @@ func (c *Census) run(ctx context.Context) {
 	}
 }
 
-// rest waits until the next count is due. The last one took cost, and began with that many entries in the table.
+// awaitNextCount waits until the next count is due. The last one took cost, and began with that many entries in the table.
 func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
 	grown := 0
@@ -163,7 +163,7 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 		if now >= review {
 			review = min(now+countEvery, began+c.tenants.verdict().calmFor(cost, max(grown, packets())))
 		}
-		// A standby sees no packets, so it may have been calm beside a busy holder.
+		// A standby sees no packets, so it may have put off its count beside a busy holder.
 		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.due(cost, now-began, grown) {
 			return
 		}
@@ -211,7 +211,7 @@ func (c *Census) count(now time.Duration) error {
 		c.env.Log.Warn("cannot read the size of the conntrack table: it has no fair shares", "error", err)
 		table.Max = 0
 	}
-	// Restrictions come first: a namespace must be paced before its crowded destination gets more ports.
+	// Restrictions come first: a namespace must be rate-limited before a destination that is short of ports gets more.
 	restricted := c.tenants.judge(c.env.SNAT, usage, table)
 	if crowded := c.setCrowds(ports.Crowded()); crowded || restricted {
 		c.env.Reapply()
@@ -270,7 +270,7 @@ func (c *Census) setCrowds(crowded []snat.Crowded) (changed bool) {
 	return changed
 }
 
-// crowds returns the destinations for which source ports were running short at the last count.
+// crowdedDestinations returns the destinations for which source ports were running short at the last count.
 func (c *Census) crowds() []snat.Crowded {
 	c.mu.Lock()
 	defer c.mu.Unlock()

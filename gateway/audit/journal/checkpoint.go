@@ -11,14 +11,14 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// A checkpoint is a file of one line, which says up to when the journal was complete, and whether its writer has stopped.
-// It is overwritten in place, so it needs no room on a full disk. It tells the next run of a crash, and tells a search
-// that a log without new lines is still current.
+// A checkpoint is the path of a file of one line, which says up to when the journal (the audit log) was complete, and whether
+// its writer has stopped. It is overwritten in place, so it needs no room on a full disk. It tells the next run of a crash, and
+// tells a search that a log without new lines is still current.
 type checkpoint string
 
 const (
 	running = "running"
-	stopped = "stopped" // as long as running
+	stopped = "stopped" // has the same length as running, so it overwrites it fully
 
 	checkpointLayout = "2006-01-02T15:04:05.000Z"
 )
@@ -64,8 +64,8 @@ func (j *Journal) Begin(now time.Time) {
 	j.checkpoint.write(now, running, os.O_TRUNC|os.O_SYNC)
 }
 
-// Vouch writes to the checkpoint that the journal has all records up to now. It does nothing while records are buffered, or a
-// loss is not on record yet.
+// Checkpoint writes to the checkpoint that the journal has all records up to now. It does nothing while records are buffered, or
+// a loss is not on record yet.
 func (j *Journal) Vouch(now time.Time) {
 	if j.complete() {
 		j.setBusySince(now)

@@ -13,7 +13,8 @@ import (
 )
 
 // An excerpt is one host's search result, in the form in which it is sent to the host that asked. It has the lines of the
-// matching connections, and then a Reading as one line, which also proves that nothing was cut off.
+// matching connections. Its last line is a Reading, which says what the searched audit logs cover, and also proves that nothing
+// was cut off.
 const readingPrefix = `{"history":`
 
 // WriteExcerpt searches the journals at the paths, and writes the excerpt. A journal that does not exist counts as empty, as on

@@ -32,7 +32,7 @@ type Config struct {
 	Dir string
 }
 
-// LeastKeep is the smallest valid Config.Keep.
+// MinKeep is the smallest valid Config.Keep.
 const LeastKeep = 1 << 20
 
 // Validate returns all errors of the configuration.
@@ -155,8 +155,8 @@ func (j *Journal) setBusySince(since time.Time) {
 	j.state.Since = since
 }
 
-// writeOwn writes the journal's own records: a LostEvent for unreported losses, and then the preface if it is due. A search
-// treats the line before a LostEvent as the beginning of the gap, so the LostEvent comes first.
+// writeLossAndPreface writes the journal's own records: a LostEvent for unreported losses, and then the preface if it is due. A
+// search treats the line before a LostEvent as the beginning of the gap, so the LostEvent comes first.
 func (j *Journal) writeOwn(now time.Time) (lines int, err error) {
 	if j.crashed || j.unreported > 0 {
 		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written"}

@@ -9,11 +9,12 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// tooMany is the cause of a loss to a full queue.
+// causeQueueFull is the Cause of a LostEvent, the record that says that records are missing, if the queue was full.
 const tooMany = "more connections than were written down in time"
 
-// compare reconciles the tracker with a dump of the kernel's table. A connection that began and vanished while events were
-// dropped has no record; compare counts those in a LostEvent.
+// compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route has
+// become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped has no
+// record, and compare counts those in a LostEvent. spare is a buffer for drain.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
 	gap := a.queue.takeGaps()
 	d := a.directory.Load()

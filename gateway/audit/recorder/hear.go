@@ -12,7 +12,10 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// Hear queues the conntrack events of audited routes. It never waits for the disk.
+// These methods are the Recorder's input. Package replication calls them with conntrack events, and with changes of each VIP's
+// holder. They only queue an item for the goroutine that writes the audit log.
+
+// QueueEvents queues the conntrack events of audited routes. It never waits for the disk.
 func (a *Recorder) Hear(batch []conntrack.Event) {
 	if a == nil {
 		return
@@ -74,7 +77,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	return s, true
 }
 
-// Holds records who holds a VIP.
+// SetHolder records who holds a VIP.
 func (a *Recorder) Holds(vip netip.Addr, holder string) {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: holding, vip: vip, holder: holder})
@@ -82,7 +85,7 @@ func (a *Recorder) Holds(vip netip.Addr, holder string) {
 	}
 }
 
-// Inherited records that this gateway has taken a VIP from a holder that failed, whose last records may be lost.
+// TookOver records that this gateway has taken a VIP from a holder that failed, whose last records may be lost.
 func (a *Recorder) Inherited() {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: inherited})
@@ -90,14 +93,14 @@ func (a *Recorder) Inherited() {
 	}
 }
 
-// Adrift records that this gateway knows no holder of the VIP.
+// HolderUnknown records that this gateway knows no holder of the VIP.
 func (a *Recorder) Adrift(vip netip.Addr) {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: drifting, vip: vip})
 	}
 }
 
-// Settled records that this kernel has all of the holder's conntrack entries. It returns at once, and takes effect after the
+// Synced records that this kernel has all of the holder's conntrack entries. It returns at once, and takes effect after the
 // events of those entries have been queued.
 func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	if a == nil {
@@ -111,7 +114,7 @@ func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	}()
 }
 
-// Unsettled records that this kernel may again lack some of the holder's conntrack entries.
+// Unsynced records that this kernel may again lack some of the holder's conntrack entries.
 func (a *Recorder) Unsettled(vip netip.Addr) {
 	if a != nil {
 		a.queue.unsettle(vip)

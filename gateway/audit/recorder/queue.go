@@ -21,25 +21,25 @@ type item struct {
 type itemKind uint8
 
 const (
-	sighted   itemKind = iota
-	holding            // the VIP has a holder
-	inherited          // this gateway has taken a VIP from a holder that failed
-	drifting           // this gateway knows no holder
-	inStep             // this gateway knows all of the holder's connections
-	outOfStep          // it may lack some again
+	sighted   itemKind = iota // a conntrack event, in item.seen
+	holding                   // the VIP has a holder
+	inherited                 // this gateway has taken a VIP from a holder that failed
+	drifting                  // this gateway knows no holder
+	inStep                    // this gateway knows all of the holder's connections
+	outOfStep                 // it may lack some again
 )
 
-// queue buffers items for the goroutine that writes. Adding an item never waits for that goroutine.
+// queue buffers items for the goroutine that writes the audit log. Adding an item never waits for that goroutine.
 type queue struct {
 	limit int // the length at which observations are dropped; other items are few, and never dropped
 
 	mu        sync.Mutex
 	waiting   []item
 	gaps      gaps
-	unsettled map[netip.Addr]int // how often each VIP was out of step
+	unsettled map[netip.Addr]int // how often each VIP has lost sync
 }
 
-// gaps are the reasons to compare the tracker with the kernel's table.
+// gaps are the reasons to compare the tracked connections with a dump of the conntrack table.
 type gaps struct {
 	began     uint64 // Began observations that were dropped since the last comparison
 	dropped   bool   // an event was dropped
@@ -70,7 +70,7 @@ func (q *queue) add(t item) {
 	q.put(&t)
 }
 
-// settling returns a function that adds an inStep item, unless the VIP has been out of step again by then.
+// prepareSynced returns a function that adds a kindSynced item, unless the VIP has lost sync again by then.
 func (q *queue) settling(vip netip.Addr) (settle func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -84,7 +84,7 @@ func (q *queue) settling(vip netip.Addr) (settle func()) {
 	}
 }
 
-// unsettle adds an outOfStep item.
+// addUnsynced adds a kindUnsynced item.
 func (q *queue) unsettle(vip netip.Addr) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -10,6 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// describe returns one cloud VIP's entry for a status: whether the cloud delivers it to this gateway, how the runs of the mover
+// program (--mover) have ended, and the resulting problems.
 func (m *Mover) describe() *status.Cloud {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -48,6 +50,7 @@ func (m *Mover) describe() *status.Cloud {
 	return c
 }
 
+// whyUndelivered explains why the cloud does not deliver the VIP to its holder. failure is the error of the last run, or "".
 func whyUndelivered(r vip.DeliveryReport, failure string) string {
 	switch {
 	case failure != "":

@@ -14,10 +14,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// memory is the file that says that a check has passed. It counts only for the same program, node and anchor.
+// savedCheck is a file in --state-dir that records that the mover program's check of a VIP has passed. With it, a gateway that
+// restarts while the cloud's API is down stays eligible for the VIP. It counts only for the same program, node, source address
+// and interface.
 type memory struct {
 	file string // "": nothing is remembered
-	text []byte
+	text []byte // the file's expected content, with a hash of those four
 }
 
 func newMemory(cfg Config, v vip.VIP) memory {

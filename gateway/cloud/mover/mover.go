@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// runner runs one verb of the program. It returns soon after the context ends.
+// runner runs the mover program (--mover) with one verb, check or move. It returns soon after the context ends.
 type runner func(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string)
 
-// Mover runs the program for one VIP. Its exported methods do not block, and on a nil Mover they behave as for a VIP
+// Mover has the cloud deliver one VIP to this gateway while it is the holder. It runs the mover program whenever its
+// vip.Delivery, a state machine, asks for that. Its exported methods do not block, and on a nil Mover they behave as for a VIP
 // that needs no moving.
 type Mover struct {
 	cfg     Config
@@ -27,11 +28,11 @@ type Mover struct {
 
 	mu       sync.Mutex
 	delivery *vip.Delivery
-	term     uint64
+	term     uint64             // see Hold
 	kill     context.CancelFunc // ends the running call
 	state    vip.CloudState
-	since    time.Time
-	checked  time.Time
+	since    time.Time                    // when state last changed
+	checked  time.Time                    // when a check last gave an answer
 	calls    map[string]map[string]uint64 // by verb and answer
 	logged   map[vip.Verb]string          // the failure or warning that was logged last
 }
@@ -88,7 +89,7 @@ func (m *Mover) Settled() bool {
 	return m.delivery.Settled()
 }
 
-// Barred returns why this gateway must neither hold the VIP nor send packets for its holder, or "".
+// WhyIneligible returns why this gateway must neither hold the VIP nor send packets for its holder, or "".
 func (m *Mover) Barred() string {
 	if m == nil {
 		return ""
@@ -101,8 +102,8 @@ func (m *Mover) Barred() string {
 	return "the mover's check has not passed on this node" // constant, because it can become a metric's label
 }
 
-// step applies a change to the vip.Delivery under the lock. It then wakes run, and calls Config.Changed if Settled or Barred
-// has changed.
+// step applies a change to the vip.Delivery under the lock. It then wakes run, and calls Config.Changed if Settled or
+// WhyIneligible has changed.
 func (m *Mover) step(change func(now time.Duration)) {
 	m.mu.Lock()
 	d, now := m.delivery, m.now()
@@ -185,6 +186,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	}
 }
 
+// awaitDrained waits until the cloud has stopped delivering the VIP to this gateway, for at most times.Patience.
 func (m *Mover) awaitDrained(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, m.times.Patience)
 	defer cancel()

@@ -11,10 +11,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// The output of the mover program (--mover) ends up in the log and the status. It may contain the cloud's credentials, so it is
+// redacted and shortened first.
+
 const (
-	// mostOutput is how much of the program's output is read for credentials. The rest is discarded.
+	// maxOutput is how much of the program's output is read for credentials. The rest is discarded.
 	mostOutput = 64 << 10
-	// mostShown is how much of it goes into the log and the status.
+	// maxShown is how much of it goes into the log and the status.
 	mostShown = 600
 	// shortestSecret keeps values such as "true" from being replaced wherever they occur.
 	shortestSecret = 8

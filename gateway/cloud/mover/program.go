@@ -20,7 +20,7 @@ import (
 // runTimeout is how long one run of the program may take.
 const runTimeout = 20 * time.Second
 
-// program runs the user's mover.
+// program runs the mover: the external command in --mover, which checks or changes where the cloud delivers a VIP.
 type program struct {
 	command  []string
 	node     string

@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Config configures the movers of one gateway.
+// Config configures the movers of one gateway. A Mover runs an external program that assigns a VIP to this host in a cloud's
+// API.
 type Config struct {
 	// Command is the program and its first arguments. Empty: there are no movers.
 	Command []string
@@ -27,7 +28,7 @@ type Config struct {
 	StateDir string
 	// Timing is the name of the election's profile. The profile for tests also shortens the movers' intervals.
 	Timing string
-	// Changed is called after Settled or Barred of a VIP has changed. It must not block. It may be nil.
+	// Changed is called after Settled or WhyIneligible of a VIP has changed. It must not block. It may be nil.
 	Changed func(addr netip.Addr)
 	// HandOver gives a VIP to another gateway, because the cloud does not deliver it here.
 	HandOver func(ctx context.Context, addr netip.Addr) error

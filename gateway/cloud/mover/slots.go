@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// mostAtOnce is how many normal runs of the mover program may be in progress, and also how many slow ones. It limits the
+	// maxConcurrent is how many normal runs of the mover program may be in progress, and also how many slow ones. It limits the
 	// memory that a failover of many VIPs takes.
 	mostAtOnce = 4
 	// slowAfter is when a run counts as slow.
@@ -48,7 +48,7 @@ func (s *slots) take(ctx context.Context, addr netip.Addr) (free func(timedOut b
 	}, nil
 }
 
-// hold keeps a slot until the run has ended. After slowAfter it trades a prompt slot for a slow one.
+// hold keeps a slot until the run has ended. After slowAfter it trades a normal slot for a slow one.
 func (s *slots) hold(slot, ended chan struct{}) {
 	select {
 	case <-ended:
