@@ -12,12 +12,12 @@ import (
 // Applied records the results of writing the cluster state (the view) to the kernel, for the status and the readiness check.
 type Applied struct {
 	observe func(took time.Duration, err error)
-	first   chan struct{}
+	first   chan struct{} // see First
 
 	mu   sync.Mutex
 	last status.Apply
-	// harm has the last run's error for each address family that it affects. finished is true if that run did all of its
-	// steps.
+	// errByFamily has the last run's error for each address family that it affects. finished is true if that run did all of
+	// its steps.
 	harm     FamilyErrors
 	finished bool
 }
@@ -82,7 +82,7 @@ func (a *Applied) Finished() bool {
 	return a.finished
 }
 
-// Harm returns the last run's error that affects the traffic of one address family, or nil.
+// FamilyError returns the last run's error that affects the traffic of one address family, or nil.
 func (a *Applied) Harm(v6 bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -41,7 +41,7 @@ type Applier struct {
 	Tunnel *vxlan.Applier
 	Filter *Filter
 	Port   uint16      // of the tunnel
-	Tables tunnel.Plan // gives the range of routing tables that the program owns
+	Tables tunnel.Plan // only FirstTable and LastTable are used: the routing tables that this process owns
 
 	removed map[bool]bool // by family (true: IPv6), whether all our state has been removed
 }
@@ -52,12 +52,12 @@ type ApplyResult struct {
 	// Written and Rejected say, by family (true: IPv6), whether the kernel has accepted the wanted rules. Those rules
 	// drop the packets that cannot enter the tunnel, whatever else has failed.
 	Written, Rejected map[bool]bool
-	// Open is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
+	// MayLeak is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
 	// then use the node's IP.
 	Open bool
 }
 
-// Stops reports whether the caller must skip the steps that rely on the rules: either packets could leak, or the kernel
+// MustStop reports whether the caller must skip the steps that rely on the rules: either packets could leak, or the kernel
 // rejected the rules of every family.
 func (c ApplyResult) Stops() bool { return c.Open || (len(c.Rejected) > 0 && len(c.Written) == 0) }
 

@@ -25,7 +25,10 @@ import (
 // NFTables is the name of the packet filter in the status and the metrics.
 const NFTables = "nftables"
 
-// Filter keeps one nftables table of Sallyport, with its accept rules in the host's firewall.
+// Filter keeps one nftables table of Sallyport in the kernel, with its accept rules in the host's firewall. For the agent's
+// table (steer.TableName) it also keeps two tables that fail closed, so that selected pods never use the node's IP:
+//   - the guard (steer.Guard), which drops their packets if other software removes the agent's table;
+//   - the fallback (steer.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
 type Filter struct {
 	table      string
 	applier    *nft.Applier
@@ -149,7 +152,7 @@ func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx)
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
 func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
 
-// SpareCounters sets whether the host has no traffic whose drops could be counted. The table of drop counters, which every
+// SkipDropCounters sets whether the host has no traffic whose drops could be counted. The table of drop counters, which every
 // packet of the host passes, is then not created.
 func (f *Filter) SpareCounters(spare bool) {
 	if f.wall.spared.Swap(spare) && !spare {
@@ -160,8 +163,8 @@ func (f *Filter) SpareCounters(spare bool) {
 // Stuck returns an error while Run is stuck.
 func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
 
-// Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If whole is true,
-// it returns only the cases in which no packet gets through.
+// Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If onlyIfAllDropped
+// is true, it returns only the cases in which no packet gets through.
 func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 	return f.wall.dropped(ctx, whole)
 }
@@ -181,7 +184,8 @@ func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
 // Notes returns the drops of the node's own pods' packets, which may be intended.
 func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
 
-// Pending returns the differences between the kernel and the table, with its accept rules.
+// Pending returns the differences between the kernel and the table, with its accept rules. Set elements are compared only
+// for the addresses in about.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	found, err := f.applier.Pending(ctx, table, about)
 	return append(found, f.wall.pending(ctx, table.IPv6)...), err

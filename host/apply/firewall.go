@@ -27,14 +27,15 @@ import (
 const firewallEvery = 5 * time.Second
 
 // firewall keeps the accept rules for one of Sallyport's tables in the host's own firewall, and counts the packets that
-// this firewall drops.
+// this firewall drops. It compares counters before and after the firewall's chains (package hostfirewall), and turns lasting
+// drops into problems, notes and outages.
 type firewall struct {
 	accepts hostfirewall.Accepts
 	port    hostfirewall.Port // the UDP port of the VXLAN segment for routed VIPs, if any
 	applier *nft.Applier
 	log     *slog.Logger
 	loop    *reconcile.Loop
-	spared  atomic.Bool // see Filter.SpareCounters
+	spared  atomic.Bool // see Filter.SkipDropCounters
 	// hasCounted has the families in which the loop has needed the table of drop counters, which a host's agent and gateway
 	// share. The loop then keeps that table permanently: the other process may need it, and only its owner can change its
 	// form.
@@ -42,14 +43,14 @@ type firewall struct {
 
 	mu     sync.Mutex
 	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
-	vips   map[bool][]netip.Addr // by family
-	inlets map[bool][]string     // by family
+	vips   map[bool][]netip.Addr // by family: netfilter.Table.VIPs
+	inlets map[bool][]string     // by family: netfilter.Table.Inlets, the devices whose packets the CNI has filtered
 	losses map[bool]*losses      // by family
 }
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
 type losses struct {
-	of [len(lossHooks)]loss
+	of [len(lossHooks)]loss // indexed by the kind of packet: forwarded, inZone, and so on
 	// The counters of this process's own table: now, and when a packet in the gateway's conntrack zone last passed the
 	// firewall.
 	counts, whenPassed map[string]netfilter.Counts
@@ -59,11 +60,11 @@ type losses struct {
 
 // The kinds of packet whose losses are counted.
 const (
-	forwarded = iota
-	inZone    // those of forwarded that a gateway carries for a VIP
-	fromPods  // those of inZone that come out of the tunnel
-	received  // this and sent are the tunnel's outer packets
-	sent
+	forwarded = iota // packets of selected pods, in both directions, at the forward hook
+	inZone           // those of forwarded that a gateway carries for a VIP, in its conntrack zone
+	fromPods         // those of inZone that come out of the tunnel
+	received         // the tunnel's outer packets, at the input hook
+	sent             // the tunnel's outer packets, at the output hook
 )
 
 // lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
@@ -103,7 +104,7 @@ func setsConnMark(r netfilter.Rule) bool {
 	return is
 }
 
-// keep is the loop's run: it adds missing accept rules, keeps the table of drop counters, and reads the counters.
+// reconcileOnce is the loop's run: it adds missing accept rules, keeps the table of drop counters, and reads the counters.
 func (w *firewall) keep(ctx context.Context) error {
 	w.mu.Lock()
 	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
@@ -161,7 +162,7 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 	if w.spared.Load() {
 		return found
 	}
-	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // reconcileOnce reports a failure
 	return append(found, counters...)
 }
 
@@ -198,8 +199,8 @@ func (w *firewall) fromNodes(l *losses) bool {
 	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
 }
 
-// harm returns which traffic is affected by a firewall that drops everything: all of it, or only one address family if the
-// other's packets still pass.
+// affectedTraffic returns which traffic is affected by a firewall that drops everything: all of it, or only one address family
+// if the other's packets still pass.
 func (w *firewall) harm() cluster.Harm {
 	for ipv6, l := range w.losses {
 		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
@@ -325,8 +326,8 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	})
 }
 
-// blame returns the drops of the packet kinds for which meant is true, with the chains that may have caused them. The caller
-// holds w.mu.
+// describeDrops returns the drops of the packet kinds for which include is true, with the chains that may have caused them. The
+// caller holds w.mu.
 func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
 	for of, hook := range lossHooks {
 		var packets uint64

@@ -4,16 +4,17 @@ package apply
 
 import "time"
 
-// loss tracks how many packets of one kind other programs' rules drop, and since when.
+// loss tracks how many packets of one kind the host's firewall (any rules but Sallyport's) drops, and since when. It is fed
+// with periodic readings of two counters, dropped and passed. Its methods tell a broken firewall from intended drops.
 type loss struct {
-	total, baseline uint64    // drops up to baseline are no longer reported
+	total, baseline uint64    // total is the drop counter; drops up to baseline are no longer reported
 	first, last     time.Time // times of the first and last reported drop
 	known           bool      // the counters have been read at least once
 	passed          uint64    // packets that were not dropped
 	lastPassed      time.Time
 	blockedSince    time.Time // the first drop at or after lastPassed
 	steadySince     time.Time // the first drop after a pause of steadyPause
-	// Digests of the host's rules (nft.Digest): rules at the last review, and guilty when the packets were dropped. 0 means
+	// Digests of the host's rules (nft.Digest): the last one computed, and the one when the packets were dropped. 0 means
 	// unknown.
 	rules, guilty uint64
 }
@@ -22,10 +23,10 @@ type loss struct {
 // packets may be enforcing a NetworkPolicy.
 const lossGrace = 10 * time.Second
 
-// lasts reports whether the drops have continued for longer than a new pod waits for its own rules.
+// persists reports whether the drops have continued for longer than a new pod waits for its own rules.
 func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
-// whole reports whether packets have been dropped for lossGrace, and none has passed in that time.
+// dropsAll reports whether packets have been dropped for lossGrace, and none has passed in that time.
 func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
 
 // lossReportedFor is how long drops are reported after the last one.
@@ -61,7 +62,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 // outageGrace is how long a firewall must drop everything before the routes' conditions say so.
 const outageGrace = 3 * time.Second
 
-// stopped reports whether packets were dropped for outageGrace, and none has passed since.
+// isOutage reports whether packets were dropped for outageGrace, and none has passed since.
 func (l *loss) stopped() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
 
 // Drops are steady if they continue for steadyFor without a gap longer than steadyPause. One denied connection cannot cause
@@ -76,21 +77,21 @@ func (l *loss) steady(now time.Time) bool {
 	return l.blocked() && now.Sub(l.last) <= steadyPause && min(l.last.Sub(l.steadySince), l.last.Sub(l.blockedSince)) >= steadyFor
 }
 
-// outageLasts is how long after the last drop an outage counts as stale. A timeout is needed because the digest of the rules
+// outageStaleAfter is how long after the last drop an outage counts as stale. A timeout is needed because the digest of the rules
 // misses a repair that only changes a set.
 const outageLasts = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.
 func (l *loss) blocked() bool { return l.total != l.baseline && l.last.After(l.lastPassed) }
 
-// needsReview reports whether the caller should compute the rules' digest and call review. It is false without drops, and
-// while a firewall keeps dropping only some packets.
+// needsRulesDigest reports whether the caller should compute the rules' digest and call forgetIfRulesChanged. It is false
+// without drops, and while a firewall keeps dropping only some packets.
 func (l *loss) needsReview(now time.Time) bool {
 	return l.total != l.baseline && (l.guilty == 0 || l.blocked() || !l.last.Equal(now))
 }
 
-// review forgets the drops once they have ended and the rules have changed. A former holder gets no packets that would
-// show the repair. rules is the digest of the host's rules after the reading at now.
+// forgetIfRulesChanged forgets the drops once they have ended and the rules have changed. A former holder gets no packets that
+// would show the repair. rules is the digest of the host's rules after the reading at now.
 func (l *loss) review(rules uint64, now time.Time) {
 	switch dropped := l.last.Equal(now); {
 	case l.guilty == 0, dropped && rules == l.rules: // otherwise, the drops may precede the change

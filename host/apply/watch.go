@@ -24,8 +24,8 @@ func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 	}, f.table, hostfirewall.CountingName, nft.IPTablesFilter)
 }
 
-// Undone returns the problem that other software keeps changing an object of Sallyport. what names the object. Undone
-// returns nil if what is "".
+// TamperingProblems returns the problem that other software keeps changing an object of Sallyport. what names the object.
+// It returns nil if what is "".
 func Undone(what string) []cluster.Problem {
 	if what == "" {
 		return nil
@@ -37,7 +37,8 @@ func Undone(what string) []cluster.Problem {
 	}}
 }
 
-// Stuck returns the problem of a program whose Healthy has returned err, or nothing for nil.
+// Stuck returns the problem of an agent or gateway whose liveness check (/healthz) fails with err, because one of its loops
+// hangs. It returns nil if err is nil.
 func Stuck(node string, err error) []cluster.Problem {
 	if err == nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 // restarts.
 const nodeIPGrace = 10 * time.Second
 
-// KeepsNodeIP watches the address of --node-ip, and returns an error when the host has lost it. Where the flag's value
+// WatchNodeIP watches the address of --node-ip, and returns an error when the host has lost it. Where the flag's value
 // is supplied from outside, as in Kubernetes, the program is then restarted with the current address.
 func KeepsNodeIP(ctx context.Context, h *layer2.Host, addr netip.Addr, log *slog.Logger) error {
 	if err := h.Without(ctx, addr, nodeIPGrace, log); err != nil {

@@ -20,6 +20,7 @@ func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	return doctor.Obstacles(h)
 }
 
+// readObstacles reads conntrack's fill level and the fwmark_reflect sysctls.
 func readObstacles(k *doctor.Kernel) {
 	k.Connections, _ = sysctl.Int(conntrackSysctl + "count")
 	k.Room, _ = sysctl.Int(conntrackSysctl + "max")

@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Kernel reads this host's kernel state for a trace.
+// Kernel reads this host's kernel state for `sallyport trace`, which follows one packet from a pod to a partner.
 type Kernel struct {
 	Filter *apply.Filter
 	Tunnel *vxlan.Applier
@@ -46,8 +46,9 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 // sampleSize is how many of a pod's connections a trace examines.
 const sampleSize = 5
 
-// Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about. It
-// also looks up the kernel route to the address way, for a packet with the fwmark mark.
+// Collect adds to c the kernel's state that concerns the packet: missing rules and routes, the pod's conntrack entries, and
+// firewall drops. It compares set elements only for the addresses in about. It also looks up the kernel route to routeTo, for
+// a packet with the fwmark mark.
 func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, way netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
@@ -98,7 +99,7 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 // answerWithin is how long a connection may wait for its first reply before it counts as unanswered.
 const answerWithin = time.Second
 
-// settled returns the entries of dump, without those that are too new to have had a reply. A conntrack entry has no age, so
+// dumpSettled returns the entries of dump, without those that are too new to have had a reply. A conntrack entry has no age, so
 // if any lacks a reply, settled waits and dumps again.
 func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
 	entries, err := dump()
@@ -119,6 +120,7 @@ func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]con
 // mostContacted limits the destinations that a trace lists, for a pod that crawls the internet.
 const mostContacted = 1000
 
+// unansweredFirst returns up to mostContacted of the addresses, those that have never answered first.
 func unansweredFirst(answered map[netip.Addr]bool) []netip.Addr {
 	var silent, others []netip.Addr
 	for _, addr := range slices.SortedFunc(maps.Keys(answered), netip.Addr.Compare) {

@@ -25,7 +25,7 @@ const (
 	MostOfWildcard = 1000
 	// shortestRefresh and longestRefresh bound the time until a name is resolved again, whatever its TTL.
 	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
-	// troubleAfter is how long DNS must fail for a name with addresses before that is reported.
+	// reportFailureAfter is how long DNS must fail for a name with addresses before that is reported.
 	troubleAfter = 15 * time.Second
 	// touchEvery is the minimum interval between updates of an address's last use, or of a hostname's last query. Each update
 	// is sent to all nodes.
@@ -45,10 +45,10 @@ type Name struct {
 	Addresses []Address `json:"addresses,omitempty"` // sorted
 	// TTL is the TTL of the last answer, in seconds.
 	TTL uint32 `json:"ttl,omitempty"`
-	// Trouble is why DNS has been giving no addresses, and Since is when that began.
+	// Failure is why DNS has been giving no addresses, and Since is when that began.
 	Trouble string    `json:"trouble,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
-	// Wanted is when a pod last queried a hostname that matches a wildcard. It is zero for a hostname that a route lists
+	// LastQueried is when a pod last queried a hostname that matches a wildcard. It is zero for a hostname that a route lists
 	// literally.
 	Wanted time.Time `json:"wanted,omitzero"`
 
@@ -58,7 +58,7 @@ type Name struct {
 	inUse      time.Time    // when a connection last used one of the addresses
 	dropped    bool         // the holder's last cache lacks the name
 	next       time.Time    // when DNS is asked again
-	restsUntil [3]time.Time // by Family: claims cause no new lookup before this time; see LookedUp
+	restsUntil [3]time.Time // by Family: claims cause no new lookup before this time; see RecordClaimLookup
 }
 
 // Address is one cached address of a hostname.
@@ -72,7 +72,7 @@ type Address struct {
 // Current reports whether the last DNS answer had the address.
 func (a Address) Current() bool { return a.Last.IsZero() }
 
-// Want adds the hostnames of routes to the cache, and removes the names that match none of them. A wildcard adds
+// SetHosts adds the hostnames of routes to the cache, and removes the names that match none of them. A wildcard adds
 // nothing: its names are added when pods query them.
 func (b *Cache) Want(hosts []string) (changed bool) {
 	if b.Names == nil {
@@ -108,7 +108,7 @@ func (b *Cache) Want(hosts []string) (changed bool) {
 	return changed
 }
 
-// under returns the names that are in the cache because a wildcard matches them.
+// namesUnder returns the names that are in the cache because a wildcard matches them.
 func (b *Cache) under(wildcard string) (names []string) {
 	for name, n := range b.Names {
 		if !n.Wanted.IsZero() && cluster.HostTakes(wildcard, name) {
@@ -135,7 +135,8 @@ func (b *Cache) trim(names []string, keep int) (changed bool) {
 	return true
 }
 
-// Ask records that a pod queried a hostname. It reports whether the entry changed, and so must be sent to the other nodes.
+// RecordQuery records that a pod queried a hostname. It reports whether the entry changed, and so must be sent to the other
+// nodes.
 func (b *Cache) Ask(name string, now time.Time) (news bool) {
 	n := b.Names[name]
 	if news = n != nil && n.Unasked(now); news {
@@ -144,7 +145,7 @@ func (b *Cache) Ask(name string, now time.Time) (news bool) {
 	return news
 }
 
-// Unasked reports whether this is a name under a wildcard with no DNS query recorded in the last touchEvery.
+// LastQueryIsOld reports whether this is a name under a wildcard with no DNS query recorded in the last touchEvery.
 func (n *Name) Unasked(now time.Time) bool {
 	return !n.Wanted.IsZero() && now.Sub(n.Wanted) > touchEvery
 }
@@ -166,7 +167,7 @@ func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
 	for name, n := range b.Names {
 		if !n.next.After(now) {
 			due = append(due, name)
-			n.next = now.Add(longestRefresh) // Found or Failed sets the real time
+			n.next = now.Add(longestRefresh) // RecordAnswer or RecordFailure sets the real time
 		} else if n.next.Before(next) {
 			next = n.next
 		}
@@ -175,7 +176,7 @@ func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
 	return due, next
 }
 
-// Found records a DNS answer. It reports whether anything changed that must be sent to the other nodes.
+// RecordAnswer records a DNS answer. It reports whether anything changed that must be sent to the other nodes.
 func (b *Cache) Found(name string, answer Answer, now time.Time) (changed bool) {
 	addrs, ttl := answer.Addrs, answer.TTL
 	n := b.Names[name]
@@ -220,7 +221,7 @@ func (n *Name) sortAndTrim() {
 	slices.SortFunc(n.Addresses, func(a, b Address) int { return a.Addr.Compare(b.Addr) })
 }
 
-// Failed records that DNS gave no addresses. The last addresses stay in effect.
+// RecordFailure records that DNS gave no addresses. The last addresses stay in effect.
 func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
@@ -237,7 +238,7 @@ func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
 	return true
 }
 
-// Used records which addresses have connections now, so that they and their names do not expire.
+// RecordUse records which addresses have connections now, so that they and their names do not expire.
 func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	for _, n := range b.Names {
 		for i := range n.Addresses {
@@ -257,7 +258,7 @@ func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	return changed
 }
 
-// Forget drops the addresses that were not seen for a day, and the wildcard matches that no pod queried in that time. admits
+// Expire drops the addresses that were not seen for a day, and the wildcard matches that no pod queried in that time. onGateway
 // is true on a gateway, which keeps both for gatewayGrace longer than the nodes do.
 func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 	kept := keptFor
@@ -265,7 +266,7 @@ func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 		kept += gatewayGrace
 	}
 	for name, n := range b.Names {
-		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+touchEvery { // Wanted may lag by touchEvery
+		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+touchEvery { // LastQueried may lag by touchEvery
 			delete(b.Names, name)
 			changed = true
 			continue
@@ -278,7 +279,7 @@ func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 	return changed
 }
 
-// Follow merges the holder's cache, told, into b, and reports whether any entry changed. An address that the holder lacks
+// Merge merges the holder's cache into b, and reports whether any entry changed. An address that the holder lacks
 // stays for a day, because an earlier holder may have given it to pods.
 func (b *Cache) Follow(told Cache, now time.Time) (changed bool) {
 	if b.Names == nil {

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// An agent intercepts the DNS responses for FQDN destinations, and must not pass on an address that the VIP's holder has not
+// found itself. This file decides whether a cache entry confirms such a response (a Claim), and when a new lookup is needed.
+
 // LongestTTL is the longest that a pod may cache an address. An address is given to a pod only while it will stay
 // steered for that long.
 const LongestTTL = keptFor / 2
@@ -46,7 +49,7 @@ type LookupError string
 
 func (e LookupError) Error() string { return string(e) }
 
-// hasNoAddress is the text by which Err recognises a LookupError in Name.Trouble. Saved caches contain it, so it must not
+// hasNoAddress is the text by which Err recognises a LookupError in Name.Failure. Saved caches contain it, so it must not
 // change.
 const hasNoAddress = " has no address for "
 
@@ -55,7 +58,7 @@ func NoAddress(server netip.Addr, name string) error {
 	return LookupError(server.String() + hasNoAddress + name)
 }
 
-// Err returns the record's Trouble as an error, or nil. A server that failed or stayed silent gives no LookupError,
+// Err returns the record's Failure as an error, or nil. A server that failed or stayed silent gives no LookupError,
 // because the name may have addresses. n may be nil.
 func (n *Name) Err() error {
 	switch {
@@ -99,7 +102,7 @@ func (n *Name) HasTargets(targets []string) bool {
 	})
 }
 
-// Offers reports whether a pod may be given the address. n may be nil.
+// MayOffer reports whether a pod may be given the address. n may be nil.
 func (n *Name) Offers(addr netip.Addr, now time.Time) bool {
 	a, found := n.Find(addr)
 	return found && (a.Current() || now.Sub(a.Last) < keptFor-LongestTTL)
@@ -127,15 +130,15 @@ func (n *Name) Current(f Family) []netip.Addr {
 }
 
 // NeedsLookup reports whether the holder should resolve a hostname to verify a claim. It should not if the cache confirms the
-// claim already, or during the backoff that LookedUp sets, provided the hostname has other addresses to offer.
+// claim already, or during the backoff that RecordClaimLookup sets, provided the hostname has other addresses to offer.
 func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
 	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.restsUntil[f]))
 }
 
-// LookedUp records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims back
-// off. The backoff is longer if DNS answered: the hostname then probably has other addresses in every answer, and each lookup
-// would make a pod wait for a change on every node.
+// RecordClaimLookup records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims
+// back off. The backoff is longer if DNS answered: the hostname then probably has other addresses in every answer, and each
+// lookup would make a pod wait for a change on every node.
 func (b *Cache) LookedUp(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.restsUntil[c.Family()] = now.Add(shortestRefresh); answered {

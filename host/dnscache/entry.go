@@ -81,6 +81,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 	return found
 }
 
+// countUnder counts the VIP's entries that are cached because the wildcard matches them.
 func countUnder(wildcard string, vip netip.Addr, entries []Entry) (n int) {
 	for _, e := range entries {
 		if e.VIP == vip && !e.Wanted.IsZero() && cluster.HostTakes(wildcard, e.Host) {

@@ -26,7 +26,7 @@ type RetiredName struct {
 	At   time.Time `json:"at"`
 }
 
-// Next returns the retired hostnames after the caches have changed from before to after. admits is true on a gateway, which
+// Next returns the retired hostnames after the caches have changed from before to after. onGateway is true on a gateway, which
 // keeps them longer than the nodes do.
 func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, admits bool) Retired {
 	next := Retired{}
@@ -67,7 +67,8 @@ func (n RetiredName) expired(now time.Time, admits bool) bool {
 	return now.Sub(n.At) > kept
 }
 
-// Recall puts the retired entries back into the cache. Want then removes those that no route's hostname or wildcard matches.
+// RestoreRetired puts the retired entries back into the cache. SetHosts then removes those that no route's hostname or wildcard
+// matches.
 func (b *Cache) Recall(r Retired, now time.Time, admits bool) {
 	recalled := Cache{Names: map[string]*Name{}}
 	for name, old := range r {

@@ -51,7 +51,7 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 	return changed
 }
 
-// LeadsTo records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
+// RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
 // target, and its response must then fail like one for the name.
 func (b *Cache) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
@@ -62,7 +62,7 @@ func sameTargets(a, b []Target) bool {
 	return slices.EqualFunc(a, b, func(a, b Target) bool { return a.Name == b.Name && a.Current() == b.Current() })
 }
 
-// FoundAtFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
+// RecordFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
 // address that has just left DNS.
 func (b *Cache) FoundAtFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
 	n := b.Names[name]

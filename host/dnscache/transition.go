@@ -60,7 +60,7 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 // can have.
 const maxReplaced = 128
 
-// Into returns the routes with the replaced destinations added.
+// AddTo returns the routes with the replaced destinations added.
 func (ts Transitions) Into(routes []cluster.Route) []cluster.Route {
 	if len(ts) == 0 {
 		return routes

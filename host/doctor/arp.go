@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// arp returns the settings that keep the kernel from answering ARP for a VIP, as the host's gateway found them.
+// arp is the doctor's check for arp_ignore. It returns the settings that keep the kernel from answering ARP for a VIP, as the
+// host's gateway found them.
 func arp(h Host) []Finding {
 	var out []Finding
 	for _, p := range h.Problems {
@@ -28,7 +29,7 @@ func isARP(p cluster.Problem) bool {
 // arpCure is the advice for a wrong arp_ignore.
 const arpCure = "set arp_ignore to 0, or to 1 as kube-proxy's strict ARP does, both for the interface and in net.ipv4.conf.all"
 
-// Mute returns the message for a value of arp_ignore that keeps a gateway from answering for the VIP.
+// ARPIgnoreMessage returns the message for a value of arp_ignore that keeps a gateway from answering for the VIP.
 func Mute(value string, vip netip.Addr) string {
 	return fmt.Sprintf("%s, so the kernel does not answer ARP requests for %s: %s", value, vip, arpCure)
 }

@@ -18,7 +18,7 @@ type Check struct {
 	All  func([]Host) []Finding
 }
 
-// Checks lists every check.
+// Checks lists every check that `sallyport doctor` runs. Each is a function of the facts that the agents and gateways report.
 var Checks = []Check{
 	{Name: "applied", Host: applied},
 	{Name: "view", Host: live},
@@ -51,6 +51,7 @@ func finding(s Severity, object cluster.Object, found, cure string) []Finding {
 	return []Finding{{Severity: s, Object: object, Found: found, Cure: cure}}
 }
 
+// applied finds an agent or gateway whose rules are not in the kernel.
 func applied(h Host) []Finding {
 	switch object := (cluster.Object{Name: h.Program}); {
 	case h.Apply != "":
@@ -61,6 +62,7 @@ func applied(h Host) []Finding {
 	return nil
 }
 
+// live finds an agent or gateway that gets no cluster state from its --source.
 func live(h Host) []Finding {
 	if h.Live {
 		return nil
@@ -106,14 +108,15 @@ func severity(p cluster.Problem) Severity {
 	return Warning
 }
 
+// holders finds the VIPs that have no holder, several holders, or too few gateways for a failover.
 func holders(hosts []Host) []Finding {
 	type tally struct {
 		held             []string
 		voters, replicas int
 		barred           []string // "node: reason" for each gateway that is not eligible for the VIP
-		elsewhere        bool     // the named holder was not asked, or did not answer
-		nodes            string   // as an excluded gateway describes them
-		own              bool     // a gateway has answered that node= does not exclude
+		elsewhere        bool     // a gateway names a holder that was not asked, or did not answer
+		nodes            string   // the nodes that the VIP's node= selector allows, as text
+		own              bool     // a gateway on one of those nodes has answered
 	}
 	seen := map[netip.Addr]tally{}
 	asked := map[string]bool{}
@@ -210,6 +213,7 @@ func clocks(hosts []Host) []Finding {
 	return out
 }
 
+// priority finds a gateway that may miss heartbeats, because it lacks its scheduling priority or has a CPU limit.
 func priority(h Host) []Finding {
 	var out []Finding
 	if h.Unraised {
@@ -226,6 +230,7 @@ func priority(h Host) []Finding {
 // maxLag is how far a standby may lag behind the holder before the doctor warns.
 const maxLag = time.Second
 
+// replication finds a holder whose standbys lack its conntrack entries.
 func replication(h Host) []Finding {
 	var out []Finding
 	for _, v := range h.VIPs {
@@ -252,6 +257,7 @@ func replication(h Host) []Finding {
 	return out
 }
 
+// paths evaluates an agent's probes of the network path to each VIP: its MTU, and whether anything comes back.
 func paths(h Host) []Finding {
 	var out []Finding
 	for _, p := range h.Paths {
@@ -292,7 +298,7 @@ func unanswered(p Path) []Finding {
 			"the network must allow the tunnel's UDP port (4793 by default) in both directions, because a firewall does not see the way back as a reply")
 }
 
-// Narrow returns a description and a fix if the path MTU is too small: small packets pass, but those of the tunnel's size do
+// MTUTooSmall returns a description and a fix if the path MTU is too small: small packets pass, but those of the tunnel's size do
 // not. It returns empty strings if the tunnel's size passes, or if no size is known to pass.
 func (p Path) Narrow() (found, cure string) {
 	if p.Error != "" || p.Largest == 0 || p.Largest >= p.Size {
@@ -305,7 +311,7 @@ func (p Path) Narrow() (found, cure string) {
 // IPVS is the interface that has the addresses of Services in kube-proxy's mode ipvs.
 const IPVS = "kube-ipvs0"
 
-// PastIPVS is the advice for kube-proxy's mode ipvs, which DNATs a Service's address only after Sallyport's rules have run.
+// IPVSAdvice is the advice for kube-proxy's mode ipvs, which DNATs a Service's address only after Sallyport's rules have run.
 const PastIPVS = "let pods connect to the partner's own address, or run kube-proxy in nftables or iptables mode"
 
 func byIPVS() []Finding {
@@ -314,6 +320,7 @@ func byIPVS() []Finding {
 		PastIPVS)
 }
 
+// kubeProxy finds kube-proxy's IPVS mode, and a VIP that is also a Service's address.
 func kubeProxy(h Host) []Finding {
 	var out []Finding
 	if h.Program == "agent" && len(h.Kernel.Bound) > 0 {
@@ -377,6 +384,7 @@ func kernel(h Host) []Finding {
 		"load or build the missing nf_tables modules, or upgrade to Linux 5.6 or later")
 }
 
+// conntrack finds disabled conntrack events, a (nearly) full table, and unanswered traffic of protocols without ports.
 func conntrack(h Host) []Finding {
 	k := h.Kernel
 	var out []Finding
@@ -399,6 +407,7 @@ func unansweredPortless(flows []Portless) (out []Finding) {
 	return out
 }
 
+// accounting finds audited routes on a host where conntrack counts no packets and bytes.
 func accounting(h Host) []Finding {
 	if !h.Kernel.Uncounted || len(h.Audits) == 0 {
 		return nil

@@ -54,7 +54,7 @@ type Host struct {
 	Size      Size              `json:"size,omitzero"`
 	Now       time.Time         `json:"now"`
 
-	// Ahead is how far the host's clock is ahead of the caller's, give or take Doubt. The caller fills in both.
+	// ClockAhead is how far the host's clock is ahead of the caller's, give or take ClockUncertainty. The caller fills in both.
 	Ahead time.Duration `json:"aheadNanoseconds"`
 	Doubt time.Duration `json:"doubtNanoseconds"`
 }
@@ -62,34 +62,34 @@ type Host struct {
 // Kernel has the settings, limits and state of a host's kernel.
 type Kernel struct {
 	Release     string `json:"release"`
-	Connections int    `json:"connections"` // tracked now
+	Connections int    `json:"connections"` // nf_conntrack_count
 	Room        int    `json:"room"`        // nf_conntrack_max; 0: not known
-	// Processors is the program's CPU limit; 0: no limit.
+	// CPULimit is the program's CPU limit; 0: no limit.
 	Processors float64 `json:"processors,omitempty"`
-	// Uncounted is true if conntrack counts no packets and bytes (nf_conntrack_acct=0).
+	// ConntrackAcctOff is true if conntrack counts no packets and bytes (nf_conntrack_acct=0).
 	Uncounted bool `json:"uncounted,omitempty"`
-	// Unheard is true if conntrack sends no events (nf_conntrack_events=0).
+	// ConntrackEventsOff is true if conntrack sends no events (nf_conntrack_events=0).
 	Unheard bool `json:"unheard,omitempty"`
-	// Reflected is true if the kernel's own replies, such as ICMP errors, carry the mark of the packet that they answer
+	// FwmarkReflect is true if the kernel's own replies, such as ICMP errors, carry the mark of the packet that they answer
 	// (fwmark_reflect=1).
 	Reflected bool `json:"reflected,omitempty"`
-	// Reflected6 is the same for IPv6.
+	// FwmarkReflect6 is the same for IPv6.
 	Reflected6 bool `json:"reflected6,omitempty"`
 	// Missing lists the features that the rules need and that a probe found the kernel to lack.
 	Missing []string `json:"missing,omitempty"`
 	// ARPIgnore is the effective arp_ignore of each interface.
 	ARPIgnore map[string]int `json:"arpIgnore,omitempty"`
-	// Bound are the addresses of kube-proxy's own interface, kube-ipvs0.
+	// IPVSAddrs are the addresses of kube-proxy's own interface, kube-ipvs0.
 	Bound []netip.Addr `json:"bound,omitempty"`
 	// Unanswered is the traffic of the node's selected pods, in protocols without ports, that gets no reply.
 	Unanswered []Portless `json:"unanswered,omitempty"`
 	// Neighbours has a gateway's neighbour tables.
 	Neighbours []Neighbours `json:"neighbours,omitempty"`
-	// Earlier lists other software's chains that can SNAT a connection before Sallyport's chain does.
+	// EarlierSNAT lists other software's chains that can SNAT a connection before Sallyport's chain does.
 	Earlier []string `json:"earlier,omitempty"`
 	// MergesUDP has, for a gateway's interfaces, the features by which GRO merges forwarded UDP.
 	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
-	// Tunnelling lists the node's pods that send VXLAN or Geneve through a VIP.
+	// TunnellingPods lists the node's pods that send VXLAN or Geneve through a VIP.
 	Tunnelling []netip.Addr `json:"tunnelling,omitempty"`
 	// Refragments is true if a node with br_netfilter has fragmented IPv6 datagrams for the tunnel.
 	Refragments bool `json:"refragments,omitempty"`
@@ -112,7 +112,7 @@ type Dropped struct {
 	Tunnelled bool `json:"tunnelled,omitempty"`
 	// MayBePolicy is true if a NetworkPolicy that denies a pod on purpose would cause the same drops.
 	MayBePolicy bool `json:"mayBePolicy,omitempty"`
-	// Questions is true for pods' DNS queries for FQDN destinations, which the node's agent answers.
+	// DNSQueries is true for pods' DNS queries for FQDN destinations, which the node's agent answers.
 	Questions bool     `json:"questions,omitempty"`
 	Device    string   `json:"device"`
 	Port      uint16   `json:"port"`
@@ -123,7 +123,7 @@ type Dropped struct {
 type Path struct {
 	To      netip.Addr `json:"to"`
 	Device  string     `json:"device"`
-	Size    int        `json:"size"`    // that the tunnel sends
+	Size    int        `json:"size"`    // of the largest outer packet that the tunnel sends
 	Largest int        `json:"largest"` // the largest probe that came back; 0: none
 	Error   string     `json:"error,omitempty"`
 	// Reached is true if no ping came back, but the holder has accepted a TCP connection.
@@ -198,7 +198,7 @@ func (f Finding) clusterWide() bool {
 	return false
 }
 
-// because gives the findings a reason.
+// withReason gives the findings a reason.
 func because(reason cluster.Reason, found []Finding) []Finding {
 	for i := range found {
 		found[i].Reason = reason

@@ -2,6 +2,8 @@ package doctor
 
 import "github.com/sallyport/sallyport/cluster"
 
+// encryption is a check of `sallyport doctor`. It tells a user whose CNI encrypts pod traffic with WireGuard that the tunnel
+// to the gateways bypasses that encryption.
 func encryption(h Host) []Finding {
 	if h.Kernel.BypassedWireGuard == "" {
 		return nil

@@ -8,8 +8,10 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// These checks find the conditions under which the kernel loses packets. The host cannot see the losses themselves.
+// These checks of `sallyport doctor` find the conditions under which the kernel loses packets. The host cannot see the losses
+// themselves.
 
+// mergedUDP finds a gateway's interfaces on which GRO merges forwarded UDP packets.
 func mergedUDP(h Host) (out []Finding) {
 	for name, features := range h.Kernel.MergesUDP {
 		out = append(out, finding(Warning, cluster.KindInterface.Named(name),
@@ -40,6 +42,7 @@ func podTunnels(hosts []Host) (out []Finding) {
 	return out
 }
 
+// fragments finds a node with br_netfilter that has fragmented IPv6 datagrams for the tunnel.
 func fragments(h Host) []Finding {
 	if !h.Kernel.Refragments {
 		return nil

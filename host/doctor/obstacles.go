@@ -24,7 +24,7 @@ func Obstacles(h Host) []cluster.Problem {
 	return problems
 }
 
-// Narrows returns a problem for each path whose MTU is too small for the tunnel.
+// MTUProblems returns a problem for each path whose MTU is too small for the tunnel.
 func Narrows(paths []Path) (problems []cluster.Problem) {
 	for _, p := range paths {
 		if found, cure := p.Narrow(); found != "" {

@@ -7,7 +7,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Size counts the objects that a program follows. An agent reports only Nodes.
+// These checks of `sallyport doctor` find the limits that a large cluster reaches.
+
+// Size counts the objects in an agent's or gateway's cluster state. An agent reports only Nodes.
 type Size struct {
 	Nodes    int `json:"nodes"`
 	Pods     int `json:"pods,omitempty"`
@@ -21,12 +23,13 @@ type Size struct {
 type Neighbours struct {
 	IPv6  bool `json:"ipv6,omitempty"`
 	Limit int  `json:"limit"` // gc_thresh3
-	Nodes int  `json:"nodes"` // on this host's links
+	Nodes int  `json:"nodes"` // how many nodes are in this host's subnets
 }
 
 // otherNeighbours is room for the routers, and for both ends of the links of 110 pods.
 const otherNeighbours = 256
 
+// neighbours warns if a gateway's ARP or NDP table is too small for all nodes on its link.
 func neighbours(h Host) (out []Finding) {
 	for _, n := range h.Kernel.Neighbours {
 		needed := n.Nodes + otherNeighbours

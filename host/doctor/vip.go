@@ -7,19 +7,20 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// VIP is the part of a status.VIP that the checks need. Released programs read and write this JSON form.
+// VIP is the part of a status.VIP that the checks need. Its fields are documented there. Older releases read and write
+// this JSON form, so it must not change.
 type VIP struct {
 	Addr       netip.Addr `json:"addr"`
 	Interface  string     `json:"interface"`
 	Holder     string     `json:"holder"`
 	Held       bool       `json:"held"`
-	Voters     int        `json:"voters"`
+	Voters     int        `json:"voters"` // how many gateways this one reaches, itself included
 	Replicas   int        `json:"replicas"`
 	Barred     string     `json:"barred,omitempty"`
-	Nodes      string     `json:"nodes,omitempty"`
+	Nodes      string     `json:"nodes,omitempty"` // the nodes that may hold the VIP, as text
 	Excluded   bool       `json:"excluded,omitempty"`
 	Impaired   []string   `json:"impaired,omitempty"`
-	Replicated bool       `json:"replicated"`
+	Replicated bool       `json:"replicated"` // conntrack replication is on
 	Standbys   []Standby  `json:"standbys,omitempty"`
 }
 
@@ -30,7 +31,7 @@ type Standby struct {
 	Lag    time.Duration `json:"lagNanoseconds"`
 }
 
-// See converts a gateway's record of a VIP to the form that the checks use.
+// VIPFromStatus converts a gateway's record of a VIP to the form that the checks use.
 func See(v status.VIP) VIP {
 	out := VIP{
 		Addr: v.Addr, Interface: v.Interface, Holder: v.Holder, Held: v.Held, Voters: len(v.Voters), Replicas: v.Replicas,

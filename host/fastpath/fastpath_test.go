@@ -119,7 +119,7 @@ func TestModesAreRead(t *testing.T) {
 	}
 }
 
-// late takes a counter in a LetNext that Close interrupts.
+// late takes a counter in an OffloadNext that Close interrupts.
 type late struct {
 	counting
 	loop *Loop

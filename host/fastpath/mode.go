@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Mode is the value of --fast-path.
+// Mode is the value of --fast-path, which lets established connections bypass netfilter by means of BPF programs.
 type Mode string
 
 // The modes. Auto stays off on a host with conntrack accounting, and does not report a kernel without support as a
@@ -42,10 +42,10 @@ func (m *Mode) String() string { return string(*m) }
 // Type returns "bool", because the flag accepts everything that a boolean flag does.
 func (m *Mode) Type() string { return "bool" }
 
-// errCounted says that conntrack accounting is on, which would miss the fast path's packets.
+// errConntrackAcct says that conntrack accounting is on, which would miss the fast path's packets.
 var errCounted = errors.New("net.netfilter.nf_conntrack_acct is 1, and the fast path would bypass conntrack's packet counters")
 
-// Barred returns why this host must not use the fast path in this mode, or nil if it may.
+// CheckHost returns why this host must not use the fast path in this mode, or nil if it may.
 func (m Mode) Barred() error {
 	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil {
 		return errors.New("it would bypass Cilium, which has to see every packet of a pod")

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/host/fastpath/tcx"
 )
 
-// Turn keeps a tcx.Turn attached, if the kernel supports that. That BPF program lets the tunnel traffic between a gateway and
-// the pods of its own node bypass lo. A failure is only logged: the packets still arrive, more slowly.
+// LocalRedirect keeps a tcx.LocalRedirect attached, if the kernel supports that. That BPF program lets the tunnel traffic
+// between a gateway and the pods of its own node bypass lo. A failure is only logged: the packets still arrive, more slowly.
 type Turn struct {
 	device string
 	mask   uint32
@@ -24,7 +24,8 @@ type Turn struct {
 	lastErr  string // the error that was logged last
 }
 
-// NewTurn returns a Turn, and starts nothing. mask selects our bits of the packet mark.
+// NewLocalRedirect returns a LocalRedirect, and starts nothing. device names the tunnel's VXLAN device, and mask selects
+// Sallyport's bits of the fwmark.
 func NewTurn(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.Logger) *Turn {
 	return &Turn{device: device, mask: mask, vips: vips, log: log}
 }
@@ -32,7 +33,8 @@ func NewTurn(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.
 // listAddrsEvery is how often the host's addresses are listed while the tunnel device stays the same.
 const listAddrsEvery = 10 * time.Second
 
-// Apply brings the program up to date with the tunnel device and the host's addresses.
+// Apply brings the program up to date with the tunnel device and the host's addresses. The program redirects a VIP's
+// packets only until that VIP's expiry time in leases.
 func (t *Turn) Apply(pass *tcx.Pass, now time.Time) {
 	device, err := net.InterfaceByName(t.device)
 	if err == nil {
@@ -57,7 +59,7 @@ func (t *Turn) attachOrUpdate(pass *tcx.Pass) error {
 	return err
 }
 
-// Lack logs the error that keeps the program from working, unless it is the same as last time. nil clears it.
+// LogError logs the error that keeps the program from working, unless it is the same as last time. nil clears it.
 func (t *Turn) Lack(err error) {
 	text := ""
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// This file has the helpers for calls whose request and response are JSON. Both ends ignore unknown fields, so a later
-// release can add fields.
+// This file has the helpers for those HTTP calls from an agent to a VIP's holder whose request and response are JSON. Both ends
+// ignore unknown fields, so a later release can add fields.
 
 // maxBodyBytes limits the request of a call.
 const maxBodyBytes = 32 << 10
@@ -34,6 +34,7 @@ type Nodes interface {
 	SendTicket(inside, node netip.Addr, ticket []byte) error
 }
 
+// call sends payload, unless it is nil, and decodes the response into result.
 func (c *Client) call(ctx context.Context, method, path string, question, result any) error {
 	var body bytes.Buffer
 	if question != nil {
@@ -73,7 +74,7 @@ func readBody(w http.ResponseWriter, r *http.Request, into any) bool {
 	return err == nil
 }
 
-// answer responds with result as JSON, or with status 409 if err is not nil.
+// writeResult responds with result as JSON, or with status 409 if err is not nil.
 func answer(w http.ResponseWriter, result any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)

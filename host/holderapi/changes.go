@@ -11,16 +11,19 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
+// Every agent long-polls the VIP's holder for its DNS cache. This file encodes the responses: the whole cache, or only the
+// hostnames that have changed since the client's version.
+
 // changesHeader says that the client still has the cache of its If-None-Match, and accepts the changes since then.
 const changesHeader = "Sallyport-Changes"
 
-// editions caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
+// encoded caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
 type editions struct {
 	mu    sync.Mutex
 	byVIP map[netip.Addr]*edition
 }
 
-// edition is one VIP's encoded DNS cache. It can produce the changes since any version from first to last. Versions count up
+// encodedCache is one VIP's encoded DNS cache. It can produce the changes since any version from first to last. Versions count up
 // from the start time of their process in nanoseconds, so another holder's version does not lie between first and last.
 type edition struct {
 	first, last uint64
@@ -29,7 +32,7 @@ type edition struct {
 	changes     map[uint64][]byte // the members that have changed since a version
 }
 
-// record is one hostname of an edition, with its encoding and the version in which it last changed.
+// record is one hostname of an encodedCache, with its encoding and the version in which it last changed.
 type record struct {
 	name    *dnscache.Name // nil: removed
 	member  []byte         // of a JSON object
@@ -37,9 +40,9 @@ type record struct {
 }
 
 const (
-	// mostRemoved is how many removed names an edition remembers. After that, all clients get the whole cache once.
+	// mostRemoved is how many removed names an encodedCache remembers. After that, all clients get the whole cache once.
 	mostRemoved = 1024
-	// mostCached limits edition.changes.
+	// mostCached limits encodedCache.changes.
 	mostCached = 16
 )
 
@@ -70,7 +73,7 @@ func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known
 	return [][]byte{head, e.whole, []byte("}}\n")}, e.last
 }
 
-// follow updates the edition to a newer version of the cache.
+// update updates the encoding to a newer version of the cache.
 func (e *edition) follow(cache dnscache.Cache, version uint64) {
 	set := func(name string, n *dnscache.Name) {
 		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // the store has saved the same

@@ -7,10 +7,13 @@ import (
 	"slices"
 )
 
+// These calls let an agent compare its node's conntrack entries with those on a VIP's holder, and delete the holder's entries
+// of connections that the node has lost. The file has both the client's and the server's side.
+
 const (
 	connectionsPath = "/agent/connections"
 	lackingPath     = connectionsPath + "/lacking"
-	// atOnce is the number of connections per request. That many IPv6 connections fit into maxBodyBytes.
+	// connectionsPerRequest is the number of connections per request. That many IPv6 connections fit into maxBodyBytes.
 	atOnce = 200
 )
 
@@ -18,7 +21,7 @@ const (
 type Connection struct {
 	Pod     netip.AddrPort `json:"pod"`
 	Partner netip.AddrPort `json:"partner"`
-	// Protocol is zero for TCP. For ICMP, the pod's port is the identifier, and the partner's has the type and the code.
+	// Protocol is zero for TCP. With ICMP, the pod's port is the identifier, and the partner's has the type and the code.
 	Protocol uint8 `json:"protocol,omitempty"`
 }
 

@@ -28,7 +28,7 @@ const (
 	path = "/names"
 	// pollTimeout is how long a request waits for a change.
 	pollTimeout = 10 * time.Second
-	// Silence is the longest gap between two polls of an agent that still counts as polling.
+	// MaxPollGap is the longest gap between two polls of an agent that still counts as polling.
 	Silence = 3 * pollTimeout
 	// mostWaiting limits the concurrent requests in total, and mostOfOneHost those from one source address. One machine sends
 	// the polls of its agent and its gateway, and the agent's Confirm calls.
@@ -41,7 +41,7 @@ const (
 	maxHeaderBytes = 32 << 10
 )
 
-// list is the response to a poll: the holder's DNS cache.
+// pollResponse is the response to a poll: the holder's DNS cache.
 type list struct {
 	Now time.Time `json:"now"` // by the holder's clock, like the cache's times
 	// Partial means that the cache has only the hostnames that changed. A removed hostname is null.
@@ -51,24 +51,24 @@ type list struct {
 
 // Server is the holder's side of the API. The gateway supplies its data through the function fields.
 type Server struct {
-	// InForce returns the VIP's DNS cache as it is applied in nftables, its version, and a channel that is closed when the
+	// AppliedCache returns the VIP's DNS cache as it is applied in nftables, its version, and a channel that is closed when the
 	// version changes.
 	InForce func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
 	// Confirm verifies a claim, which is a DNS answer that a node has seen, by resolving the hostname itself. It returns the
 	// hostname's cache entry once that is applied. It returns an error if no route of the VIP has the hostname.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
-	// Heard receives an agent's problems, each time the agent polls or reports them. It may be nil.
+	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
 	Heard func(vip, agent netip.Addr, report Report)
-	// HasNames reports whether this server currently serves the VIP's DNS cache. It may be nil, which means always.
+	// ServesCache reports whether this server currently serves the VIP's DNS cache. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
 	// Relay returns a new client for the holder that has a VIP's cache, if the node cannot reach that holder itself.
 	// Otherwise it returns nil. It may be nil.
 	Relay func(vip, node netip.Addr) *Client
-	// Unreached reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
+	// CannotReach reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
 	Unreached func(node netip.Addr) bool
 	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
 	Standbys func() []string
-	// Arrived handles a node's report of a new pod, and returns once the gateway allows the pod's traffic. from is the node's
+	// OnNewPod handles a node's report of a new pod, and returns once the gateway allows the pod's traffic. from is the node's
 	// address.
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
 	Nodes   Nodes // handles the agents' hellos and their calls about connections
@@ -76,7 +76,7 @@ type Server struct {
 
 	waiting  *semaphore.Semaphore // limits concurrent requests
 	editions editions             // the encoded DNS caches
-	copies   sync.Map             // by VIP: a *copies, the cache versions that the standbys have
+	copies   sync.Map             // by VIP: a *standbyVersions
 }
 
 // Run serves the API for a VIP until the context ends. It listens on at, an address that moves with the VIP, even before this

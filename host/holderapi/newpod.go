@@ -11,13 +11,15 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// An agent reports a new pod's addresses directly to the VIP's holder, which may not have learnt them from the API server yet.
+
 const (
 	podsPath = "/pods"
-	// arrivalTimeout is how long a report waits for the holder's view to show the pod.
+	// arrivalTimeout is how long a report waits for the pod to appear in the holder's cluster state.
 	arrivalTimeout = 2 * time.Second
 )
 
-// Report tells the holder the addresses of a new pod of this node, and returns once the holder admits its traffic.
+// ReportPod tells the holder the addresses of a new pod of this node, and returns once the holder allows its traffic.
 func (c *Client) Report(ctx context.Context, pod cluster.Arrival) error {
 	query := url.Values{"uid": {pod.UID}}
 	for _, addr := range pod.Addrs {

@@ -17,7 +17,7 @@ const nodeHeader = "Sallyport-Node"
 // serveOrRelay handles a request for the DNS cache of a VIP other than the server's own. It proxies the request if
 // Server.Relay returns a client.
 func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip.Addr) {
-	vip, _ := netip.ParseAddr(r.PathValue("vip")) // HasNames refuses the zero Addr
+	vip, _ := netip.ParseAddr(r.PathValue("vip")) // ServesCache refuses the zero Addr
 	var holder *Client
 	if s.Relay != nil {
 		holder = s.Relay(vip, from)

@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// An agent reports its problems to a VIP's holder in an HTTP header, as base64 of JSON: with each poll of the DNS cache, or in
+// a request of its own.
+
 const (
 	problemsPath = "/problems"
 	reportHeader = "Sallyport-Problems"
@@ -16,7 +19,7 @@ const (
 	maxReported = 4
 )
 
-// Report is what an agent sends to the holder with each poll of the DNS cache.
+// ProblemReport is what an agent sends to the holder with each poll of the DNS cache.
 type Report struct {
 	Problems []cluster.Problem
 }
@@ -36,7 +39,7 @@ func reportOf(r *http.Request) Report {
 	return Report{Problems: problems[:min(len(problems), maxReported)]}
 }
 
-// Tell reports an agent's problems with the VIP's routes, whether or not those have FQDN destinations.
+// ReportProblems reports an agent's problems with the VIP's routes, whether or not those have FQDN destinations.
 func (c *Client) Tell(ctx context.Context, problems []cluster.Problem) error {
 	response, err := c.do(ctx, http.MethodPut, c.base+problemsPath, http.Header{reportHeader: {encodeReport(problems)}})
 	if err != nil {

@@ -19,7 +19,7 @@ const (
 	standbyRecheck = 50 * time.Millisecond
 )
 
-// copies tracks which version of one VIP's cache each standby has.
+// standbyVersions tracks which version of one VIP's cache each standby has.
 type copies struct {
 	standbys func() []string
 	news     chan struct{} // signalled when a standby acknowledges a version
@@ -28,8 +28,8 @@ type copies struct {
 	released uint64     // the highest version that agents may get
 
 	mu     sync.Mutex
-	has    map[string]uint64
-	missed map[string]uint64 // nobody waits for a standby until it has this version
+	has    map[string]uint64 // by standby: the version that it has acknowledged
+	missed map[string]uint64 // by standby: a version that it was too late for; it is not awaited until it has that
 }
 
 func (s *Server) copiesOf(vip netip.Addr) *copies {
@@ -40,6 +40,7 @@ func (s *Server) copiesOf(vip netip.Addr) *copies {
 	return c.(*copies)
 }
 
+// acknowledge records that the named standby has the version.
 func (c *copies) acknowledge(standby string, version uint64) {
 	present := slices.Contains(c.standbys(), standby)
 	c.mu.Lock()

@@ -21,7 +21,7 @@ const (
 	standInTimeout = 2 * time.Second
 )
 
-// For makes the client poll the DNS cache of vip, instead of that of the VIP that it connects to.
+// ForVIP makes the client poll the DNS cache of vip, instead of that of the VIP that it connects to.
 func (c *Client) For(vip netip.Addr) *Client {
 	c.path = path + "/" + vip.String()
 	return c

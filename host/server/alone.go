@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// aloneProgram is a Program that can hold VIPs without a quorum.
+// aloneProgram is a gateway that can be told to hold the VIPs without a quorum. `sallyport alone` does that for the last
+// surviving gateway. Unless confirmed is true, RunAlone only checks that this is possible.
 type aloneProgram interface {
 	RunAlone(confirmed bool) (status.Alone, error)
 }

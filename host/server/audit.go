@@ -12,6 +12,7 @@ var (
 	descAuditGaps  = desc("audit_gaps_total", "Times that the audit queue overflowed. The skipped connections were then read from conntrack.")
 )
 
+// collectAudit emits the Prometheus metrics of a gateway's audit log of connections. total emits one counter.
 func collectAudit(a *status.Audit, total func(*prometheus.Desc, uint64, ...string)) {
 	if a == nil {
 		return

@@ -12,6 +12,8 @@ var (
 	descMoverCalls = desc("mover_calls_total", "Completed runs of the mover, by verb and result.", "vip", "verb", "result")
 )
 
+// collectCloud emits the Prometheus metrics of the VIPs in a cloud. The mover is the command that tells the cloud's API where
+// to deliver such a VIP. gauge and total each emit one gauge or counter.
 func collectCloud(vips []status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	for _, v := range vips {
 		if v.Cloud == nil {

@@ -13,6 +13,7 @@ var (
 	descFastBytes   = desc("fast_path_bytes_total", "Bytes forwarded by the fast path on this node, from or to pods.", "direction")
 )
 
+// collectFastPath emits the Prometheus metrics of the BPF fast path. They read zero while it is off (f is nil).
 func collectFastPath(f *status.FastPath, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	if f == nil {
 		f = new(status.FastPath)

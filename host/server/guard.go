@@ -146,7 +146,7 @@ func fromThisHost(r *http.Request) bool {
 	return local(r) && r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == "" && r.Header.Get("Via") == ""
 }
 
-// byAddress reports whether a Host header is an IP address, localhost or this host's own name: no other site controls
+// isSafeHostHeader reports whether a Host header is an IP address, localhost or this host's own name: no other site controls
 // those.
 func byAddress(hostPort string) bool {
 	name, _, err := net.SplitHostPort(hostPort)
@@ -160,7 +160,7 @@ func byAddress(hostPort string) bool {
 	return err == nil && strings.EqualFold(name, own)
 }
 
-// data wraps an endpoint that has sensitive data, and serves only the requests that admit accepts.
+// protect wraps an endpoint that has sensitive data, and serves only the requests that admit accepts.
 func (g guard) data(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch err := g.admit(r); {
@@ -175,7 +175,7 @@ func (g guard) data(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// stream is like data, for a long-lived response. It ends the request when admit no longer accepts it, as after a
+// protectStream is like protect, for a long-lived response. It ends the request when admit no longer accepts it, as after a
 // change of the token.
 func (g guard) stream(next http.Handler) http.HandlerFunc {
 	return g.data(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -193,7 +193,7 @@ func (g guard) stream(next http.Handler) http.HandlerFunc {
 	}))
 }
 
-// document serves the page's HTML without a token: the HTML has no data, and prompts for the token when it needs one.
+// protectPage serves the status page's HTML without a token: the HTML has no data, and prompts for the token when it needs one.
 // Remote clients are refused if no token file is configured.
 func (g guard) document(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {

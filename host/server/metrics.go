@@ -44,7 +44,7 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Holds creates the VIP's lease margin series, so that it reads zero rather than missing before the first renewal.
+// InitLeaseMargin creates the VIP's lease margin series, so that it reads zero rather than missing before the first renewal.
 func (m *Metrics) Holds(vip string) { m.margin.WithLabelValues(vip) }
 
 // Renewed records how much was left of a whole lease at its renewal. A negative left means that it had run out.
@@ -60,7 +60,7 @@ func (m *Metrics) Applied(took time.Duration, err error) {
 	}
 }
 
-// Replicates creates the replication series, so that it reads zero rather than missing before the first batch. It
+// ReplicationObserver creates the replication series, so that it reads zero rather than missing before the first batch. It
 // returns a function that records the lag of a batch.
 func (m *Metrics) Replicates() func(lag time.Duration) {
 	h := m.replicated.WithLabelValues()
@@ -86,6 +86,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 // descs has all metrics that follow from a Status.
 var descs []*prometheus.Desc
 
+// desc declares such a metric, with the prefix sallyport_.
 func desc(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc("sallyport_"+name, help, labels, nil)
 	descs = append(descs, d)

@@ -14,7 +14,8 @@ var (
 	descUnresolved = desc("names_unresolved", "Hostnames of FQDN destinations for which DNS returns no address.", "vip")
 )
 
-// collectNames counts the names of each VIP. A VIP without names reads zero rather than missing.
+// collectNames emits the Prometheus metrics that count each VIP's FQDN destinations. A VIP without any reads zero rather than
+// missing.
 func collectNames(vips []status.VIP, all []dnscache.Entry, gauge func(*prometheus.Desc, float64, ...string)) {
 	count, unresolved := map[netip.Addr]int{}, map[netip.Addr]int{}
 	for _, v := range vips {

@@ -13,8 +13,9 @@ func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
 	return registry
 }
 
-// yielding is a collector that never runs with real-time priority. The runtime reads its heap statistics by spinning
-// until no other thread allocates. A real-time thread would keep that thread from the CPU, and the election with it.
+// nonRealTimeCollector is a collector that never runs with real-time priority. The runtime reads its heap statistics by spinning
+// until no other thread allocates. A real-time thread would keep that thread from the CPU, and the gateways' leader election
+// with it.
 type yielding struct{ prometheus.Collector }
 
 // Collect implements prometheus.Collector.

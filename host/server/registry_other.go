@@ -2,4 +2,5 @@
 
 package server
 
+// notRealTime only calls do: Sallyport uses real-time scheduling on Linux alone.
 func notRealTime(do func()) { do() }

@@ -12,6 +12,8 @@ var (
 	descRelayedFor = desc("vip_relayed_seconds", "Time for which other gateways have kept relaying the VIP's packets to this holder. 0 while the network delivers here.", "vip")
 )
 
+// collectRelay emits the Prometheus metrics of a routed VIP's relay: other gateways pass the VIP's packets to its holder until
+// the network has followed a move.
 func collectRelay(v status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	if r := v.Relay; r != nil {
 		total(descRelayed, r.Sent, v.Addr.String(), "sent")

@@ -15,6 +15,7 @@ var (
 	descOverruns  = desc("replication_overruns_total", "Overruns of the conntrack event socket. Each causes a new snapshot.")
 )
 
+// collectReplication emits the Prometheus metrics of conntrack replication from each VIP's holder to the standby gateways.
 func collectReplication(vips []status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	for i, v := range vips {
 		r, vip := v.Replication, v.Addr.String()

@@ -13,6 +13,8 @@ var (
 	descRequests     = desc("request_retry_connections_total", "Steered connections opened with the shorter minimum retransmission timeout.")
 )
 
+// collectRetries emits the Prometheus metrics of an agent's shortened TCP retransmission timeouts, by which connections
+// recover sooner from a failover. They read zero while the feature is off.
 func collectRetries(s *status.Status, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	for _, r := range []struct {
 		*status.Retry

@@ -14,6 +14,7 @@ var (
 	descRoutePods = desc("route_pods", "Selected pods of the route, by their namespace.", "route", "namespace")
 )
 
+// collectRouteHealth emits a gateway's Prometheus metrics on whether each EgressRoute works, and on how many pods use it.
 func collectRouteHealth(s *status.Status, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	for _, r := range s.Routes {
 		total(descConnects, r.Connects.Tried, r.Name, r.VIP.String())

@@ -125,7 +125,7 @@ func ServeOn(ctx context.Context, listener net.Listener, flag string, handler ht
 	return nil
 }
 
-// verdict serves a health check: 200 if check returns nil, and otherwise 503 with the error.
+// healthHandler serves a health check: 200 if check returns nil, and otherwise 503 with the error.
 func verdict(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err := check(); err != nil {

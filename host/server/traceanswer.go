@@ -29,6 +29,7 @@ func TracePath(q trace.Question, vip netip.Addr) string {
 	return path
 }
 
+// serveTrace serves GET /trace, by which `sallyport trace` asks what this host would do with a packet.
 func serveTrace(p Program) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)

@@ -2,7 +2,7 @@ package status
 
 import "net/netip"
 
-// Alone is a gateway's response to the request to run without a quorum.
+// Alone is a gateway's response to `sallyport alone`, the request to hold the VIPs without a quorum.
 type Alone struct {
 	Gateway  string   `json:"gateway"`
 	Voters   []string `json:"voters"` // that it reaches, itself included

@@ -1,6 +1,6 @@
 package status
 
-// Audit is the state of a gateway's audit log.
+// Audit is the state of a gateway's audit log, which records the connections of audited routes.
 type Audit struct {
 	Lines     uint64 `json:"lines"`     // written
 	Unwritten uint64 `json:"unwritten"` // lines that could not be written to disk

@@ -11,11 +11,11 @@ type FastPath struct {
 	BytesIn    uint64 `json:"bytesIn"`
 	// Share is the fraction, from 0 to 1, of the eligible packets that took the fast path.
 	Share float64 `json:"share"`
-	// Aside lists the traffic that still goes through netfilter.
+	// SlowTraffic lists the traffic that still goes through netfilter.
 	Aside []Aside `json:"aside,omitempty"`
 }
 
-// Aside names an interface, or a kind of traffic, that does not use the fast path, and the reason.
+// SlowTraffic names an interface, or a kind of traffic, that does not use the fast path, and the reason.
 type Aside struct {
 	Where string `json:"where"`
 	Why   string `json:"why"`

@@ -8,12 +8,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Nodes has a VIP's node= and prefer=, and the gateways' nodes that match them. A gateway that is down is listed too.
+// Nodes describes on which nodes a VIP may be held. The options node= and prefer= of --vip select nodes by their labels. A
+// node whose gateway is down is listed too.
 type Nodes struct {
-	Terms     cluster.NodeTerms `json:"terms,omitempty"`
-	Matching  []string          `json:"matching,omitempty"`
-	Prefer    cluster.NodeTerms `json:"prefer,omitempty"`
-	Preferred []string          `json:"preferred,omitempty"`
+	Terms     cluster.NodeTerms `json:"terms,omitempty"`     // node=: only these nodes may hold the VIP
+	Matching  []string          `json:"matching,omitempty"`  // the gateways' nodes that match Terms
+	Prefer    cluster.NodeTerms `json:"prefer,omitempty"`    // prefer=
+	Preferred []string          `json:"preferred,omitempty"` // the gateways' nodes that match Prefer
 }
 
 // String describes the VIP's placement, or returns "" for nil.

@@ -39,7 +39,7 @@ type Status struct {
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
-	// KeptOut counts the packets that an agent dropped because of exclusive routes, by namespace. It covers only the
+	// ExclusiveDrops counts the packets that an agent dropped because of exclusive routes, by namespace. It covers only the
 	// namespaces with the most pods on the node.
 	KeptOut  map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems []cluster.Problem           `json:"problems"`
@@ -102,7 +102,7 @@ func (r Route) Addresses() string {
 	return strings.Join(texts, ", ")
 }
 
-// Pod is a pod that an agent steers or a gateway admits.
+// Pod is a pod that an agent steers or a gateway allows.
 type Pod struct {
 	Namespace string     `json:"namespace"`
 	Name      string     `json:"name"`
@@ -148,7 +148,7 @@ func Distinct(pods []Pod) []Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p Pod) bool { return p.Addr.Is6() && seen[name{p.Namespace, p.Name}] })
 }
 
-// Describe fills the parts of a Status that follow from a plan.
+// Describe fills in the routes and the pods from the plan, which says which pods use which routes.
 func (s *Status) Describe(plan cluster.Plan) {
 	s.Routes, s.Pods = []Route{}, []Pod{}
 	for _, r := range plan.Routes {

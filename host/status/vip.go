@@ -28,9 +28,10 @@ type VIP struct {
 	Failover *Failover `json:"failover,omitempty"`
 	// DuplicateOwners is how often another host was seen to claim the VIP.
 	DuplicateOwners uint64 `json:"duplicateOwners"`
-	// Barred says why this replica is not eligible to hold the VIP. It is "" if it is eligible.
+	// WhyIneligible says why this replica is not eligible to hold the VIP. It is "" if it is eligible.
 	Barred string `json:"barred,omitempty"`
-	// Nodes is nil unless the VIP has node= or prefer=. Excluded is true if node= bars this replica, which is no fault.
+	// Nodes is nil unless --vip has the node selectors node= or prefer=. ExcludedByNode is true if this replica's node does not
+	// match node=, which is no fault.
 	Nodes    *Nodes `json:"nodes,omitempty"`
 	Excluded bool   `json:"excluded,omitempty"`
 	// Impaired names the kinds of this replica's problems that harm the VIP's traffic here. They make it the last choice.
@@ -53,13 +54,13 @@ type VIP struct {
 	Block     netip.Prefix `json:"block,omitzero"`
 	BlockUsed int          `json:"blockUsed,omitempty"`
 
-	// Unclaimed says why the address is not on the interface although this replica holds the VIP. Conflict says that
+	// WhyNotAssigned says why the address is not on the interface although this replica holds the VIP. Conflict says that
 	// another host claims it as well. A status lists both among its problems.
 	Unclaimed string `json:"-"`
 	Conflict  string `json:"-"`
 }
 
-// VoteOnly is the value of VIP.Barred on a replica that is configured never to hold a VIP. It is no fault.
+// VoteOnly is the value of VIP.WhyIneligible on a replica that is configured never to hold a VIP. It is no fault.
 const VoteOnly = "this gateway only votes (--vote-only)"
 
 // Carries reports whether the address is the VIP or in its block.

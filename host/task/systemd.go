@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// NotifyWithin is when a service reports its start even though it is not ready. Otherwise it would hold up a boot or a
-// package upgrade, and systemd would kill it after 90 seconds, again and again.
+// NotifyWithin is the time after which a daemon calls NotifyReady even though it is not ready. Otherwise it would hold up a
+// boot or a package upgrade, and systemd would kill it after 90 seconds, again and again.
 const NotifyWithin = 30 * time.Second
 
 // NotifyReady tells systemd that a service of Type=notify has started (sd_notify(3)). Without systemd, or

@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
+// This file has the steps of `sallyport trace` for a connection to a VIP, from a partner (a callback) or from a pod.
+// Each method of walk checks the collected Facts, and adds steps to the report.
+
 // CallSteps are the names of the steps for an inbound connection to a VIP (a "call"), in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
 
@@ -38,7 +41,7 @@ func (w *walk) hairpin() {
 	w.readErrors(a.Common)
 }
 
-// knowsCallbacks returns the holder's facts about an inbound connection, or else any gateway's. If there are none, it adds a
+// callbackFacts returns the holder's facts about an inbound connection, or else any gateway's. If there are none, it adds a
 // step that says so and returns false.
 func (w *walk) knowsCallbacks() (said Gateway, known bool) {
 	w.silentGateways()

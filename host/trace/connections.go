@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
+// This file has the step of `sallyport trace` that compares the pod's conntrack entries on its node with those on the VIP's
+// holder, h. It adds its results to the report with walk.add and walk.ok.
+
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
 	w.at("connections", w.Agent.Node)
@@ -22,7 +25,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[old].From.Port()),
 			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")
 	}
-	var unanswered []netip.AddrPort // that went into the tunnel as they should
+	var unanswered []netip.AddrPort // connections that entered the tunnel correctly, but got no reply
 	back := false
 	for _, c := range w.Agent.Connections {
 		switch {

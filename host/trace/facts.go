@@ -55,16 +55,16 @@ type Common struct {
 	Apply string `json:"apply"` // why the last view is not in the kernel, "" when it is
 	// View is what should happen to the packet according to the program's view.
 	View cluster.Explanation `json:"view"`
-	// Filter and Tunnel are the wanted state that the kernel lacks.
+	// PendingFilter and PendingTunnel are the wanted state that the kernel lacks: in nftables, and for the tunnel.
 	Filter   []netfilter.Pending `json:"filter,omitempty"`
 	Tunnel   tunnel.Pending      `json:"tunnel"`
 	Settings []string            `json:"settings,omitempty"` // the host's settings that keep the tunnel from working
 	Device   string              `json:"device"`             // of the tunnel
-	// Way is the kernel's route: on an agent for the marked packet to the destination, on a gateway for the reply to
+	// KernelRoute is the kernel's route: on an agent for the marked packet to the destination, on a gateway for the reply to
 	// the pod.
 	Way   tunnel.Lookup `json:"way"`
-	NoWay string        `json:"noWay,omitempty"` // why there is none
-	// Refused says why other hosts refuse what this program sends through the tunnel.
+	NoWay string        `json:"noWay,omitempty"` // set if the lookup failed
+	// NodeProblems are mistakes in this host's Node, because of which other hosts reject its tunnel packets.
 	Refused []string `json:"refused,omitempty"`
 	// Errors are what could not be read.
 	Errors []string `json:"errors,omitempty"`
@@ -75,7 +75,7 @@ type Common struct {
 	Contacted []netip.Addr `json:"contacted,omitempty"`
 }
 
-// Refuse adds to Refused the program's problems with its own Node, such as a Node that lacks the address that the
+// AddNodeProblems adds to NodeProblems the program's problems with its own Node, such as a Node that lacks the address that the
 // program sends from.
 func (c *Common) Refuse(own []cluster.Problem) {
 	for _, p := range own {
@@ -100,7 +100,7 @@ type Agent struct {
 	Mark   uint32     `json:"mark"`
 	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
 	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
-	// Caught lists the devices at which Sallyport's BPF programs divert pods' packets to netfilter, which they would
+	// DivertedAt lists the devices at which Sallyport's BPF programs divert pods' packets to netfilter, which they would
 	// otherwise bypass.
 	Caught []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
@@ -129,14 +129,16 @@ type Gateway struct {
 	Voters []string      `json:"voters"`
 	Quorum int           `json:"quorum"`
 	Barred string        `json:"barred,omitempty"` // why it is not eligible to hold the VIP
-	Inside netip.Addr    `json:"inside,omitzero"`
-	// Nodes describes the VIP's node= and prefer=. Excluded is true if node= bars this gateway.
+	Inside netip.Addr    `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
+	// Nodes describes the VIP's node selectors, node= and prefer=. ExcludedByNode is true if this gateway's node does not match
+	// node=.
 	Nodes    string `json:"nodes,omitempty"`
 	Excluded bool   `json:"excluded,omitempty"`
-	// Has lists those of the VIP's addresses that the kernel has. Open is how much longer the fence lets each through.
+	// AssignedAddrs lists those of the VIP's addresses that the kernel has. FenceOpenFor is how much longer the fence lets each
+	// through.
 	Has  []netip.Addr                 `json:"has,omitempty"`
 	Open map[netip.Addr]time.Duration `json:"open,omitempty"`
-	// Outward is the kernel's route to the partner.
+	// PartnerRoute is the kernel's route to the partner.
 	Outward   tunnel.Lookup `json:"outward"`
 	Interface string        `json:"interface,omitempty"` // of the VIP
 	NoOutward string        `json:"noOutward,omitempty"`
@@ -163,7 +165,7 @@ type Probe struct {
 	Address netip.AddrPort `json:"address,omitzero"`
 }
 
-// Shows reports whether the server has named the address as the source, or as one of several addresses.
+// ReportsSource reports whether the server has named the address as the source, or as one of several addresses.
 func (p Probe) Shows(addr netip.Addr) bool {
 	return addr.IsValid() && (p.Seen == addr || slices.Contains(p.Listed, addr))
 }

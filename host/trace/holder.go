@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// This file has the steps of `sallyport trace` on the gateway that holds the VIP.
+// Each method of walk checks the collected Facts, and adds steps to the report.
+
 // gateways finds the VIP's holder, and checks the path to it and what it does with the packet.
 func (w *walk) gateways() {
 	vip := w.Agent.View.VIP

@@ -7,8 +7,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// overruled adds a step if one of the pod's routes lists the hostname, but its address matches another route with precedence
-// and a different VIP. That happens without any edit when two partners share an address of a CDN.
+// This file has the checks of `sallyport trace` for a destination that the user gave as a hostname.
+
+// hostnameShadowed adds a step if one of the pod's routes lists the hostname, but its address matches another route with
+// precedence and a different VIP. That happens without any edit when two partners share an address of a CDN.
 func (w *walk) overruled() {
 	view, name := w.Agent.View, w.Question.Host
 	listing := slices.DeleteFunc(slices.Clone(view.Chances), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })

@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
+// This file has the steps of `sallyport trace` that compare a host's kernel with the wanted state.
+// Each method of walk checks the collected Facts, and adds steps to the report.
+
 // repairCure is the advice for a rule or route that is missing from the kernel.
 const repairCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
 
@@ -62,7 +65,7 @@ func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	w.lacking(rules, inRules, "all of Sallyport's rules are present")
 }
 
-// lacking adds the step name. It is wrong if missing lists anything, and otherwise passes with the text ok.
+// checkPresent adds the step name. It is wrong if missing lists anything, and otherwise passes with the text ok.
 func (w *walk) lacking(name string, missing []string, ok string) {
 	w.name = name
 	if len(missing) == 0 {
@@ -86,13 +89,14 @@ func (w *walk) device(name string, c Common) {
 // firstFew joins the first few texts into one line, and says how many more there are.
 func firstFew(all []string) string { return escape.Few(all, "; ", 3) }
 
-// refused adds a wrong step if the other end of the tunnel refuses what the program sends.
+// nodeProblems adds a wrong step if the other end of the tunnel refuses what the program sends.
 func (w *walk) refused(c Common) {
 	if len(c.Refused) > 0 {
 		w.add(Wrong, firstFew(c.Refused), "a Node with the address of --node-ip", "correct the Node, or the flags --node-name and --node-ip")
 	}
 }
 
+// readErrors adds a step if the agent or gateway could not read all of its kernel's state.
 func (w *walk) readErrors(c Common) {
 	if len(c.Errors) > 0 {
 		w.at("kernel", c.Node).add(Unknown, firstFew(c.Errors), "a readable kernel state", "read the log of the agent or gateway")

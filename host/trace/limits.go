@@ -1,6 +1,7 @@
 package trace
 
-// limits adds steps if the holder rejects the pod's new connections, or the route has limits.
+// limits is the step of `sallyport trace` for connection and bandwidth limits. It reports if the VIP's holder, h, rejects the
+// pod's new connections, and which limits the pod's route has.
 func (w *walk) limits(h Gateway) {
 	w.name = "limits"
 	switch {

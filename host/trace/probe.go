@@ -9,6 +9,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// This file has the last step of `sallyport trace --probe`, which opens real connections from the pod. It checks that they
+// succeed, and that the server sees the VIP as their source.
+// Each method of walk checks the collected Facts, and adds steps to the report.
+
 // probe evaluates the pod's real test connections: that to the destination, and then that to the echo service.
 func (w *walk) probe() {
 	p := w.Probe

@@ -27,6 +27,7 @@ func Routes(q Question, view cluster.Snapshot) Report {
 	return r
 }
 
+// routes adds a step for each route that selects the pod, or might be meant to.
 func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	if pod.MisspeltKey != "" {
 		w.add(Wrong, "the pod has the key "+pod.MisspeltKey, "", "make it the annotation sallyport.dev/egress-routes")
@@ -62,6 +63,7 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	}
 }
 
+// selectedBy describes a route that selects the pod. by says how: by an annotation, or by its podSelector.
 func (w *walk) selectedBy(r cluster.Route, by string) {
 	var destinations []string
 	for _, d := range r.Destinations {

@@ -110,18 +110,19 @@ type Report struct {
 	From        string `json:"from,omitempty"` // the caller; if it is set, Pod is empty
 	Destination string `json:"destination"`
 	Steps       []Step `json:"steps"`
-	// First is the number, from 1, of the first step that is wrong; 0: none is.
+	// FirstWrong is the number, from 1, of the first step that is wrong; 0: none is.
 	First int `json:"first"`
-	// Asked is false if any step's verdict is Unknown.
+	// Complete is false if any step's verdict is Unknown.
 	Asked bool `json:"asked"`
 	// Host is the hostname that was traced, and Address the one of its addresses that the steps are about.
 	Host    string     `json:"host,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
-	// Unseen says what is missing for proof that the path works. It is "" if a working connection was seen, or a step is wrong.
+	// WhyUnproven says what is missing for proof that the path works. It is "" if a working connection was seen, or a step is
+	// wrong.
 	Unseen string `json:"unseen,omitempty"`
 }
 
-// Unasked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
+// Unchecked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
 // ended at such a step, all later ones.
 func (r Report) Unasked() (names []string) {
 	ended, all := -1, Steps[:len(Steps)-1]

@@ -9,13 +9,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// walk builds the report's steps from the facts. Each of its methods checks one part of the packet's path.
+// walk builds the report of `sallyport trace` from the facts. Each of its methods checks one part of the packet's path.
 type walk struct {
 	Facts
 	steps []Step
-	name  string // of the step at hand
-	where string
-	// carried is true if the holder has SNATed a connection of the pod to the destination, and replies have reached the pod's node.
+	name  string // of the current step
+	where string // the node that the current step is about, or the API
+	// sawWorkingConnection is true if the holder has SNATed a connection of the pod to the destination, and replies have
+	// reached the pod's node.
 	carried bool
 }
 
@@ -24,9 +25,10 @@ func (w *walk) add(v Verdict, found, expected, cure string) {
 	w.steps = append(w.steps, Step{Name: w.name, Where: w.where, Verdict: v, Found: found, Expected: expected, Cure: cure})
 }
 
+// ok appends a passed result for the current step.
 func (w *walk) ok(format string, args ...any) { w.add(OK, fmt.Sprintf(format, args...), "", "") }
 
-// onHosts returns advice that applies only without a cluster.
+// ifNoCluster returns advice that applies only without a cluster.
 func (w *walk) onHosts(advice string) string {
 	if w.API != nil {
 		return ""
@@ -34,7 +36,7 @@ func (w *walk) onHosts(advice string) string {
 	return advice
 }
 
-// at begins a step.
+// beginStep sets the name and the place of the step that add and ok report on.
 func (w *walk) at(name, where string) *walk {
 	w.name, w.where = name, where
 	return w
@@ -68,7 +70,7 @@ func Walk(f Facts) Report {
 	return r
 }
 
-// unseen says why no connection proves that the path works, or returns "" if one does. Correct rules are no proof: a
+// whyUnproven says why no connection proves that the path works, or returns "" if one does. Correct rules are no proof: a
 // firewall or the partner may still reject the VIP.
 func (w *walk) unseen() string {
 	switch {
@@ -239,6 +241,7 @@ func (w *walk) selection() bool {
 	return false
 }
 
+// rank orders routes by how likely they were meant for the packet: 0 matches it, 1 does not exist, 2 has other destinations.
 func rank(c cluster.RouteVerdict) int {
 	switch {
 	case c.Exists && c.Refuses == "":

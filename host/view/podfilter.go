@@ -10,8 +10,11 @@ import (
 	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
-// Narrow makes the View keep all pods in the roster, a compact store, and ignore changes of the pods that a gateway does not
-// need. Snapshot and the saved view then have only the pods that Pods returned last. Call Narrow before Run.
+// A gateway follows all pods of the cluster, but needs only those that concern it. This file keeps the others out of its view
+// (the cached cluster state), so that their changes cause no apply.
+
+// UseRoster makes the View keep all pods in the roster, a compact store, and ignore changes of the pods that a gateway does not
+// need. Snapshot and the saved view then have only the pods that Pods returned last. Call UseRoster before Run.
 func (v *View) Narrow(pods *podstore.Roster) {
 	v.roster = pods
 	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {
@@ -20,7 +23,8 @@ func (v *View) Narrow(pods *podstore.Roster) {
 	}
 }
 
-// Pods returns the pods that a gateway needs, after Narrow. See podstore.Roster.View.
+// Pods returns the pods that a gateway needs under s, and those at the extra addresses. It requires UseRoster. See
+// podstore.Roster.View.
 func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	pods := v.roster.View(s, further)
 	v.mu.Lock()
@@ -33,7 +37,8 @@ func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	return pods
 }
 
-// narrow moves the pods of a source's view into the roster, and reports whether the view needs an apply. The caller holds mu.
+// moveToRoster moves the pods of a source's view into the roster, and reports whether the view needs an apply. The caller holds
+// mu.
 func (v *View) narrow(s *cluster.Snapshot) bool {
 	changed := v.sourceFillsRoster || v.roster.ReplacePods(s.Pods)
 	s.Pods = v.snap.Pods

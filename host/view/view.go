@@ -28,29 +28,29 @@ type Source interface {
 	Run(ctx context.Context, deliver func(cluster.Snapshot)) error
 }
 
-// View keeps the newest Snapshot of a source, and its last good one on disk for a
+// View keeps the newest cluster state (Snapshot) of a source, and its last good one on disk for a
 // start without the source.
 type View struct {
 	source  Source
 	file    string
 	changed func()
 	log     *slog.Logger
-	// roster has all pods after Narrow, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
+	// roster has all pods after UseRoster, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
 	roster            *podstore.Roster
 	sourceFillsRoster bool
 	outside           cluster.Outside
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
-	joined       cluster.Memo[joinedNodes]
-	have         bool
-	live         bool
-	podsDue      bool      // snap has changed since the last call of Pods
-	lastComplete time.Time // when the view was last known to be complete and current; zero: never
-	// older is the part of the saved view that is still in use (see deliver); nil if none is.
+	joined       cluster.Memo[joinedNodes] // see withOutside
+	have         bool                      // snap is set, by the source or from the saved file
+	live         bool                      // snap comes from the source
+	podsDue      bool                      // snap has changed since the last call of Pods
+	lastComplete time.Time                 // when the view was last known to be complete and current; zero: never
+	// savedRemainder is the part of the saved view that is still in use (see deliver); nil if none is.
 	older *cluster.Snapshot
 
-	dirty chan struct{}
+	dirty chan struct{} // signals that the view must be saved
 }
 
 const (

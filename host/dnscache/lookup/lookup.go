@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// System is the file that lists this host's name servers. In a pod with dnsPolicy ClusterFirstWithHostNet they are the
+// ResolvConf is the file that lists this host's name servers. In a pod with dnsPolicy ClusterFirstWithHostNet they are the
 // servers that other pods ask.
 const System = "/etc/resolv.conf"
 
@@ -35,7 +35,7 @@ const (
 	maxTargets = 16
 )
 
-// Resolver asks Servers or, if there are none, the servers that System lists at the time of the query.
+// Resolver asks Servers or, if there are none, the servers that ResolvConf lists at the time of the query.
 type Resolver struct{ Servers []netip.AddrPort }
 
 // Resolve looks up a name's addresses. If there are none, it returns an error and the name's CNAME targets.
@@ -111,7 +111,7 @@ func AddressOf(rr dns.RR) (netip.Addr, bool) {
 // Canonical returns a name of a DNS message as routes spell it.
 func Canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
-// first asks the servers in turn, and returns the first answer with the server that gave it.
+// firstAnswer asks the servers in turn, and returns the first answer with the server that gave it.
 func (r Resolver) first(ctx context.Context, query *dns.Msg) (*dns.Msg, netip.Addr, error) {
 	servers, err := r.Addrs()
 	if err != nil {

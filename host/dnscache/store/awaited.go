@@ -12,7 +12,7 @@ import (
 // tell which of a pod's connections go to that hostname. Such a hostname is "awaited".
 
 // Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it before
-// Want, for each view up to the first live one.
+// SetRoutes, for each view up to the first live one.
 func (s *Store) Await(routes []cluster.Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,7 +39,7 @@ func hasResult(cache dnscache.Cache, host string) bool {
 	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Trouble != ""))
 }
 
-// endWaits unmarks the awaited hostnames that told, the holder's cache, has a result for. It reports whether there were any.
+// endWaits unmarks the awaited hostnames that the holder's cache has a result for. It reports whether there were any.
 // The caller holds s.mu.
 func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 	for host := range s.awaited {
@@ -51,7 +51,7 @@ func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 	return changed
 }
 
-// Missing returns what the last Take lacks: the awaited hostnames, and the addresses that were evicted from the caches.
+// Missing returns what the last BeginApply lacks: the awaited hostnames, and the addresses that were evicted from the caches.
 func (s *Store) Missing() cluster.MissingAddrs {
 	s.mu.Lock()
 	defer s.mu.Unlock()

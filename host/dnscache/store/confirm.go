@@ -13,6 +13,10 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
+// Before a pod gets a DNS response for an FQDN destination, the addresses in it must be in nftables on the pod's node and on
+// the VIP's holder. The agent sends the response's content (a dnscache.Claim) to the holder with Confirm, and the holder
+// resolves the hostname itself with LookUp.
+
 const (
 	// claimTimeout limits one request to verify a dnscache.Claim. The holder's lookup continues, and the next request joins
 	// it.
@@ -123,7 +127,7 @@ func (s *Store) claim(ctx context.Context, vip netip.Addr, claim dnscache.Claim,
 	return record, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, record, claim) })
 }
 
-// longSilent returns an error if the VIP's holder has not answered for silenceGrace.
+// checkHolderResponds returns an error if the VIP's holder has not answered for silenceGrace.
 func (s *Store) longSilent(vip netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,6 +15,8 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
+// These loops keep a VIP's DNS cache current: the holder runs Refresh, and agents and standby gateways run Follow.
+
 const (
 	// mostLookups is how many names of one VIP are resolved at a time.
 	mostLookups = 32
@@ -30,7 +32,7 @@ type silence struct {
 	why   string
 }
 
-// Ask runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
+// Refresh runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
 func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
 	s.noteAnswer(vip, nil)
 	answered, room := make(chan struct{}, 1), make(chan struct{}, mostLookups)

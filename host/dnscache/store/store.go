@@ -44,17 +44,18 @@ type stored struct {
 // Config of a Store.
 type Config struct {
 	File string // where the names are kept over a restart
-	// Admits is true on a gateway, which keeps addresses longer than the nodes that steer to them.
+	// OnGateway is true on a gateway, which keeps addresses longer than the nodes that steer to them.
 	Admits bool
 	// Changed is called when the names need to be applied to the kernel.
 	Changed func()
-	// Routes are those of the saved view. Want compares with them, because a route may have been edited while the process was
-	// down.
+	// Routes are those of the saved view. SetRoutes compares with them, because a route may have been edited while the process
+	// was down.
 	Routes []cluster.Route
 	Log    *slog.Logger
 }
 
-// Store keeps a DNS cache for each VIP.
+// Store keeps a DNS cache for each VIP. A change passes three stages: it is recorded in caches, BeginApply copies it to
+// applying, and Applied publishes it as appliedCaches once the caller has written it to nftables.
 type Store struct {
 	Config
 
@@ -64,13 +65,13 @@ type Store struct {
 	standIns       map[netip.Addr][]netip.Addr // see StandIns
 	retired        dnscache.Retired
 	holderCaches   map[netip.Addr]dnscache.Cache // the holder's last cache, with names that no route here has yet
-	taken          map[netip.Addr]dnscache.Cache // what Take returned last
+	taken          map[netip.Addr]dnscache.Cache // what BeginApply returned last
 	inForce        map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
-	version        uint64                        // of inForce
-	inForceChanged chan struct{}                 // closed when inForce changes
+	version        uint64                        // of appliedCaches
+	inForceChanged chan struct{}                 // closed when appliedCaches changes
 	hostsChanged   chan struct{}                 // closed when hosts changes
 	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
-	targets        map[string][]string           // the names in effect by their CNAME targets
+	targets        map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
 	// Only an agent has these.
 	evicted                    dnscache.Evicted
@@ -125,15 +126,15 @@ func restore(file string) (s stored, err error) {
 	return s, nil
 }
 
-// Want sets the hostnames to track to those of the routes. It groups them by VIP, whose holder resolves them. It returns the
+// SetRoutes sets the hostnames to track to those of the routes. It groups them by VIP, whose holder resolves them. It returns the
 // routes to apply. These still include removed destinations while new hostnames take over (see dnscache.Transitions).
 func (s *Store) Want(routes []cluster.Route) []cluster.Route {
 	s.track(s.transit(routes))
 	return s.transit(routes) // track may have restored retired addresses, and no lookup would then cause an apply
 }
 
-// transit advances the transitions, and returns the routes with their replaced destinations. It schedules a call of Changed
-// for when the next transition ends.
+// advanceTransitions advances the transitions, and returns the routes with their replaced destinations. It schedules a call of
+// Changed for when the next transition ends.
 func (s *Store) transit(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,7 +218,7 @@ func (s *Store) track(routes []cluster.Route) {
 	s.hostsChanged = make(chan struct{})
 }
 
-// Take returns the addresses to apply to the kernel. Call Applied once they are there.
+// BeginApply returns the addresses to apply to the kernel. Call Applied once they are there.
 func (s *Store) Take() cluster.Names {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +236,7 @@ func (s *Store) Take() cluster.Names {
 	return all
 }
 
-// Applied records that the result of the last Take is in the kernel. It saves those caches, and then publishes them.
+// Applied records that the result of the last BeginApply is in the kernel. It saves those caches, and then publishes them.
 func (s *Store) Applied() {
 	s.mu.Lock()
 	taken, transitions := s.taken, s.transitions
@@ -268,7 +269,7 @@ func (s *Store) Applied() {
 	s.announce()
 }
 
-// announce wakes the goroutines that wait on the channel from InForce. The caller holds s.mu.
+// wakeWaiters wakes the goroutines that wait on the channel from AppliedCache. The caller holds s.mu.
 func (s *Store) announce() {
 	close(s.inForceChanged)
 	s.inForceChanged = make(chan struct{})
@@ -288,7 +289,7 @@ func save(file string, caches map[netip.Addr]dnscache.Cache, s stored) error {
 	return atomicfile.WriteUnsynced(file, 0o600, text)
 }
 
-// InForce returns the VIP's cache as the kernel has it, its version, and a channel that is closed when the version
+// AppliedCache returns the VIP's cache as the kernel has it, its version, and a channel that is closed when the version
 // changes.
 func (s *Store) InForce(vip netip.Addr) (cache dnscache.Cache, version uint64, news <-chan struct{}) {
 	s.mu.Lock()
@@ -322,7 +323,7 @@ func (s *Store) Change(vip netip.Addr, change func(*dnscache.Cache) bool) {
 	}
 }
 
-// Run runs tend in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
+// Run runs maintain in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
 func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip netip.Addr)) error {
 	tended := map[netip.Addr]context.CancelFunc{}
 	var all sync.WaitGroup
@@ -363,7 +364,7 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 	}
 }
 
-// Entries returns all known names, in force or not.
+// Entries returns all known hostnames, applied or not.
 func (s *Store) Entries() []dnscache.Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package tcx lets the packets of established connections bypass netfilter, on their pod's node (Path) and on the gateway
+// Package tcx lets the packets of established connections bypass netfilter, on their pod's node (NodePath) and on the gateway
 // (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one packet a
 // second. BPF programs forward the other packets as the slow path did, and deliver the replies. On a node they can send a
 // pod's packet only into the tunnel, to the remote endpoint that the slow path chose. A flow that they do not know, or whose

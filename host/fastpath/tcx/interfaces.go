@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Interfaces are the indexes of up to MOST_UNDERLAYS (tunnel.h) interfaces, followed by zeros. Packets on further ones
-// pass netfilter.
+// Interfaces lists the ifindexes to which the fast path's BPF programs are attached, padded with zeros. Its length is
+// MOST_UNDERLAYS of tunnel.h. Packets on further interfaces pass netfilter.
 type Interfaces [4]uint32
 
 // All returns the indexes.
@@ -83,6 +83,7 @@ func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
 	return indexes, err
 }
 
+// defaultInterfaces returns the interfaces of the next hops of a family's default route.
 func defaultInterfaces(v6 bool) (indexes []int) {
 	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
 		indexes = append(indexes, hop.Index)
@@ -102,7 +103,7 @@ func usable(name string, v6 bool, aside map[string]string) (Interfaces, error) {
 	return usableOf([]int{l.Attrs().Index}, aside)
 }
 
-// usableOf returns those of the interfaces that can have the programs. It adds the others to aside, with the reason.
+// usableOf returns those of the interfaces that can have the programs. It adds the others to rejected, with the reason.
 func usableOf(indexes []int, aside map[string]string) (found Interfaces, err error) {
 	n := 0
 	for _, index := range slices.Compact(slices.Sorted(slices.Values(indexes))) {

@@ -11,8 +11,9 @@ import (
 // Flow is a TCP connection, with the addresses and ports of the packets that its pod sends.
 type Flow struct{ Src, Dst netip.AddrPort }
 
-// Long waits until the programs report a long-lived TCP connection: one of which the slow path has seen several packets.
-// Unless the connection is passed to Let, it is reported again later. Long returns os.ErrClosed after Close.
+// NextLongLived waits until the node's BPF programs report a long-lived TCP connection: one of which netfilter has seen
+// several packets. Unless the connection is passed to Offload, it is reported again later. NextLongLived returns os.ErrClosed
+// after Close.
 func (p *Path) Long() (Flow, error) {
 	var k key
 	if err := read(p.long, &k); err != nil {
@@ -21,8 +22,8 @@ func (p *Path) Long() (Flow, error) {
 	return k.flow(), nil
 }
 
-// Let moves a connection to the fast path. The caller must have turned off conntrack's window checks for it. A
-// connection that the programs have forgotten is not added again.
+// Offload moves a connection to the fast path, where its packets bypass netfilter. The caller must have turned off conntrack's
+// window checks for it. A connection that the programs have forgotten is not added again.
 func (p *Path) Let(f Flow) error {
 	k := keyOf(tcpProtocol, f.Src, f.Dst)
 	var v flow

@@ -11,6 +11,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
+// This file has the Go forms of the keys and values in the fast path's BPF maps. Their layout must match the C structs.
+
 // key is struct key of ip.h, in network order.
 type key struct {
 	Src, Dst         [16]byte
@@ -35,40 +37,40 @@ func (k key) flow() Flow {
 // addrOf undoes As16, which maps IPv4 addresses into IPv6.
 func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// flow is a connection's state on its pod's node. It mirrors struct flow of node.c, which documents the fields.
+// flow is a connection's state on its pod's node. It mirrors struct flow of node.c. A lease is the permission to
+// bypass netfilter for one second. A seal is a checksum that binds fields to the entry's key.
 type flow struct {
-	Until       uint64
-	Far, Near   [16]byte
-	Way         uint64
-	Slow        uint32
-	Open        uint32
-	Interface   uint32
-	Ethernet    [14]byte
+	Until       uint64   // end of the lease for the pod's packets
+	Far, Near   [16]byte // the remote and the local tunnel endpoint
+	Way         uint64   // seal of Far and Near
+	Slow        uint32   // packets that netfilter saw before Open was set
+	Open        uint32   // 1: the connection is on the fast path
+	Interface   uint32   // the pod's host-side interface; 0 until its first packet
+	Ethernet    [14]byte // header for packets to the pod
 	_           [6]byte
-	Home        uint64
-	HomeUntil   uint64
-	WireUntil   uint64
-	Acked       [2]uint32
+	Home        uint64    // seal of Interface and Ethernet
+	HomeUntil   uint64    // end of the lease for replies
+	WireUntil   uint64    // end of the lease for its tunnel packets
+	Acked       [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
 	Out, In     hop
-	Largest     uint32
-	WireLargest uint32
+	Largest     uint32 // largest packet size that Until covers
+	WireLargest uint32 // largest packet size that WireUntil covers
 }
 
-// half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c, which documents the
-// fields.
+// half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
 type half struct {
-	Until           uint64
-	Far, Near, Addr [16]byte
-	Port            [2]byte
-	Sum             uint16
-	VIP             uint32
-	Counter         uint32
-	Interface       uint32
-	Slow            uint32
-	Open            uint32
-	Seal            uint64
-	Acked           uint32
-	Largest         uint32
+	Until           uint64   // end of the lease
+	Far, Near, Addr [16]byte // the remote and the local tunnel endpoint, and the address that NAT writes
+	Port            [2]byte  // the port that NAT writes
+	Sum             uint16   // what writing Addr adds to a checksum
+	VIP             uint32   // index in the LeaseMap
+	Counter         uint32   // index of the traffic counter
+	Interface       uint32   // egress interface towards the partner
+	Slow            uint32   // packets that netfilter saw
+	Open            uint32   // 1: the connection is on the fast path
+	Seal            uint64   // see ofHalf
+	Acked           uint32   // TCP acknowledgement number
+	Largest         uint32   // largest packet size that the lease covers
 	Hop             hop
 }
 
@@ -84,7 +86,7 @@ type hop struct {
 // ofHalf returns the checksum that binds a half to its key. It covers the fields from Far to Interface.
 func (s seal) ofHalf(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
 
-// Indexes of the counters, as in node.c.
+// Indexes of the counters, as in node.c: the fast path's packets in each direction, then the slow path's.
 const (
 	outOfPods = iota
 	intoPods
@@ -95,6 +97,7 @@ const (
 // Count is a number of packets and their bytes. A GSO packet counts as its segments; bytes count from the IP header on.
 type Count struct{ Packets, Bytes uint64 }
 
+// count sums one element of a per-CPU array of counters.
 func count(m *ebpf.Map, number int) (sum Count, _ error) {
 	var each []Count
 	if err := m.Lookup(uint32(number), &each); err != nil {

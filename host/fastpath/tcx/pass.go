@@ -15,20 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pass is a BPF map that holds the expiry time of each VIP's lease. A gateway's programs forward a VIP's packets only until
+// LeaseMap is a BPF map that holds the expiry time of each VIP's lease. A gateway's programs forward a VIP's packets only until
 // then. They need the map because their packets bypass the fence, the nftables rules that silence a VIP without a lease.
 type Pass struct {
-	until   *ebpf.Map
-	numbers map[netip.Addr]uint32 // each VIP's index in the map
+	until   *ebpf.Map             // an array of expiry times, in nanoseconds of CLOCK_BOOTTIME
+	numbers map[netip.Addr]uint32 // each VIP's index in the array
 
 	mu     sync.Mutex
 	mapped []byte // the map's values, so that a renewal needs no system call; nil after Close
 }
 
-// alwaysOpen is the index of the entry that never expires, for addresses that need no lease.
+// neverExpires is the index of the entry that never expires, for addresses that need no lease.
 const alwaysOpen = 0
 
-// OpenPass returns a Pass in which no VIP has a lease yet.
+// OpenLeaseMap returns a LeaseMap in which no VIP has a lease yet.
 func OpenPass(vips []netip.Addr) (*Pass, error) {
 	p := &Pass{numbers: make(map[netip.Addr]uint32, len(vips))}
 	for i, v := range vips {
@@ -81,7 +81,7 @@ func (p *Pass) Close() error {
 
 const passMap = "sally_pass"
 
-// loadOptions makes the programs of spec use this Pass instead of a map of their own.
+// loadOptions makes the programs of spec use this LeaseMap instead of a map of their own.
 func (p *Pass) loadOptions(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
 	spec.Maps[passMap].MaxEntries = p.until.MaxEntries()
 	spec.Maps[passMap].Flags = p.until.Flags()

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// qdiscs caches the result of qdiscReasons until the kernel reports a change. The dump visits every interface of the
-// host, and Look needs the result several times a second.
+// qdiscs caches which interfaces have a qdisc that rules out the fast path (see qdiscReasons), until the kernel reports a
+// change. The dump visits every interface of the host, and CheckForeignFilters needs the result several times a second.
 type qdiscs struct {
 	events  *netlink.Socket
 	reasons map[int]string // nil: not known
@@ -24,6 +24,7 @@ func watchQdiscs() (*qdiscs, error) {
 	return &qdiscs{events: events}, nil
 }
 
+// read returns the reasons by ifindex. It dumps the qdiscs again if any tc event has arrived.
 func (q *qdiscs) read() (_ map[int]string, err error) {
 	for {
 		err := q.events.ReceiveQueued(func(netlink.Header, []byte) error { return nil })

@@ -13,25 +13,26 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Turn is a BPF program that short-circuits the tunnel between a gateway and the pods of its own node. It redirects their
-// packets from the tunnel device's egress straight to its ingress. Through lo the kernel would segment GSO packets. All
+// LocalRedirect is a BPF program that short-circuits the tunnel between a gateway and the pods of its own node. It redirects
+// their packets from the tunnel device's egress straight to its ingress. Through lo the kernel would segment GSO packets. All
 // netfilter rules see the packets as if they had come through the tunnel.
 type Turn struct {
-	device int
+	device int // ifindex of the tunnel device
 	kernel turnObjects
 	link   *attachment
 	pass   *Pass
 	vips   map[netip.Addr]End
 }
 
-// End is a VIP's tunnel endpoint: the address at which nodes reach it, and the fwmark of its packets (within OpenTurn's
+// End is a VIP's tunnel endpoint: the address at which nodes reach it, and the fwmark of its packets (within OpenLocalRedirect's
 // mask).
 type End struct {
 	Inside netip.Addr
 	Mark   uint32
 }
 
-// end is struct end of turn.c.
+// end is a tunnel endpoint on this host, as the program's map has it. VIP is an index in the LeaseMap. It mirrors struct end
+// of turn.c.
 type end struct {
 	VIP, Mark uint32
 }
@@ -39,7 +40,7 @@ type end struct {
 // mostHostAddrs is how many addresses a host may have besides the VIPs.
 const mostHostAddrs = 1 << 14
 
-// OpenTurn loads the program and attaches it to the tunnel device.
+// OpenLocalRedirect loads the program and attaches it to the tunnel device.
 func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *Turn, err error) {
 	t := &Turn{device: device, pass: pass, vips: vips}
 	defer func() {

@@ -8,6 +8,9 @@ import (
 	"github.com/cilium/ebpf"
 )
 
+// On the fast path, BPF programs send and receive tunnel packets directly at the underlay interface (the "wire"). A BPF map
+// records for which pairs of tunnel endpoints the host's firewall has lately allowed that traffic.
+
 // ends is a pair of tunnel endpoints, remote (Far) and local (Near). It mirrors struct ends of tunnel.h.
 type ends struct{ Far, Near [16]byte }
 

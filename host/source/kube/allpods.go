@@ -67,7 +67,7 @@ func (a *allPods) pack(obj any) packedPod {
 	return a.pack(podstore.Pack(&pod))
 }
 
-// Transformer is as table.Transformer.
+// Transformer lets a reflector convert each pod as it arrives, so that the initial list does not keep the full objects.
 func (a *allPods) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		p := a.pack(obj)
@@ -123,7 +123,7 @@ func (a *allPods) Delete(obj any) error {
 // Resync implements cache.ReflectorStore.
 func (a *allPods) Resync() error { return nil }
 
-// note records a pod's problems, and asks for a view if they or the roster's view have changed.
+// recordProblems records a pod's problems, and asks for a view if they or the roster's view have changed.
 func (a *allPods) note(key string, problems []cluster.Problem, changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

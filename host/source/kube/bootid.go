@@ -18,7 +18,7 @@ import (
 // from the Node, because in a system container the kubelet and a pod can read different IDs from the kernel.
 const BootIDKey = "sallyport.dev/boot-id"
 
-// Waits reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
+// WaitsForAgent reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
 // boot ID.
 func Waits(n *corev1.Node) bool {
 	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
@@ -42,7 +42,7 @@ func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *s
 	return nil
 }
 
-// waitingNodes returns the nodes for which Waits is true, or none if this account may not list nodes.
+// waitingNodes returns the nodes for which WaitsForAgent is true, or none if this account may not list nodes.
 func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
 	var nodes corev1.NodeList
 	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes)

@@ -124,7 +124,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 	return all, problems, read && readSlices
 }
 
-// unanswered returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.
+// unservedProblems returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.
 func unanswered(services []objects.CallbackService) (problems []cluster.Problem) {
 	for _, s := range services {
 		problems = append(problems, cluster.Problem{

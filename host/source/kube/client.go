@@ -26,13 +26,13 @@ type Client struct {
 	config  *rest.Config
 	http    *http.Client     // shared by the API groups, so that they use one connection
 	core    *rest.RESTClient // pods, namespaces, nodes, Services
-	trimmed *rest.RESTClient // core, for the watches of a Source
+	trimmed *rest.RESTClient // like core, but its watches skip the fields that a Source does not read
 	slices  *rest.RESTClient // EndpointSlices
 	routes  *rest.RESTClient // EgressRoutes
-	// troubles is shared by all watches, so that each failure is logged once.
+	// watchErrors is shared by all watches, so that each failure is logged once.
 	troubles *troubles
 
-	namespace string // set by Outside
+	namespace string // set by ConnectLikeKubectl
 }
 
 // Connect returns a client for the API server of the kubeconfig file or, without one, of the cluster that this pod is
@@ -61,7 +61,7 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 	config.UserAgent = userAgent
 	// A handful of watches, and one write per change of a route's status.
 	config.QPS, config.Burst = 20, 40
-	// client-go logs every attempt of every watch. That goes to debug level; troubles logs each failure once.
+	// client-go logs every attempt of every watch. That goes to debug level; watchErrors logs each failure once.
 	redirectKlog.Do(func() { klog.SetSlogLogger(slog.New(debugLog{log.Handler()})) })
 
 	c := &Client{config: config, troubles: newTroubles(config.Host, log)}

@@ -9,7 +9,8 @@ const (
 	countsPerSecond = 10
 )
 
-// countBudget is a token bucket for the writes that change only a route's number of pods. The zero value is full.
+// countBudget is a token bucket for the writes of an EgressRoute's status that change only its number of pods. fullAt is when
+// the bucket will be full again, so the zero value is full.
 type countBudget struct{ fullAt time.Time }
 
 // take reports whether a write is allowed now, and deducts its cost, which grows with the number of nodes.

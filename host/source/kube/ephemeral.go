@@ -13,13 +13,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ReportFile is where a container of RunBeside writes its result. The kubelet copies the file into the pod's status.
+// ReportFile is where a container of RunEphemeral writes its result. The kubelet copies the file into the pod's status.
 const ReportFile = corev1.TerminationMessagePathDefault
 
-// ephemeralTimeout is how long a container of RunBeside may take, including the image pull.
+// ephemeralTimeout is how long a container of RunEphemeral may take, including the image pull.
 const ephemeralTimeout = 2 * time.Minute
 
-// RunBeside runs the image with the arguments in the pod's network namespace, as an unprivileged ephemeral container,
+// RunEphemeral runs the image with the arguments in the pod's network namespace, as an unprivileged ephemeral container,
 // and returns what it wrote to ReportFile.
 func (c *Client) RunBeside(ctx context.Context, namespace, pod, image string, args []string) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, ephemeralTimeout, fmt.Errorf("timed out after %v", ephemeralTimeout))

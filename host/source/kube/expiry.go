@@ -38,7 +38,7 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 	return []cluster.Problem{p}
 }
 
-// lifeOf returns the iat and exp claims of a JSON Web Token (RFC 7519). It returns zero times for a token without them.
+// tokenLifetime returns the iat and exp claims of a JSON Web Token (RFC 7519). It returns zero times for a token without them.
 func lifeOf(token string) (issued, expires time.Time) {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")

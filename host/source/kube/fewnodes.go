@@ -24,8 +24,8 @@ type fewNodes struct {
 	internal      []netip.Prefix
 	own, gateways *table[cluster.Node]
 
-	tooFew chan struct{}          // closed by giveUp
-	fault  atomic.Pointer[string] // set before tooFew is closed; "": nothing is wrong
+	tooFew chan struct{}          // closed by switchToAll
+	fault  atomic.Pointer[string] // set before needAll is closed; "": nothing is wrong
 }
 
 // WatchFewNodes makes an agent's source follow only its own Node and those with the labels. The internal CIDRs stand in
@@ -44,7 +44,7 @@ func (s *Source) WatchFewNodes(selector string, internal []netip.Prefix) error {
 // AlwaysWatchesAllNodes is false after WatchFewNodes.
 func (s *Source) AlwaysWatchesAllNodes() bool { return s.few == nil }
 
-// HeardStranger tells the source that its node has dropped tunnel packets from an unknown sender. That may be a gateway on an
+// SawUnknownSender tells the source that its node has dropped tunnel packets from an unknown sender. That may be a gateway on an
 // unwatched Node, so the source starts to watch all Nodes.
 func (s *Source) HeardStranger() {
 	if s.few != nil {
@@ -52,7 +52,7 @@ func (s *Source) HeardStranger() {
 	}
 }
 
-// giveUp switches to watching all Nodes. fault is the misconfiguration to report, or "".
+// switchToAll switches to watching all Nodes. fault is the misconfiguration to report, or "".
 func (f *fewNodes) giveUp(fault string) {
 	if f.fault.CompareAndSwap(nil, &fault) {
 		close(f.tooFew)

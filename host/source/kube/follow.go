@@ -29,7 +29,7 @@ type resource struct {
 }
 
 // follow lists and watches the resource, and keeps the store in sync with it until the context ends. It records failures in
-// troubles.
+// errs.
 func follow(ctx context.Context, r resource, store cache.ReflectorStore, troubles *troubles) {
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels

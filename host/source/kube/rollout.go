@@ -8,6 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
+// A gateway's readiness paces its StatefulSet's rolling update. This file tells whether the next pod to be replaced is down
+// anyway, in which case replacing it costs no vote in the leader election.
+
 // rolloutPod is a gateway's pod, as its StatefulSet's rollout sees it.
 type rolloutPod struct {
 	name     string

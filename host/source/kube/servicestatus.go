@@ -24,7 +24,7 @@ import (
 const repeatEventsEvery = 50 * time.Minute
 
 // serviceStatus writes the VIPs that serve each LoadBalancer Service into its status.loadBalancer.ingress, and posts its
-// problems as events. It works as Status does for EgressRoutes.
+// problems as events. It is the counterpart of Status, which writes the status of EgressRoutes.
 type serviceStatus struct {
 	client        *Client
 	events        *Events
@@ -70,7 +70,7 @@ func (a *serviceStatus) run(ctx context.Context) {
 	followLoadBalancers(ctx, a.client, a.services, a.needed)
 }
 
-// round writes the statuses that differ. It returns only an error that would hit every Service.
+// writeAll writes the statuses that differ. It returns only an error that would hit every Service.
 func (a *serviceStatus) round(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := a.services.values()
 	if !read {

@@ -42,8 +42,8 @@ type Source struct {
 	node   string
 	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
 	onlyNamespace *string
-	ofClients     bool // set for a proxy that reads the pods of all nodes
-	kick          chan struct{}
+	ofClients     bool          // set for a proxy that reads the pods of all nodes
+	kick          chan struct{} // signals that a table has changed
 
 	routes           *table[cluster.Route]
 	pods             podStore
@@ -180,7 +180,7 @@ func (s *Source) changed() {
 	}
 }
 
-// Keys in troubles for a list that is empty but cannot be.
+// Keys in watchErrors for a list that is empty but cannot be.
 const (
 	noNodes = "no nodes"
 	noPeers = "no peers"

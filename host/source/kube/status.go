@@ -107,7 +107,7 @@ func (s *Status) repeat(ctx context.Context, round func() error) {
 	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
-// round writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
+// writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
 // only an error that would hit every route.
 func (s *Status) round(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := s.routes.values()

@@ -27,7 +27,7 @@ type table[T any] struct {
 	// rows is a slice because every view iterates over all of them.
 	rows  []row[T]
 	index map[cache.ObjectName]int // in rows
-	// read says that all objects have been read once.
+	// synced says that all objects have been read once.
 	read bool
 	// listed and problems are the last result of values. listed is nil after a change. Views that share it are cheap to compare.
 	listed   []T
@@ -162,7 +162,7 @@ func (t *table[T]) notify(values ...T) {
 	}
 }
 
-// markRead treats the table as complete with the rows that it has, so that no view waits for it.
+// markSynced treats the table as complete with the rows that it has, so that no view waits for it.
 func (t *table[T]) markRead() {
 	t.mu.Lock()
 	was := t.read

@@ -17,8 +17,8 @@ type trim func(message []byte) []byte
 // k8s.io/apimachinery. A field with a nil trim is removed, and one that is not listed stays.
 type trims map[protowire.Number]trim
 
-// The largest fields that package objects does not read. They are most of a Pod or a Node, and client-go would copy them
-// three times.
+// The largest fields that Sallyport does not read (see package objects). They are most of a Pod or a Node, and client-go would
+// copy them three times.
 var (
 	ofMetadata = trims{13: nil, 17: nil} // ownerReferences, managedFields
 	ofPod      = trims{

@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// troubles records the current errors of the API watches. It logs each failure once when it begins and once when it ends.
+// watchErrors records the current errors of the API watches. It logs each failure once when it begins and once when it ends.
 type troubles struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
@@ -44,7 +44,7 @@ func newTroubles(server string, log *slog.Logger) *troubles {
 	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
 }
 
-// addError records that the watch named followed failed with err.
+// addError records that the watch named watchKey failed with err.
 func (t *troubles) addError(followed, resource string, err error) {
 	t.noteFailure(followed, faultOf(err))
 	object, message := t.explain(resource, err)
@@ -76,6 +76,7 @@ func (t *troubles) noteFailure(followed string, fault cluster.Faults) {
 	t.failing[followed] = series
 }
 
+// add sets a watch's problem, and logs it unless a watch has the same one already.
 func (t *troubles) add(followed string, p cluster.Problem) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,7 +90,7 @@ func (t *troubles) add(followed string, p cluster.Problem) {
 	}
 }
 
-// clear records that the watch named followed works again.
+// clear records that the watch named watchKey works again.
 func (t *troubles) clear(followed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

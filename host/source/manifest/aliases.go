@@ -6,7 +6,7 @@ import (
 	yamlv3 "go.yaml.in/yaml/v3"
 )
 
-// aliasBytes returns how many bytes the document's aliases expand to, at most MostRepeated+1. A few aliases that repeat
+// aliasBytes returns how many bytes the document's aliases expand to, at most MostAliasBytes+1. A few aliases that repeat
 // one long text, or each other, could take all memory.
 func (d *document) aliasBytes() int {
 	if bytes.IndexByte(d.text, '&') < 0 || bytes.IndexByte(d.text, '*') < 0 || d.parsed().root == nil {

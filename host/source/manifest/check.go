@@ -87,7 +87,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	return checked, nil
 }
 
-// slicesLast puts the problems of EndpointSlices last, because a mistake in a Service's ports causes them too.
+// endpointSlicesLast puts the problems of EndpointSlices last, because a mistake in a Service's ports causes them too.
 func slicesLast(found []cluster.Problem) []cluster.Problem {
 	var first, last []cluster.Problem
 	for _, p := range found {

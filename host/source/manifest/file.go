@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
+// The directory source (Source) polls manifest files. This file decides whether one of them has changed, and reads it once its
+// writer has finished.
+
 // stamp is the result of stat(2) that shows whether a file has changed, without reading it.
 type stamp struct {
 	size     int64
@@ -31,17 +34,17 @@ func stampOf(info fs.FileInfo, err error) stamp {
 
 // fileState is what the polls remember of one file.
 type fileState struct {
-	last      stamp // at the last poll
-	since     time.Time
-	polls     int    // how many polls found it waiting to be read
-	read      stamp  // when it was read
-	hash      uint64 // of what was read
-	readError string // why it could not be read
+	last      stamp     // at the last poll
+	since     time.Time // when the stamp last changed
+	polls     int       // how many polls found it waiting to be read
+	read      stamp     // the stamp when it was last read
+	hash      uint64    // of what was read
+	readError string    // why it could not be read
 }
 
 var seed = maphash.MakeSeed()
 
-// examine reads a file if it has changed and its writer seems to be done.
+// pollFile reads a file if it has changed and its writer seems to be done.
 func (s *Source) examine(path string, now time.Time) {
 	at := stampOf(os.Stat(path))
 	if at.unknown {

@@ -18,6 +18,9 @@ import (
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
+// `sallyport check` reads whole repositories of manifests, most of which are for other software ("foreign"). This file decides
+// which documents to skip, and takes the pod templates from workloads such as Deployments, because routes may select their pods.
+
 // origin says how a file was found. It decides whether manifests of other software are tolerated in the file.
 type origin int
 

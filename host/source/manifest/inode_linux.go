@@ -16,6 +16,7 @@ func inodeOf(info fs.FileInfo) (number uint64, changed int64) {
 	return 0, 0
 }
 
+// readLease takes a read lease on f (fcntl(2)). It fails with EAGAIN while any process has the file open for writing.
 func readLease(f *os.File) error {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 	return err

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/host/source/objects"
 )
 
-// readableRoute returns the parts of an invalid route that can still be parsed, so that its pods can fail closed. Its
+// salvageRoute returns the parts of an invalid route that can still be parsed, so that its pods can fail closed. Its
 // selectors must have no mistake, because a selector without its misspelt field matches every pod.
 func readableRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
 	var route v1alpha1.EgressRoute

@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Load reads files and directories once. What is wrong with single files and objects is among the Snapshot's Problems; the
-// error is for paths that cannot be read at all.
+// Load reads the manifests in files and directories once. What is wrong with single files and objects is among the Snapshot's
+// Problems; the error is for paths that cannot be read at all.
 func Load(paths ...string) (cluster.Snapshot, error) {
 	r, err := load(paths, nil)
 	if err != nil {

@@ -12,6 +12,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// This file has one poll of the directory source (--source dir:PATH). A poll walks the directory tree, finds the manifests that
+// were added, changed or deleted, and keeps all objects while the directory cannot be read.
+
 // folder is the state of the followed directory or of one below it.
 type folder struct {
 	listed  stamp    // the directory's stamp when it was last listed
@@ -24,6 +27,7 @@ type folder struct {
 // for each directory: creating, deleting or replacing a file changes its directory's stamp.
 const fullScanEvery = 10
 
+// poll scans the directory once, and sets s.changed if a new view is needed.
 func (s *Source) poll(now time.Time) {
 	if s.began.IsZero() {
 		s.began = now

@@ -7,6 +7,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// These methods record what is wrong with a manifest as Problems, each with its file and line. Their parameter path is the
+// object's place in its document: "", or "items[3]." in a List.
+
 // unreadable records a document that is not valid YAML.
 func (p *parser) unreadable(d *document, err error) {
 	p.addRefused(key{})
@@ -63,7 +66,7 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 	})
 }
 
-// countProblem counts a problem of an object of the kind, and reports whether it is beyond MostNamed and must be
+// countProblem counts a problem of an object of the kind, and reports whether it is beyond MostProblems and must be
 // omitted.
 func (p *parser) countProblem(kind string) bool {
 	if _, known := versions[kind]; !known {

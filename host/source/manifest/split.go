@@ -57,7 +57,7 @@ func hasContent(d []byte) bool {
 // unindented matches a document whose first key is at the margin. Nothing but a marker can end such a mapping.
 var unindented = regexp.MustCompile(`\A(?:(?:---)?[ \t]*(?:#.*)?\r?\n)*[a-z]`)
 
-// hidesAnother reports whether text follows the document's first object. The parser would drop it without an error.
+// hasTrailingText reports whether text follows the document's first object. The parser would drop it without an error.
 func (d *document) hidesAnother() bool {
 	if unindented.Match(d.text) {
 		return false

@@ -115,7 +115,7 @@ func kept(before []object, c contents) []object {
 	return out
 }
 
-// warnOfCallers adds a warning to the problems of objects whose last valid version stays in effect, and may still allow
+// warnStillInEffect adds a warning to the problems of objects whose last valid version stays in effect, and may still allow
 // inbound connections.
 func warnOfCallers(problems []cluster.Problem, kept []object) []cluster.Problem {
 	warnings := map[cluster.Object]string{}

@@ -13,6 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
+// This file suggests a correction for an unknown field in a manifest.
+
+// kinds has the Go type of each supported kind.
 var kinds = map[string]reflect.Type{
 	v1alpha1.Kind: reflect.TypeFor[v1alpha1.EgressRoute](), "Pod": reflect.TypeFor[corev1.Pod](),
 	"Namespace": reflect.TypeFor[corev1.Namespace](), "Node": reflect.TypeFor[corev1.Node](),

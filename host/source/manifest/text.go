@@ -15,6 +15,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
+// This file handles a manifest's raw text: its encoding, and helpful messages for text that is not valid YAML.
+
 // decode returns a file's text without its byte order marks, and as UTF-8 if the mark says UTF-16. Other bytes stay as
 // they are.
 func decode(text []byte) []byte {

@@ -15,6 +15,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// This file converts the EndpointSlices of the Services that answer inbound connections to a VIP (callbacks), and joins them with
+// those Services.
+
 // Limits of one Service's endpoints. Endpoints beyond them get no connections and are reported. The Service keeps working, so
 // scaling it up never causes an outage.
 const (

@@ -19,12 +19,12 @@ const (
 	MostAnnotationNames = 64
 )
 
-// MostPieces limits the address and port ranges that a route's destinations expand to. Each range is an nftables set element
-// on every node, where 16,000 take 2 s to load and ten times as many take a minute. The API's validation accepts larger
+// MostDestinationRanges limits the address and port ranges that a route's destinations expand to. Each range is an nftables set
+// element on every node, where 16,000 take 2 s to load and ten times as many take a minute. The API's validation accepts larger
 // routes, so that it never rejects a route that is already stored.
 const MostPieces = 16 << 10
 
-// tooManyPieces returns an error if the destinations are cut into more than MostPieces.
+// tooManyRanges returns an error if the destinations expand to more than MostDestinationRanges.
 func tooManyPieces(all []cluster.Destination) field.ErrorList {
 	if pieces(all) <= MostPieces {
 		return nil
@@ -33,7 +33,7 @@ func tooManyPieces(all []cluster.Destination) field.ErrorList {
 		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostPieces))}
 }
 
-// pieces counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
+// countRanges counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
 // It returns the sum.
 func pieces(all []cluster.Destination) (n int) {
 	for _, whole := range all {
@@ -50,7 +50,7 @@ func pieces(all []cluster.Destination) (n int) {
 	return n
 }
 
-// tooLarge clears the labels or the annotation if they exceed a limit, and returns errors that do not quote them.
+// clearOversized clears the labels or the annotation if they exceed a limit, and returns errors that do not quote them.
 func tooLarge(labels *map[string]string, annotation *string) (errs field.ErrorList) {
 	if n := labelBytes(*labels); n > MostLabelBytes {
 		*labels = nil

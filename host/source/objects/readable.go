@@ -11,9 +11,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// mostReadable limits the destinations and exceptions of an invalid route, because the function pieces takes quadratic time.
+// mostSalvaged limits the destinations and exceptions of an invalid route, because countRanges takes quadratic time.
 const mostReadable = 1 << 10
 
+// entries counts the destinations and their exceptions.
 func entries(all []v1alpha1.Destination) (n int) {
 	for _, d := range all {
 		n += 1 + len(d.Except)
@@ -21,7 +22,7 @@ func entries(all []v1alpha1.Destination) (n int) {
 	return n
 }
 
-// Readable returns the selectors and CIDRs that can still be parsed in an invalid route, so that its pods can fail closed
+// Salvage returns the selectors and CIDRs that can still be parsed in an invalid route, so that its pods can fail closed
 // (cluster.Snapshot.Invalid). It returns false if the route would block nothing, or if its pods are uncertain. A route
 // without a podSelector blocks nothing: pods that name it are blocked anyway.
 func Readable(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {

@@ -56,7 +56,7 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 	return out, true
 }
 
-// StillAllowed returns a warning to append to the Problem of an invalid update, which may have been meant to withdraw a
+// StillInEffectWarning returns a warning to append to the Problem of an invalid update, which may have been meant to withdraw a
 // permission. kept points to the version that stays in effect. The result is "" for an object that grants no permission.
 func StillAllowed(kept any) string {
 	route, isRoute := kept.(*cluster.Route)
@@ -78,7 +78,7 @@ func (c *CallbackService) ignore(err *field.Error) {
 	}
 }
 
-// within returns at most the first most entries of a list, and records an error in c if there are more.
+// firstEntries returns at most the first most entries of a list, and records an error in c if there are more.
 func within[T any](c *CallbackService, path *field.Path, all []T, most int) []T {
 	if len(all) > most {
 		c.ignore(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// ReplicaState is what one gateway replica knows and does at one moment.
+// ReplicaState is what one gateway replica knows and does at one moment. The conditions of EgressRoutes are computed from it.
 type ReplicaState struct {
 	// Nodes is the size of the cluster.
 	Nodes int
@@ -16,8 +16,8 @@ type ReplicaState struct {
 	Name string // the replica's, as in status.VIP.Holder
 	Node string
 	VIPs []status.VIP // all that the replica is configured with
-	// Foreign are the VIPs that other gateways hold and this one is not configured with, and their blocks of egress IPs.
-	// Uneven are this gateway's VIPs that another gateway is not configured with.
+	// OnlyOnOthers are the VIPs that other gateways hold and this one is not configured with, and their blocks of egress IPs.
+	// NotOnAllGateways are this gateway's VIPs that another gateway is not configured with.
 	Foreign []netip.Prefix
 	Uneven  []string
 	// Abandoned are the VIPs that this gateway leaves without a holder, because it has stopped.

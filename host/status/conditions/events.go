@@ -46,9 +46,9 @@ func transitions(r Route, to Status) []Event {
 	return events
 }
 
-// Pods returns the events that describe the pods' current state: that they are steered, their problems, the problems of
-// the namespace's annotation where it applies, and those for which their routes drop traffic. Steered leaves out such routes.
-// A pod's warnings come last. See Changed.
+// PodEvents returns the events that describe the pods' current state. The event Steered lists a pod's routes, except those that
+// drop traffic. After it come the pod's warnings: its own problems, those of its namespace's annotation where that applies,
+// and the problems for which its routes drop traffic. ChangedEvents picks the events to record.
 func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
 	affected := make(map[cluster.Object][]Object, len(pods))
 	for _, p := range pods {
@@ -105,8 +105,8 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 	return slices.Compact(events)
 }
 
-// PodsAfter is like Pods, but includes the problems that the gateways have written to the routes' status. While the status of
-// one of a pod's routes is not up to date, the pod keeps its events from before, and gains only warnings.
+// PodEventsAfter is like PodEvents, but includes the problems that the gateways have written to the routes' status. While the
+// status of one of a pod's routes is not up to date, the pod keeps its events from before, and gains only warnings.
 func PodsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
 	pending := map[string]bool{}
 	problems = slices.Clone(problems)
@@ -142,7 +142,7 @@ func podObject(p cluster.Pod) Object {
 	return Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
 }
 
-// Changed takes two results of Pods, and returns the events to record so that each pod's newest events are true. A pod
+// ChangedEvents takes two results of PodEvents, and returns the events to record so that each pod's newest events are true. A pod
 // whose state has changed gets all of its events again, or NotSteered if it runs and has none left.
 func Changed(pods []cluster.Pod, before, now []Event) []Event {
 	was := byObject(before)
@@ -168,7 +168,7 @@ func byObject(events []Event) map[Object][]Event {
 	return of
 }
 
-// Fresh returns the events in now that are not in before.
+// AddedEvents returns the events in now that are not in before.
 func Fresh(before, now []Event) []Event {
 	told := make(map[Event]bool, len(before))
 	for _, e := range before {

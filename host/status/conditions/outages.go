@@ -10,14 +10,17 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
+// An outage is a fault that keeps a VIP's traffic from passing although the VIP has a holder, such as a host firewall that
+// drops the tunnel's packets. This file decides when an outage has lasted long enough to appear in an EgressRoute's conditions.
+
 const (
-	// outagePatience is how long an outage must last before it changes Ready. It gives an impaired holder the time to hand
+	// outageGrace is how long an outage must last before it changes Ready. It gives an impaired holder the time to hand
 	// its VIP to a healthy gateway.
 	outagePatience = 4 * time.Second
-	// freshFor is how long a new holder's outages do not count as lasting, because it may have found them while it was a
+	// newHolderGrace is how long a new holder's outages do not count as lasting, because it may have found them while it was a
 	// standby.
 	freshFor = 2 * time.Second
-	// probation is how long a new holder may need to detect an outage that the last holder had too.
+	// detectionTime is how long a new holder may need to detect an outage that the last holder had too.
 	probation = 12 * time.Second
 )
 
@@ -35,7 +38,7 @@ type vipFault struct {
 type episode struct{ first, last time.Time }
 
 // Observe returns the outages that apply to each VIP at its present holder, and sets Lasting in those that have lasted.
-// own are the outages that this gateway has or would have as a holder. told has the faults that other holders report.
+// own are the outages that this gateway has or would have as a holder. reported has the faults that other holders report.
 //
 // Another holder reports only the kinds of its faults, not the affected routes. But it keeps its VIP only while no gateway is
 // healthier. So this gateway's own outages of those kinds show which routes are affected.
@@ -92,7 +95,7 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 }
 
 // outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the
-// condition Dropping. It is Unknown while a new holder may not have detected the previous outage yet (see probation). The age
+// condition Dropping. It is Unknown while a new holder may not have detected the previous outage yet (see detectionTime). The age
 // of that Unknown condition ends the wait even if the VIP moves again.
 func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
 	before := r.Status.Programmed

@@ -8,20 +8,23 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
+// A LoadBalancer Service of Sallyport's class answers inbound connections to a VIP (callbacks). This file computes the status and
+// the events of such Services.
+
 // Service is a Service of our load balancer class, as it is in the API.
 type Service struct {
 	Namespace, Name, UID string
 	VIPs                 []netip.Addr // those in its status, in that order
 }
 
-// Answers is a pending update of a Service's status: the VIPs to list in it.
+// ServiceChange is a pending update of a Service's status: the VIPs to list in it.
 type Answers struct {
 	Service Service
 	VIPs    []netip.Addr
 }
 
 // Services returns the Service statuses that this replica has to write, and the current warning events of the Services that
-// it is the writer for. Each event is to be recorded once; see Fresh.
+// it is the writer for. Each event is to be recorded once; see AddedEvents.
 func Services(s ReplicaState, services []Service) (changes []Answers, events []Event) {
 	if !s.Applied {
 		return nil, nil

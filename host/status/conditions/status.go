@@ -13,7 +13,10 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
-// Patience is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
+// This file computes the status of an EgressRoute (the conditions Accepted, Programmed, Ready and Dropping), and decides which
+// gateway replica writes it.
+
+// NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
 // so causes one event instead of three.
 const Patience = 5 * time.Second
 
@@ -22,7 +25,7 @@ type Change struct {
 	Route  Route
 	Status Status
 	Events []Event // to be recorded after the status is written
-	// Count is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
+	// OnlyPodCount is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
 	// admission policy protects only routes with pods from deletion.
 	Count bool
 }
@@ -65,6 +68,7 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 	return changes
 }
 
+// keepSince sets a condition's lastTransitionTime: now if its status has changed, and otherwise the earlier time.
 func keepSince(c *Condition, before Condition, now time.Time) {
 	c.Since = now
 	if before.Status == c.Status {
@@ -72,7 +76,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 	}
 }
 
-// Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so one
+// IsWriterOf reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so one
 // holder means one writer. If that VIP has no holder, the holder of the lowest held VIP that all gateways have writes. If no
 // VIP has a holder, the first of the reachable voters does. Nobody writes while another VIP of the route may just be moving
 // to another gateway.
@@ -161,6 +165,7 @@ func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem, now 
 	return status
 }
 
+// ready returns the condition Ready. It is Programmed, but with the reason of Accepted if the route is not accepted.
 func ready(s Status) Condition {
 	c := s.Programmed
 	if s.Accepted.Status != True {
@@ -187,6 +192,7 @@ func dropsEgress(p cluster.Problem) bool {
 	return p.Effect == cluster.Drop && p.Field != "spec.callbacks"
 }
 
+// accepted returns the condition Accepted. It is false for an invalid spec or an unknown VIP, and only mentions other problems.
 func accepted(r Route, problems []cluster.Problem) Condition {
 	if r.Invalid != "" {
 		return Condition{Status: False, Reason: Invalid, Message: r.Invalid}

@@ -63,8 +63,8 @@ func Findings(programs ...status.Status) (faults []Fault) {
 	return faults
 }
 
-// Doubt returns the headline for a status that has no problems, but notes too serious for a plain "No problems". Otherwise it
-// returns "".
+// NotesHeadline returns the headline for a status that has no problems, but notes too serious for a plain "No problems".
+// Otherwise it returns "".
 func Doubt(notes []cluster.Problem) string {
 	if len(notes) == 0 {
 		return ""
@@ -80,7 +80,7 @@ func Doubt(notes []cluster.Problem) string {
 	return ""
 }
 
-// Notes converts notes. Those that Doubt announces come first, so that a summary has them.
+// Notes converts notes. Those that NotesHeadline announces come first, so that a summary has them.
 func Notes(notes []cluster.Problem) []Fault {
 	return Problems(slices.SortedStableFunc(slices.Values(notes), compareNotes))
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Diagnosis represents a group of findings that differ only in their object and their node. It embeds the first.
+// Diagnosis represents a group of `sallyport doctor`'s findings that differ only in their object and their node. It embeds the
+// first.
 type Diagnosis struct {
 	doctor.Finding
 	Also string // the others' objects and nodes

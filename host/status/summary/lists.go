@@ -8,6 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// These functions shorten lists of addresses and names, so that each fits on one line of a status summary.
+
 // mostRanges lets two gateways list 30 VIPs in full.
 const mostRanges = 15
 
