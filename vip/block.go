@@ -10,13 +10,17 @@ import (
 	"time"
 )
 
+// This file parses and checks the --vip options block=, onlink and pace=. A block (block=CIDR) is a range of further egress IPs
+// that moves with its VIP. A block is "on-link" if neighbours resolve its addresses by ARP or NDP. The holder then announces
+// them, pace= addresses per second.
+
 const (
 	// BlockHostBits limits a block to 4,096 addresses. The fast path has a map entry for each.
 	BlockHostBits = 12
-	// MostBlocks is how many blocks fit into the datagram in which a gateway advertises them.
+	// MaxBlocks is how many blocks fit into the datagram in which a gateway advertises them.
 	MostBlocks = 32
 
-	defaultPace = 1000
+	defaultPace = 1000 // announcements per second
 	fastestPace = 100000
 )
 
@@ -100,7 +104,8 @@ func checkBlocks(vips []VIP) (errs []error) {
 	return errs
 }
 
-// CheckBlock returns an error if the block does not suit a host with these interfaces. taken are its node IP and its routers.
+// CheckBlock returns an error if the block conflicts with the addresses or subnets of a host's interfaces. taken are the
+// host's node IP and its routers.
 func (v VIP) CheckBlock(seen []Interface, taken []netip.Addr) error {
 	placed, _ := Resolve(v, seen) // a VIP without an interface has its own problem
 	for _, i := range seen {
@@ -120,7 +125,7 @@ func (v VIP) CheckBlock(seen []Interface, taken []netip.Addr) error {
 	return nil
 }
 
-// BlockIsOnLink reports whether neighbours look for the block's addresses by ARP or NDP. The VIP must be placed.
+// BlockIsOnLink reports whether neighbours look for the block's addresses by ARP or NDP. v.Interface must be set (see Resolve).
 func (v VIP) BlockIsOnLink(seen []Interface) bool {
 	return v.OnLink || slices.ContainsFunc(seen, func(i Interface) bool {
 		return i.Name == v.Interface && slices.ContainsFunc(i.Prefixes, v.Block.Overlaps)
@@ -138,7 +143,7 @@ func BlockLinks(vips []VIP, seen []Interface) map[netip.Addr]string {
 	return links
 }
 
-// AnnouncingTakes returns how long the announcements of n addresses of an on-link block take.
+// AnnounceDuration returns how long the announcements of n addresses of an on-link block take.
 func (v VIP) AnnouncingTakes(n int) time.Duration {
 	return time.Duration(n) * time.Second / time.Duration(cmp.Or(v.Pace, defaultPace))
 }

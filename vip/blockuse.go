@@ -8,17 +8,19 @@ import (
 	"time"
 )
 
-// keepUnnamed is how long an address stays in use after its last route or connection. It is longer than the time between two
+// keepUnusedFor is how long an address stays in use after its last route or connection. It is longer than the time between two
 // counts of the connections.
 const keepUnnamed = time.Minute
 
-// BlockUse knows which addresses of an on-link block are in use. A connection keeps its address when its route gets another.
+// BlockUse tracks which addresses of a block (a CIDR of further egress IPs that moves with a VIP) are in use, and so need ARP
+// or NDP. An address is in use while an EgressRoute has it as its egress IP, or while it has connections. A connection keeps
+// its address when its route gets another.
 type BlockUse struct {
-	named     []netip.Addr                 // sorted
+	named     []netip.Addr                 // the routes' egress IPs, sorted
 	connected map[netip.Addr]time.Duration // when each last had connections, or may have had
 }
 
-// Name sets the addresses that routes use, which must be sorted. It reports whether they have changed.
+// SetRouteAddrs sets the addresses that routes use, which must be sorted. It reports whether they have changed.
 func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
 	before := u.named
 	u.named = addrs
@@ -30,7 +32,7 @@ func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
 	return !slices.Equal(before, addrs)
 }
 
-// Count records the addresses that have connections now, and forgets those that have had none for keepUnnamed.
+// RecordConnected records the addresses that have connections now, and forgets those that have had none for keepUnusedFor.
 func (u *BlockUse) Count(addrs []netip.Addr, now time.Duration) {
 	maps.DeleteFunc(u.connected, func(_ netip.Addr, at time.Duration) bool { return now-at > keepUnnamed })
 	for _, a := range addrs {

@@ -2,17 +2,18 @@ package vip
 
 import "time"
 
-// CloudTimes are the intervals of a Delivery.
+// CloudTimes are the intervals at which a gateway runs the mover for a cloud VIP (see Delivery). The mover is the helper
+// program that calls the cloud's API: a check asks where the cloud delivers the VIP, and a move reassigns the VIP to this host.
 type CloudTimes struct {
-	// Soonest is the first pause between two checks. The pause doubles up to Unsettled on a new holder. On a holder that the
+	// FirstPause is the first pause between two checks. The pause doubles up to Unsettled on a new holder. On a holder that the
 	// cloud reliably delivers to, it doubles up to Settled times the number of VIPs. Standby is the pause on other gateways.
 	Soonest, Unsettled, Settled, Standby time.Duration
 	// Settle is how long the cloud must deliver to a holder before that counts as reliable. It outlasts a former holder's last
 	// call, and the time by which a cloud's packets lag behind its API.
 	Settle time.Duration
-	// Patience is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
+	// GiveUpAfter is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
 	Patience time.Duration
-	// Memory is how long a failed move or a contested address is reported.
+	// ReportFor is how long a failed move or a contested address is reported.
 	Memory time.Duration
 	// CallCost is the least average time between two runs of the mover on one gateway, for all VIPs together. Three
 	// gateways with four requests in a run stay below Hetzner's 3,600 requests an hour, the lowest of the limits.
@@ -31,8 +32,8 @@ var LabCloudTimes = CloudTimes{
 	Settle: 2 * time.Second, Patience: 10 * time.Second, Memory: 2 * time.Minute, CallCost: 200 * time.Millisecond,
 }
 
-// A gateway's movers may make a burst of allBursts calls beyond their average rate, which for three gateways also fits into
-// Hetzner's limit. Each VIP gets an equal part, between leastBurst, which is enough for a few failovers, and mostBurst.
+// A gateway's movers may make a burst of totalBurst calls beyond their average rate, which for three gateways also fits into
+// Hetzner's limit. Each VIP gets an equal part, between minBurst, which is enough for a few failovers, and maxBurst.
 const allBursts, leastBurst, mostBurst = 280, 20, 40
 
 // budget limits the rate of one VIP's calls, as a token bucket does.
@@ -47,7 +48,7 @@ func newBudget(now, cost time.Duration, vips int) budget {
 	return budget{cost: cost, burst: cost * time.Duration(min(max(allBursts/vips, leastBurst), mostBurst)-1), spent: now}
 }
 
-// allows returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.
+// earliestCall returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.
 func (b budget) allows(verb Verb) time.Duration {
 	if verb == Move {
 		return b.spent - b.burst

@@ -5,8 +5,8 @@ import "time"
 const (
 	// DefendInterval is the shortest time between two defences of an address (RFC 5227, section 1.1).
 	DefendInterval = 10 * time.Second
-	// Moving is how long after this host has added a VIP another host's announcement may still be the last holder's. A busy
-	// network or machine reorders frames.
+	// TakeoverGrace is how long after this host has added a VIP another host's announcement may still be the last holder's. A
+	// busy network or machine reorders frames.
 	Moving = time.Second
 	// ProbeAfter is how long after a claim the holder probes for another owner. Until then, a switch that suppresses ARP
 	// may still answer with the last holder's MAC.
@@ -17,11 +17,11 @@ const (
 // holder keeps the VIP, because partners depend on it. It announces at most once per DefendInterval, so that two
 // defending hosts do not flood the segment.
 type Defence struct {
-	last      time.Duration
-	announced bool
+	last      time.Duration // of the last announcement in defence
+	announced bool          // there has been one, so last is valid
 }
 
-// Heard judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became the
+// OnConflict judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became the
 // holder. It reports whether the packet is a real conflict, not a late one of the last holder, and whether to announce the VIP.
 func (d *Defence) Heard(now, since time.Duration) (foreign, announce bool) {
 	if now-since < Moving {

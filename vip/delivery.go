@@ -31,16 +31,17 @@ const (
 	ExitUnsafe    = 78 // EX_CONFIG of sysexits.h, which a script does not pass on from curl or jq by accident
 )
 
-// Delivery decides when one gateway runs the mover for one VIP, and what follows from the answers. It never asks to
-// detach the address, because that call could land after the next holder's move.
+// Delivery is the state machine that makes a cloud deliver one VIP's packets to its holder. It decides when this gateway
+// runs the mover, and what follows from the answers. It does no I/O. It never asks to detach the address, because that call
+// could land after the next holder's move.
 //
 // All times are of one monotonic clock. At most one call runs at a time.
 type Delivery struct {
 	times  CloudTimes
 	budget budget
 
-	next    Verb
-	due     time.Duration
+	next    Verb          // of the next call
+	due     time.Duration // of the next call, if the budget allows it
 	pause   time.Duration // between the next check and the one after it
 	running Verb          // "": none
 
@@ -49,24 +50,24 @@ type Delivery struct {
 	failures map[Verb]failure
 
 	lease    *tenure // nil on a standby
-	stopping bool
+	stopping bool    // Stop was called
 	// drained is when a gateway that had the address may stop. It is unset until the cloud delivers elsewhere.
 	drained moment
 	retaken []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
 }
 
-// tenure is what a holder has learnt about the cloud's delivery during one lease.
+// leaseState is what a holder has learnt about the cloud's delivery during one lease.
 type tenure struct {
 	began     time.Duration
 	checked   time.Duration // when the last check ended
 	confirmed bool          // a check has answered Yes
-	settled   bool
-	relayed   bool   // another gateway has relayed a packet since the last check
-	lastRelay moment // of such a packet
-	here      moment // since when all checks answer Yes and nothing is relayed
-	astray    moment // since when the cloud is not known to deliver here
-	doubted   moment // since when packets are relayed although the checks answer Yes
-	retry     moment // when to repeat a handover that has failed
+	settled   bool          // the cloud has delivered here for CloudTimes.Settle
+	relayed   bool          // another gateway has relayed a packet since the last check
+	lastRelay moment        // of such a packet
+	here      moment        // since when all checks answer Yes and nothing is relayed
+	astray    moment        // since when the cloud is not known to deliver here
+	doubted   moment        // since when packets are relayed although the checks answer Yes
+	retry     moment        // when to repeat a handover that has failed
 }
 
 // failure is the latest of one verb's consecutive failed runs.
@@ -76,13 +77,13 @@ type failure struct {
 	output string
 }
 
-// moment is a time that may be unset.
+// optionalTime is a time that may be unset.
 type moment struct {
 	at  time.Duration
 	set bool
 }
 
-// mark sets the moment to now, unless it is set already.
+// setOnce sets the time to now, unless it is set already.
 func (m *moment) mark(now time.Duration) {
 	if !m.set {
 		*m = moment{now, true}
@@ -92,7 +93,7 @@ func (m *moment) mark(now time.Duration) {
 func (m moment) older(now, age time.Duration) bool { return m.set && now-m.at >= age }
 
 // NewDelivery returns the schedule of a standby whose first check is due. The gateway has the given number of VIPs,
-// which share its budget of calls. Passed says that a check succeeded in an earlier run of the gateway.
+// which share its budget of calls. eligible says that a check succeeded in an earlier run of the gateway.
 func NewDelivery(now time.Duration, times CloudTimes, vips int, passed bool) *Delivery {
 	times.Settled *= time.Duration(vips)
 	times.Standby = max(times.Standby, times.Settled)
@@ -128,6 +129,7 @@ func (d *Delivery) Stop(now time.Duration) {
 	}
 }
 
+// runNoLaterThan brings the next call forward to due, and restarts the backoff between checks.
 func (d *Delivery) hurry(due time.Duration) { d.due, d.pause = min(d.due, due), d.times.Soonest }
 
 // Relayed says that another gateway has relayed packets from the cloud to this one. That proves that the cloud
@@ -224,7 +226,7 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 	return answer == Elsewhere || answer == Failed && l.astray.set
 }
 
-// noteRetaken records that the address was moved away from this holder. It ignores a report that closely follows a move,
+// noteMovedAway records that the address was moved away from this holder. It ignores a report that closely follows a move,
 // because the API's reads may be stale for that long.
 func (d *Delivery) noteRetaken(now time.Duration) {
 	d.retaken = slices.DeleteFunc(d.retaken, func(at time.Duration) bool { return now-at > d.times.Memory })

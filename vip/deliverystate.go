@@ -20,7 +20,8 @@ var CloudStates = []CloudState{CloudMoving, CloudHere, CloudSettled, CloudElsewh
 // contestedAfter is how often an address must have been moved back to count as contested.
 const contestedAfter = 3
 
-// DeliveryReport is what a Delivery has to tell an operator.
+// DeliveryReport tells an operator how moving a cloud VIP to its holder goes. A "run" is one call of the mover, the helper
+// program that checks or changes the VIP's assignment through the cloud's API.
 type DeliveryReport struct {
 	State CloudState
 	// Verb and Error are those of the failed run that explains most; "": none.

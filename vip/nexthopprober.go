@@ -7,7 +7,11 @@ import (
 	"time"
 )
 
-// AskEvery is the interval of NextHopProber.Tick. A tick sends at most one request, however many VIPs and next hops there are.
+// A gateway checks that the next hops (routers) of its VIPs answer ARP or NDP. It asks from the host's own address, and the
+// holder also asks from each VIP. That tells a dead router or link (Silent) from a network that drops only the VIP (Refused),
+// as a switch with ARP inspection may.
+
+// ProbeTick is the interval of NextHopProber.Tick. A tick sends at most one request, however many VIPs and next hops there are.
 const AskEvery = 250 * time.Millisecond
 
 // RefusalLasts is how long a gateway remembers that a next hop did not answer a VIP. Only the holder can ask from the
@@ -41,7 +45,7 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Heard   Verdict = iota // or not known
+	Heard   Verdict = iota // the next hop answers, or nothing is known yet
 	Silent                 // the next hop answers no address of this host
 	Refused                // the next hop answers other addresses of this host, but not the VIP
 )
@@ -49,10 +53,10 @@ const (
 // NextHopProber decides which request to send on one interface, and what missing answers mean.
 type NextHopProber struct {
 	holds   func(netip.Addr) bool
-	now     int
+	now     int // the current tick
 	hops    []*hop
 	pending *line           // asked at the last tick, and not answered yet
-	refused map[Request]int // until which tick
+	refused map[Request]int // the tick until which each counts as Refused
 }
 
 // hop is the state of one next hop, over all source addresses.
@@ -61,22 +65,22 @@ type hop struct {
 	lines    []*line // the host's own address first
 	needed   bool    // the kernel must resolve it, from one address or another
 	heard    bool    // it has answered once
-	asked    int
-	misses   int // since the last answer to any address
-	missedAt int
-	doubted  int // until this tick, a standby still reports the last silence
-	lossy    int // until this tick
+	asked    int     // the tick of the last request
+	misses   int     // since the last answer to any address
+	missedAt int     // the tick of the last miss
+	doubted  int     // until this tick, a standby still reports the last silence
+	lossy    int     // until this tick, misses count as packet loss and not as strikes
 }
 
-// line is the state of one Request: one next hop, asked from one source address.
+// probe is the state of one Request: one next hop, asked from one source address.
 type line struct {
 	Request
 	hop      *hop
 	expected bool // a missing answer is a fault
-	checked  int  // when it was last asked or answered
-	answered bool // since the claim
+	checked  int  // the tick at which it was last asked or answered
+	answered bool // since this host added the VIP; for its own address, ever
 	missed   bool // unanswered since the next hop's last reply to any address
-	strikes  int
+	strikes  int  // misses while the next hop answered other addresses
 }
 
 // NewNextHopProber returns a NextHopProber without next hops. Holds reports whether this host may now send from a VIP's address.
@@ -164,7 +168,7 @@ func (h *NextHopProber) Answered(r Request) {
 	o.misses = 0
 }
 
-// Struck reports whether the request has gone unanswered while the next hop answered another.
+// HasStrikes reports whether the request has gone unanswered while the next hop answered another.
 func (h *NextHopProber) Struck(r Request) bool {
 	l := h.line(r)
 	return l != nil && l.strikes > 0
@@ -228,7 +232,7 @@ func (h *NextHopProber) next() *line {
 	return nil
 }
 
-// counts reports whether a missing reply to the request counts against its next hop.
+// missCounts reports whether a missing reply to the request counts against its next hop.
 func (h *NextHopProber) counts(l *line) bool {
 	isHeld := func(other *line) bool { return other.From.IsValid() && h.holds(other.From) }
 	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.lines, isHeld))
@@ -256,7 +260,7 @@ func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 	return Heard
 }
 
-// InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Heard.
+// InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Answering.
 func (h *NextHopProber) InDoubt(r Request) bool {
 	o := h.hop(r.Hop)
 	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.lines, func(l *line) bool { return l.strikes > 0 && h.usable(l) }))

@@ -7,7 +7,11 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// UnsafeError is a mover's reason for the answer Unsafe.
+// This file has what the built-in movers (packages aws and hetzner) share. A mover is the helper program that reassigns a VIP
+// to this host through a cloud's API.
+
+// UnsafeError says why this host's packets could leave the cloud with another source than the VIP. The mover then answers
+// Unsafe.
 type UnsafeError struct{ error }
 
 // Unsafef formats an UnsafeError.

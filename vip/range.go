@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// MostInRange limits the addresses of one range. The default fwmark mask has room for far fewer.
+// MaxRangeSize limits the addresses of one range. The default fwmark mask has room for far fewer.
 const MostInRange = 256
 
 // parseRange reads one value of --vip, whose address may be a range FIRST-LAST. The interface and the options apply to each

@@ -67,6 +67,7 @@ func (v VIP) OnInterfaces(seen []Interface) bool {
 	return !lacks(seen, v.Outside()) && !lacks(seen, v.ViaInterface)
 }
 
+// lacks reports whether an interface is named, and the host has none of that name.
 func lacks(seen []Interface, name string) bool {
 	return name != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == name })
 }
@@ -93,6 +94,8 @@ func checkRouted(v VIP, seen []Interface) error {
 	return nil
 }
 
+// interfaceFor returns the interface for an address: name if that is given, or else the interface whose subnet contains the
+// address.
 func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 	var found []string
 	longest := -1
@@ -127,7 +130,8 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 	return found[0], nil
 }
 
-// CheckGateway returns an error if the VIP's gateway= is an address that the kernel refuses as a next hop.
+// CheckGateway returns an error if the VIP's gateway= is an address that the kernel refuses as a next hop. floating are the
+// VIPs' addresses.
 func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 	wrong := func(what string) error {
 		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
@@ -161,7 +165,7 @@ func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 	return nil
 }
 
-// reserved returns the role that the address already has in the subnet, or "" if it has none.
+// reservedRole returns the role that the address already has in the subnet, or "" if it has none.
 func reserved(addr netip.Addr, p netip.Prefix) string {
 	switch {
 	case p.Addr() == addr:

@@ -18,8 +18,10 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Block speaks ARP or NDP for the addresses in use of a VIP's block, while the VIP is claimed. It does nothing for a block
-// that is not on the link.
+// Block answers ARP or NDP for the addresses of a VIP's block, and announces them, while this host holds the VIP. A block
+// (block=CIDR) is a range of further egress IPs that moves with its VIP. Its addresses are on no interface, so the kernel does
+// not answer for them. Block covers only those in use, and does nothing if the block is routed to the VIP instead of being on
+// the link.
 type Block struct {
 	announcer *Announcer
 	vip       vip.VIP
@@ -40,16 +42,17 @@ type Block struct {
 	rivals        map[netip.Addr]rival
 }
 
-// rival is another host that uses an address of the block.
+// conflict is another host that uses an address of the block.
 type rival struct {
 	mac  string
 	seen time.Time
 }
 
 const (
-	// rivalsAfter is how long after a claim frames of the previous holder may still arrive.
+	// conflictGrace is how long after a claim frames of the previous holder may still arrive.
 	rivalsAfter = 3 * time.Second
-	rivalsFor   = 2 * time.Minute
+	// conflictReportedFor is how long a conflict stays a problem after the other host's last frame.
+	rivalsFor = 2 * time.Minute
 )
 
 // AddBlock returns the Block of a VIP. Call it before any Claim.
@@ -68,7 +71,7 @@ func (b *Block) Run(ctx context.Context) error {
 	return b.loop.RunOn(ctx, b.announcer.host.Changes(ctx, layer2.Links|layer2.Addresses))
 }
 
-// Name sets the addresses of the block that routes use. They must be sorted.
+// SetRouteAddrs sets the addresses of the block that routes use. They must be sorted.
 func (b *Block) Name(addrs []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,7 +80,7 @@ func (b *Block) Name(addrs []netip.Addr) {
 	}
 }
 
-// Count records which addresses of the block have connections. sources are the source addresses of all connections.
+// RecordConnected records which addresses of the block have connections. sources are the source addresses of all connections.
 func (b *Block) Count(sources []netip.Addr) {
 	own := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
 	b.mu.Lock()
@@ -133,6 +136,8 @@ func (b *Block) inUse() []netip.Addr {
 	return b.use.ByUrgency()
 }
 
+// listen is one run of the loop. It opens, moves or closes the listener to match the VIP's interface, and joins the multicast
+// groups of the addresses in use.
 func (b *Block) listen(context.Context) error {
 	host := b.announcer.host
 	seen, err := host.Interfaces()
@@ -192,8 +197,8 @@ func (b *Block) answer(l *layer2.BlockListener) {
 	}
 }
 
-// hear records a conflict if the frame's sender uses an address of the block. It returns the VIP's address and interface if the
-// frame needs a reply, and otherwise nil.
+// handleQuery records a conflict if the frame's sender uses an address of the block. It returns the VIP's address and interface
+// if the frame needs a reply, and otherwise nil.
 func (b *Block) hear(q layer2.Query) *layer2.InterfaceAddr {
 	b.mu.Lock()
 	defer b.mu.Unlock()

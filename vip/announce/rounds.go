@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// This file announces the addresses of a block, a CIDR of further egress IPs that moves with a VIP. A round sends one
+// gratuitous ARP or neighbour advertisement for each address in use, at the VIP's pace= rate.
+
 // roundPauses are the pauses after the first rounds of a block's announcements. Later rounds follow after roundEvery.
 var roundPauses = []time.Duration{time.Second, 4 * time.Second}
 
@@ -19,7 +22,7 @@ const (
 	catchUp = 10 * time.Millisecond
 )
 
-// RoundTakes returns how long a new holder needs to announce each address once. It is 0 for a nil Block.
+// RoundDuration returns how long a new holder needs to announce each address once. It is 0 for a nil Block.
 func (b *Block) RoundTakes() time.Duration {
 	if b == nil {
 		return 0
@@ -50,7 +53,7 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 	}
 }
 
-// announceNew announces the addresses in use that are not in told, the sorted list of those announced already. It returns all
+// announceNew announces the addresses in use that are not in the sorted list announced. It returns all
 // addresses in use, sorted.
 func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round int, told []netip.Addr) []netip.Addr {
 	all := b.inUse()

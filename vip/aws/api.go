@@ -22,7 +22,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// mostResponse is the size limit of a response. The route tables of a VPC are the largest.
+// maxResponseBytes is the size limit of a response. The route tables of a VPC are the largest.
 const mostResponse = 8 << 20
 
 // api calls EC2's query API. The SDK's generated client would take minutes and gigabytes to compile.
@@ -69,7 +69,7 @@ func endpointOf(ctx context.Context, cfg sdk.Config) (string, error) {
 	return strings.Replace(found.URI.String(), "https://sts", "https://ec2", 1), err
 }
 
-// refusal is an error response of EC2.
+// errorResponse is an error response of EC2.
 type refusal struct {
 	action  string
 	Code    string `xml:"Errors>Error>Code"`

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Mover is one run of the mover: it knows the state of the cloud as of its lookups.
+// Mover checks or changes the association of one Elastic IP, for one run of the mover program. It knows the state of the cloud
+// as of its Lookups. The target is the anchor: this host's private address that AWS maps the Elastic IP to.
 type Mover struct {
 	api     *api
 	vip     vip.VIP

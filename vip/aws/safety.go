@@ -11,6 +11,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// This file checks the VPC's setup around the anchor, this host's private address that AWS maps the Elastic IP (the VIP) to.
+// The anchor's packets must never reach partners with another public address, and its security groups must allow partners'
+// packets after a failover.
+
+// networkInterface is an ENI, as DescribeNetworkInterfaces returns it.
 type networkInterface struct {
 	ID          string   `xml:"networkInterfaceId"`
 	MAC         string   `xml:"macAddress"`
@@ -115,6 +120,8 @@ func (m *Mover) checkRoutes(ctx context.Context) error {
 	return table.check(m.eni.Subnet)
 }
 
+// check returns a vip.UnsafeError if the table lacks a default route to an internet gateway, or sends public addresses to a hop
+// that hides the Elastic IP. It returns a vip.Warning for a route whose effect is unknown.
 func (t routeTable) check(subnet string) (warning error) {
 	name := t.ID + " of the anchor's subnet " + subnet
 	for _, r := range t.Routes {

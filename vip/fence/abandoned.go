@@ -14,10 +14,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// ErrNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.
+// A gateway's nftables tables outlive its process, so that a dead gateway stays fenced. This file lets the node's agent remove
+// them once the gateway has left the node for good.
+
+// ErrStillNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.
 var ErrNeeded = errors.New("a gateway may still need its tables")
 
-// RemoveAbandoned deletes a gateway's tables of one name, in all families and in one transaction. It returns ErrNeeded
+// RemoveAbandoned deletes a gateway's tables of one name, in all families and in one transaction. It returns ErrStillNeeded
 // while a gateway's process exists, however long that has hung, and while the host has a VIP.
 func (f *Fence) RemoveAbandoned(name string) error {
 	for range 5 { // a service proxy's transactions change the generation too

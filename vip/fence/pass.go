@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// Pass is a path on which packets bypass the fence's tables, such as the fast path.
+// Bypass is a path on which a VIP's packets skip the fence's nftables rules, such as the BPF fast path. It must stop by itself
+// when the lease ends, so the Fence gives it a deadline at each renewal.
 type Pass interface {
 	// Until opens the path for an address until an instant of CLOCK_BOOTTIME, and no longer, whatever happens to this
 	// process; 0 closes it.
 	Until(addr netip.Addr, until time.Duration) error
 }
 
-// SetPass sets the Pass that follows the fence; nil means none. The Pass is open for an address while AllowPass allows it
+// SetBypass sets the Bypass that follows the fence; nil means none. The Bypass is open for an address while AllowBypass allows it
 // and the tables are certainly open.
 func (f *Fence) SetPass(p Pass) error {
 	f.mu.Lock()
@@ -22,7 +23,7 @@ func (f *Fence) SetPass(p Pass) error {
 	return f.updatePassForAll()
 }
 
-// AllowPass sets whether packets of the addresses may use the Pass while the fence is open. Allow it only while the
+// AllowBypass sets whether packets of the addresses may use the Bypass while the fence is open. Allow it only while the
 // addresses are on their interfaces: packets for an address that is being removed have to wait.
 func (f *Fence) AllowPass(addrs []netip.Addr, may bool) error {
 	f.mu.Lock()
@@ -43,7 +44,7 @@ func (f *Fence) updatePassForAll() error {
 	return errors.Join(errs...)
 }
 
-// updatePass gives the Pass an instant before which no table closes for the address. The caller holds mu.
+// updateBypass gives the Bypass an instant before which no table closes for the address. The caller holds mu.
 func (f *Fence) updatePass(addr netip.Addr) error {
 	if f.pass == nil {
 		return nil

@@ -17,7 +17,7 @@ import (
 )
 
 // Follow repairs the fence when other software changes it, when a renewal finds no rule, and when the interfaces that
-// speak ARP change. It returns when ctx is done.
+// use ARP change. It returns when ctx is done.
 func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
@@ -52,6 +52,7 @@ func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 	return found
 }
 
+// missingFrom is closedEarly for one set.
 func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending) {
 	f.mu.Lock()
 	sure := maps.Clone(f.sureUntil)

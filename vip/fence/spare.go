@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Spare exempts an address from the fence, or fences it again. It is for an address that turned out to be another
-// host's own and so is no VIP: that host's packets to pods on this host must pass.
+// SetExempt exempts an address from the fence, so that its packets are never dropped, or fences it again. It is for a
+// configured VIP that turned out to be another host's own address: that host's packets to pods on this host must pass.
 func (f *Fence) Spare(addr netip.Addr, spared bool) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
@@ -21,7 +21,7 @@ func (f *Fence) Spare(addr netip.Addr, spared bool) error {
 	return f.writeFamily(layer2.FamilyOf(addr), f.nft.Keep)
 }
 
-// withoutSpared returns the addresses that are not spared.
+// withoutExempt returns the addresses that are not exempt.
 func (f *Fence) withoutSpared(addrs []netip.Addr) []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()

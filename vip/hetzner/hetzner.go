@@ -19,7 +19,8 @@ import (
 // perPage is the largest page that the API returns.
 const perPage = 50
 
-// Mover is one run of the mover: it knows the state of the cloud as of its lookups.
+// Mover checks or changes the assignment of one Floating IP (the VIP), for one run of the mover program that a gateway starts.
+// It knows the state of the cloud as of its Lookups.
 type Mover struct {
 	api     *hcloud.Client
 	vip     vip.VIP

@@ -12,11 +12,11 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// goneMinInterval is the shortest time between two reports. It slows a fight with a program that removes an address
+// minReportInterval is the shortest time between two reports. It slows a fight with a program that removes an address
 // whenever it appears.
 const goneMinInterval = 100 * time.Millisecond
 
-// WatchGone calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
+// WatchRemovals calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
 // returns when ctx is done.
 func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
 	loop := reconcile.New("addresses", log, func(context.Context) error {
@@ -33,9 +33,10 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 	return loop.RunOn(ctx, h.Changes(ctx, Removals))
 }
 
-// Without returns an error once the host has lacked the address for the duration patience. That time does not count
-// while the address's interface has no other address either, as during an outage of its link. A VIP on HeldDevice is
-// not the host's address. Without returns nil when ctx is done.
+// WaitUntilLost blocks until the host has lacked one of its own addresses, such as the node IP, for the duration patience, and
+// then returns an error. That time does not count while the address's interface has no other address either, as during an
+// outage of its link. The same address on HeldDevice, where the VIPs are, does not count. WaitUntilLost returns nil when ctx is
+// done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	index := 0 // of the interface that had the address last
 	lost := reconcile.Lasting(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {

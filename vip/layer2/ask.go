@@ -15,9 +15,12 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Ask sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
+// This file sends ARP requests and neighbour solicitations, and receives the answers. A gateway uses them to check that its
+// next hops are alive and answer the VIP.
+
+// Solicit sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
 // which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). Without a source, ARP
-// uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to the MAC, or to all hosts if the MAC is nil.
+// uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to the MAC at, or is broadcast if at is nil.
 func (h *Host) Ask(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
 	link, err := h.links.LinkByIndex(index) // a former MAC would send the neighbour's packets astray
 	if err != nil {
@@ -32,8 +35,8 @@ func (h *Host) Ask(index int, from, neighbour netip.Addr, at net.HardwareAddr) e
 	return arpFrame(frame).send(h, index)
 }
 
-// Resolves returns an interface's name, and whether it is up and finds its neighbours by ARP and neighbour discovery over
-// Ethernet.
+// ResolvesNeighbours returns an interface's name, and whether it is up and finds its neighbours by ARP and neighbour discovery
+// over Ethernet.
 func (h *Host) Resolves(index int) (name string, resolves bool) {
 	link, err := h.links.LinkByIndex(index)
 	if err != nil {
@@ -65,7 +68,7 @@ type Answer struct {
 	MAC      net.HardwareAddr // of the neighbour; ARP only
 }
 
-// Answers collects the answers that reach this host on any interface.
+// AnswerListener collects the answers that reach this host on any interface.
 type Answers struct {
 	arp int
 	ndp int // -1 on a host without IPv6

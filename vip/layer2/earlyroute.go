@@ -22,7 +22,7 @@ const (
 // addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel adds its own local route
 // later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between
 // would be lost. cleanUp removes our route if the kernel's appears within
-// localRouteTimeout. Otherwise ours is removed by Prolong, or with the address.
+// localRouteTimeout. Otherwise ours is removed by RenewLifetime, or with the address.
 func (h *Host) addEarlyRoute(e InterfaceAddr) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {

@@ -19,7 +19,7 @@ const (
 	echoTimeout = 300 * time.Millisecond
 )
 
-// Echoes pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface. It
+// Ping pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface. It
 // listens before the host's firewall, which may drop a reply to a VIP.
 func (h *Host) Echoes(ctx context.Context, index int, from, neighbour netip.Addr) (replied bool, err error) {
 	filter, err := bpf.Assemble([]bpf.Instruction{

@@ -13,8 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// HeldDevice has the addresses of the VIPs that this host holds, in place of the interfaces that carry their packets.
-// Linux accepts packets for an address on any interface, also if the address is on a device that is down.
+// HeldDevice is the name of a device that stays down, and has the addresses of the VIPs that this host holds. They are not
+// on the interfaces that carry their packets. Linux accepts packets for an address on any interface, also if the address is
+// on a device that is down.
 //
 // Other software takes none of its addresses for the node's. The kubelet and k3s read only the default route's interface
 // and lo. Talos and Cilium skip a device that is down, and Calico skips a name that begins with "cni".
@@ -34,7 +35,7 @@ func heldDeviceName(vrf int) string {
 	return fmt.Sprintf("%s%x", tunnel.HeldPrefix, vrf)
 }
 
-// placed returns e with its interface replaced by the device that gets the address, which is usually HeldDevice.
+// withAddressDevice returns e with its interface replaced by the device that gets the address, which is usually HeldDevice.
 func (h *Host) placed(e InterfaceAddr) (InterfaceAddr, error) {
 	if e.PrefixRoute {
 		return e, nil // BGP speakers watch that interface
@@ -61,7 +62,7 @@ func (h *Host) lacksIPv6(device string) bool {
 	return off != 0
 }
 
-// keepHeldDevice returns the device, which it creates or corrects if necessary.
+// ensureHeldDevice returns the device, which it creates or corrects if necessary.
 func (h *Host) keepHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
 	name := heldDeviceName(vrf)
 	link, err := h.links.LinkByName(name)

@@ -10,21 +10,22 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// InterfaceAddr is one address, and the interface that carries its packets.
+// InterfaceAddr is one address of a VIP, and the interface that carries its packets.
 type InterfaceAddr struct {
 	Addr      netip.Addr
 	Interface string
 	Index     int // of the interface
 	MAC       net.HardwareAddr
 	VRF       int  // the index of the interface's VRF, or 0
-	Routed    bool // the address has a short lifetime
-	Cloud     bool // a broadcast is one packet for each node
-	// PrefixRoute is for BGP: FRR ignores an address with noprefixroute. In IPv6 the kernel would take a cloud VIP's route
-	// into the segment for the address's own, and remove it with the address.
+	Routed    bool // of a routed VIP: the address gets a short lifetime
+	Cloud     bool // of a cloud VIP: on its VXLAN segment, a broadcast costs one packet for each node
+	// PrefixRoute adds the address without the flag noprefixroute, because FRR's BGP ignores an address with it. It is false
+	// for a cloud VIP: in IPv6 the kernel would take that VIP's route into the VXLAN segment for the address's prefix route,
+	// and remove it with the address.
 	PrefixRoute bool
 }
 
-// Speaks returns an error if the kernel lacks the VIP's address family.
+// CheckFamily returns an error if the kernel lacks the VIP's address family.
 func (h *Host) Speaks(v vip.VIP) error {
 	if v.Addr.Is4() {
 		return nil

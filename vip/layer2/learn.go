@@ -8,14 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Learn corrects the neighbour entry of a query's sender, as the kernel does when it answers (RFC 826, and RFC 4861,
-// section 7.2.3). Otherwise the packets to a replaced node or router would go to the old MAC until the entry fails.
-// It creates no entry, and leaves static entries and those of a control plane alone.
+// Learn corrects the neighbour entry of a host that has sent an ARP request or a neighbour solicitation. The kernel does
+// that only when it answers itself (RFC 826, and RFC 4861, section 7.2.3), and here the gateway answers. Otherwise the packets
+// to a replaced node or router would go to the old MAC until the entry fails. Learn creates no entry, and leaves static entries
+// and those of a control plane alone.
 func (h *Host) Learn(e InterfaceAddr, q Query) error {
 	if q.impliedMAC {
 		return nil
 	}
-	return h.Inside(func() error { // with its own sockets, so that a flood of queries delays no claim
+	return h.Inside(func() error { // with its own sockets, so that a flood of queries delays no takeover
 		req := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
 		req.AddData(&netlink.Ndmsg{Family: uint8(nl.GetIPFamily(q.From.AsSlice())), Index: uint32(e.Index)})
 		req.AddData(nl.NewRtAttr(unix.NDA_DST, q.From.AsSlice()))

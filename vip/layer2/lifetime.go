@@ -28,7 +28,7 @@ func (h *Host) lifetime(e InterfaceAddr) (seconds uint32) {
 	return layer2Lifetime
 }
 
-// ProlongEvery returns how often Prolong must be called for the address.
+// RenewLifetimeEvery returns how often RenewLifetime must be called for the address.
 func (e InterfaceAddr) ProlongEvery() time.Duration {
 	if e.Routed {
 		return 500 * time.Millisecond
@@ -36,7 +36,7 @@ func (e InterfaceAddr) ProlongEvery() time.Duration {
 	return 3 * time.Second
 }
 
-// Prolong restarts the lifetime of an address. It also deletes a routed VIP's neighbour entry, or this host would relay to
+// RenewLifetime restarts the lifetime of an address. It also deletes a routed VIP's neighbour entry, or this host would relay to
 // an earlier holder after this process's death. Add leaves the entry, because packets that are already routed still need it.
 func (h *Host) Prolong(e InterfaceAddr) error {
 	at, err := h.placed(e)

@@ -14,7 +14,7 @@ import (
 // ignoreAll is the value of arp_ignore that forbids every ARP reply on an interface.
 const ignoreAll = 8
 
-// Mute returns the sysctl that forbids this host to answer ARP for the VIP, as "NAME is VALUE", or "" if it answers.
+// ARPBlockingSysctl returns the sysctl that forbids this host to answer ARP for the VIP, as "NAME is VALUE", or "" if it answers.
 func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 	for i, addr := range v.Addrs() {
 		if addr.Is6() {
@@ -45,7 +45,7 @@ func (h *Host) NeedsAnswer(e InterfaceAddr) bool {
 	return ignore != ignoreAll && (!byDefault || h.filtersNeighbours(e.Interface))
 }
 
-// filtersNeighbours reports whether the interface has a reverse-path filter and no IPv4 address. Even a loose filter then
+// rpFilterDropsARP reports whether the interface has a reverse-path filter and no IPv4 address. Even a loose filter then
 // drops a neighbour's ARP request, unless a route to that neighbour uses the interface.
 func (h *Host) filtersNeighbours(iface string) bool {
 	if filter, err := h.effectiveSysctl(iface, "rp_filter"); err == nil && filter == 0 {

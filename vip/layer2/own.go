@@ -9,9 +9,12 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Own returns those of addrs at which this host itself is reached: another host that claimed one would take this host
-// off the network. A secondary IPv4 address, a further /32 or /128, and an address of lo do not count, because VIPs that
-// another program left look like that. IPv6 has no secondary addresses, so each one with a subnet counts.
+// This file finds VIPs that collide with the host's configuration: a VIP may be the host's own address or its router's, or
+// other software may have left it on an interface.
+
+// PrimaryAddrs returns those of addrs that are primary addresses of this host: another host that used one as a VIP would take
+// this host off the network. A secondary IPv4 address, a further /32 or /128, and an address of lo do not count, because VIPs
+// that another program left look like that. IPv6 has no secondary addresses, so each one with a subnet counts.
 func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
@@ -46,14 +49,14 @@ type onInterface struct {
 	index  int
 }
 
-// Left is a VIP address that other software has put on an interface of this host.
+// ForeignAddr is a VIP address that other software has put on an interface of this host.
 type Left struct {
 	Addr      netip.Addr
 	Bits      int
 	Interface string
 }
 
-// LeftBehind returns those of addrs that another program put on this host. This host's packets to such an address are
+// ForeignAddrs returns those of addrs that another program put on this host. This host's packets to such an address are
 // delivered locally, whoever holds the VIP.
 func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 	all, err := h.addresses()

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// pacedPerSecond is the rate limit for ARP frames that can wait: with such a frame, at most this many may have left the
+// maxARPPerSecond is the rate limit for ARP frames that can wait: with such a frame, at most this many may have left the
 // interface in the last second. A switch with dynamic ARP inspection usually shuts a port that sends more than 15. The
 // difference is left for the requests to next hops and for the kernel's own.
 const pacedPerSecond = 10
 
-// pace limits the rate of ARP frames on one interface.
+// arpLimiter limits the rate of ARP frames on one interface.
 type pace struct {
 	turn chan struct{} // waiters queue for its one slot
 
 	mu   sync.Mutex
-	sent []time.Time // of the last pacedPerSecond frames, the oldest first
+	sent []time.Time // of the last maxARPPerSecond frames, the oldest first
 }
 
 func newPace() *pace { return &pace{turn: make(chan struct{}, 1)} }
@@ -27,8 +27,8 @@ func (h *Host) paceOf(index int) *pace {
 	return p.(*pace)
 }
 
-// InTurn waits until the rate limit of e's interface allows that many more ARP frames, and then calls send. It does not call
-// send if the context ends first. IPv6 and routed VIPs pass no ARP inspection, and do not wait.
+// SendRateLimited waits until the rate limit of e's interface allows that many more ARP frames, and then calls send. It does
+// not call send if the context ends first. IPv6 and routed VIPs pass no ARP inspection, and do not wait.
 func (h *Host) InTurn(ctx context.Context, e InterfaceAddr, frames int, send func()) {
 	if e.Addr.Is6() || e.Routed {
 		send()

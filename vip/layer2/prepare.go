@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Prepare creates HeldDevice and keeps it in shape until ctx is done, so that it exists before a VIP is added.
+// Prepare creates HeldDevice, the device that gets the VIPs' addresses, so that it exists before a VIP is added. It repairs the
+// device after each change of links or addresses, until ctx is done. VIPs that BGP announces need no such device.
 func (h *Host) Prepare(ctx context.Context, vips []vip.VIP, log *slog.Logger) error {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return !v.Routed || v.Cloud }) {
 		<-ctx.Done()

@@ -12,9 +12,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// ProbeOptions are the options of ProbeWith.
+// ProbeOptions are the options of ProbeWith, which asks by ARP or NDP whether another host has a VIP's address.
 type ProbeOptions struct {
-	Wait time.Duration
+	Wait time.Duration // how long to wait for an answer, over all probes
 	// Ordinary sends a normal ARP request from this host's own address, if it has one in the subnet, instead of a probe from
 	// 0.0.0.0. A host that is itself probing for the address would treat an ARP probe as a conflict (RFC 5227, section 2.1.1).
 	Ordinary bool
@@ -27,14 +27,15 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 	if len(neighbours) == 0 {
 		return false
 	}
-	all, _ := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) }) // then the answer counts
+	// If the list cannot be read, no MAC matches.
+	all, _ := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) })
 	return slices.ContainsFunc(all, func(n netlink.Neigh) bool {
 		addr, _ := netip.AddrFromSlice(n.IP)
 		return bytes.Equal(n.HardwareAddr, mac) && slices.Contains(neighbours, addr.Unmap())
 	})
 }
 
-// addressBeside returns this host's IPv4 address in the subnet of e.Addr, or 0.0.0.0.
+// addressInSubnet returns this host's IPv4 address in the subnet of e.Addr, or 0.0.0.0.
 func (h *Host) addressBeside(e InterfaceAddr) netip.Addr {
 	all, _ := h.Interfaces() // 0.0.0.0 works too
 	for _, i := range all {

@@ -3,16 +3,18 @@ package layer2
 import "net/netip"
 
 const (
-	// unacknowledged is more than an idle sender sends without an acknowledgement.
+	// maxUnackedBytes is more than an idle sender sends without an acknowledgement.
 	unacknowledged = 64 << 10
 	maxConnections = 10000
 )
 
-// Progress follows the connections of a Sample, to prove that packets pass in both directions. An arriving packet alone
-// is no proof: a partner retransmits after a cut in one direction.
+// TCPProgress has an earlier TCP header of each connection that a TCPSampler has seen, by source and destination. Growing
+// sequence numbers prove that packets pass in both directions. An arriving packet alone is no proof: a partner retransmits
+// after a cut in one direction.
 type Progress map[[2]netip.AddrPort]Acknowledgement
 
-// Advances reports whether the partner has acknowledged more, or has sent more than it could without acknowledgements.
+// Advances records a partner's segment. It reports whether the partner has acknowledged more than before, or has sent more than
+// it could without getting acknowledgements.
 func (p Progress) Advances(a Acknowledgement) bool {
 	if len(p) >= maxConnections {
 		clear(p)

@@ -76,7 +76,7 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 	if !a.Has(t, addr.Next()) {
 		t.Error("an address that is not ours was removed")
 	}
-	// Without a fence there is no holder either.
+	// A host without a fence is no holder either.
 	ethernet.Must(t, holder.Renew(only, 10*time.Second))
 	claim()
 	ethernet.Must(t, holder.Remove())

@@ -15,7 +15,7 @@ import (
 // traceroutePort is reserved for datagrams that a router is meant to reject.
 const traceroutePort = 33434
 
-// Rejects sends a router an empty datagram from an address of this host, and reports whether an ICMP error comes back.
+// ElicitsICMPError sends a router an empty datagram from an address of this host, and reports whether an ICMP error comes back.
 // That proves both directions, also with a router that filters pings. A failed ARP request is no such error, because
 // the kernel reports it only to a socket with IP_RECVERR.
 func (h *Host) Rejects(router uplink.Hop, source netip.Addr, timeout time.Duration) bool {

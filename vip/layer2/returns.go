@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Unanswered pings a router from each of the sources, which need not be addresses of this host. It returns those whose
-// reply has not reached this host within the timeout.
+// UnansweredPings tests whether a router delivers packets for some egress IPs to this host. It pings the router from each of
+// the sources, which need not be addresses of this host, and returns those whose reply has not arrived within the timeout.
 func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
 	const ipv4Protocol, echoReply6 = 14 + 9, 129
 	etherType := unix.ETH_P_IP
@@ -58,6 +58,7 @@ func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.
 	return waiting, err
 }
 
+// pingFrom sends one echo request. IP_TRANSPARENT allows a source that is not a local address.
 func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
 	request := echo.Request{To: router.Router, Data: payload}.Marshal()
 	send := func(protocol, level, transparent int, from []byte, to unix.Sockaddr) error {

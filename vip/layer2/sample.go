@@ -17,14 +17,15 @@ type Acknowledgement struct {
 	Seq, Ack uint32
 }
 
-// Sample collects as many arriving TCP headers as its socket holds. It sees them before the fast path does.
-// While it is open, every packet of the host passes its filter.
+// TCPSampler is a packet socket that collects as many arriving TCP headers as its buffer holds. They show whether partners'
+// traffic flows (see TCPProgress). It sees them before the BPF fast path does. While it is open, every packet of the host
+// passes its filter.
 type Sample struct{ socket int }
 
 // sampleSize holds the longest IPv4 header, and a TCP header without options.
 const sampleSize = 80
 
-// SampleTCP opens a Sample of the segments to the prefixes, which are of one address family.
+// SampleTCP opens a TCPSampler of the segments to the prefixes, which are of one address family.
 func (h *Host) SampleTCP(to ...netip.Prefix) (*Sample, error) {
 	s := &Sample{-1}
 	err := h.Inside(func() (err error) {
@@ -44,6 +45,7 @@ func (h *Host) SampleTCP(to ...netip.Prefix) (*Sample, error) {
 	return s, nil
 }
 
+// tcpTo returns a classic BPF filter that accepts the TCP packets to the prefixes.
 func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 	const etherType = 0xfffff000 // SKF_AD_PROTOCOL
 	type word struct{ offset, mask, value uint32 }

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// besideCilium returns the scope for a VIP's address. On a node with Cilium it turns RT_SCOPE_HOST into RT_SCOPE_NOWHERE. If
+// scopeForCilium returns the scope for a VIP's address. On a node with Cilium it turns RT_SCOPE_HOST into RT_SCOPE_NOWHERE. If
 // the node's own addresses are private, Cilium would otherwise masquerade all pods to a public VIP. After a boot, before Cilium
 // has started, the name of the tunnel device shows that the node has Cilium.
 func (h *Host) besideCilium(scope uint8) uint8 {

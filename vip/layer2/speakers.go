@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ARPSpeakers returns the names of the interfaces on which this host may answer other hosts' ARP requests, by index. It
+// ARPInterfaces returns the names of the interfaces on which this host may answer other hosts' ARP requests, by index. It
 // leaves out the links to single pods, which have no subnet.
 func (h *Host) ARPSpeakers() (map[int]string, error) {
 	links, err := h.linkList()

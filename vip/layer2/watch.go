@@ -30,6 +30,7 @@ func (h *Host) Link(name string) Link {
 // DownReason returns why a VIP on the interface could not be reached, or "" if it could.
 func (h *Host) DownReason(name string) string { return h.Link(name).Fault }
 
+// faultOf returns why an interface cannot carry packets, or "" if it can.
 func faultOf(attrs *netlink.LinkAttrs) string {
 	switch {
 	case attrs.Flags&net.FlagUp == 0:

@@ -9,8 +9,10 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// A block's packets are relayed whenever those of its VIP are, and to the same neighbour.
+// A block is a CIDR of further egress IPs that moves with a VIP. When a gateway that does not hold the VIP gets packets for the
+// block, it relays them to the holder like the VIP's own: at the same times, and to the same neighbour.
 
+// toBlock matches the packets to the block that are addressed to this host's MAC.
 func toBlock(block netip.Prefix) wire.Statement {
 	ip := wire.IP(block.Addr().Is6())
 	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Within(block))
@@ -24,7 +26,8 @@ func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e end) {
 	}
 }
 
-// relayBlocks adds the rules for the blocks of routed VIPs to a base chain, whose packets are of the given kind.
+// relayBlocks adds the rules for the blocks of routed VIPs to a base chain. kind says where that chain's packets come from:
+// fromNetwork or fromSegment.
 func (l Layout) relayBlocks(r rules, chain, kind string) {
 	for _, v := range l.VIPs {
 		if !v.Block.IsValid() {

@@ -19,10 +19,12 @@ import (
 //	out:  holder ┬→ its own uplink                     the cloud's source check
 //	             └→ segment → each other gateway's     passes one of them
 //
-// With an anchor, each gateway swaps in its own.
+// The segment is the VXLAN network between the gateways and nodes. Some clouds map the VIP 1:1 to a private address of the
+// gateway, its anchor. Each gateway then rewrites the packets to and from its own anchor.
 
-// A relayed packet has relayedPriority inside a host, because no bit of the fwmark is free on every host. On the segment
-// its source MAC begins with relayedMAC. That tells a partner's packet from a node's, which also comes by the segment.
+// Inside a host, a relayed packet is "tagged": its skb priority is relayedPriority, because no bit of the fwmark is free on
+// every host. On the segment its source MAC begins with relayedMAC. That tells a partner's packet from a node's, which also
+// comes by the segment.
 const (
 	relayedPriority = 0x5353_0001
 	relayedMAC      = 0x06
@@ -37,6 +39,7 @@ var (
 
 const dhcpClientPort = 68
 
+// nodesOf returns the nftables map from a node's address to its MAC on the segment.
 func nodesOf(ip wire.Family) wire.Set {
 	set := setOf("nodes", ip)
 	set.Value = []wire.Type{wire.MACType}
@@ -60,7 +63,7 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 }
 
 // relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment their destination is the VIP, not an
-// anchor. unlessHere adds rules that apply a statement if this host does not have the VIP.
+// anchor. unlessHolder adds rules that apply a statement if this host does not have the VIP.
 func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain string, then wire.Statement)) {
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.Carries(v.ip()), v.Anchor.IsValid()
 	partners := r.chain(v.name("of-partner"), wire.Hook{})

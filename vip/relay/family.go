@@ -23,7 +23,8 @@ import (
 // leavingTimeout outlasts a handover. It ends the relay of a process that was killed during one.
 const leavingTimeout = time.Minute
 
-// familyRelay is the relay of one address family.
+// familyRelay is one address family's part of a Relay. It manages the nftables table that forwards a VIP's packets to the next
+// holder during a handover. The table exists only while a handover needs it.
 type familyRelay struct {
 	host   *layer2.Host
 	family *layer2.Family
@@ -34,11 +35,11 @@ type familyRelay struct {
 
 	mu         sync.Mutex
 	nft        *nft.TableReconciler
-	gateways   []netip.Addr        // the elements of gatewaysSet
-	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
-	users      int
-	expecting  *time.Timer        // ends the effect of Expect; nil: there is none
-	removeNow  context.CancelFunc // ends the wait of a postponed removal; nil: there is none
+	gateways   []netip.Addr        // the other gateways' addresses, as in gatewaysSet
+	leaving    map[netip.Addr]bool // the addresses that are being relayed, as in leavingSet
+	users      int                 // calls of up without a call of down
+	expecting  *time.Timer         // undoes PrepareTakeover; nil: there is none
+	removeNow  context.CancelFunc  // cancels the wait of a postponed removal; nil: there is none
 	removal    sync.WaitGroup
 	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
 }
@@ -65,6 +66,7 @@ func (f *familyRelay) close() error {
 	return f.nft.Close()
 }
 
+// up installs the table for a handover of addr, and enlarges the neighbour queues. others are the possible successors.
 func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,14 +89,14 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	return nil
 }
 
-// end is a VIP or its inside address, with its interface.
+// movingAddr is a VIP or its inside address, with its interface.
 type end struct {
 	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
-// ends returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing or has
-// no address, and fails only if that VIP is the one in needed.
+// movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
+// or has no address, and fails only if that VIP is the one in needed.
 func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
 	here, err := f.host.Interfaces()
 	if err != nil {
@@ -157,6 +159,7 @@ func (f *familyRelay) leave(addr netip.Addr) error {
 	return nil
 }
 
+// down undoes one call of up.
 func (f *familyRelay) down() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -217,6 +220,7 @@ func (f *familyRelay) packetsAreQueued() (queued bool) {
 	return queued
 }
 
+// clear removes the table at once, whoever uses it.
 func (f *familyRelay) clear() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Layout has all inputs of a RoutedRelay's rules. The "segment" is the VXLAN network between the gateways (package segment).
+// Layout has all inputs of the nftables rules of a RoutedRelay, and builds them. The network may deliver a routed VIP's packets
+// to any gateway. The rules forward them to the holder over the "segment", the VXLAN network between the gateways.
 type Layout struct {
 	VIPs      []Routed
 	Device    string   // of the segment
@@ -54,6 +55,7 @@ const (
 	fromSegment = "from-segment"
 )
 
+// name returns the name of the VIP's counter or chain of a kind.
 func (v Routed) name(kind string) string {
 	return kind + "-" + strings.ReplaceAll(v.Addr.String(), ":", "_")
 }
@@ -64,18 +66,22 @@ func setOf(name string, ip wire.Family) wire.Set {
 	return wire.Set{Name: name + "-" + ip.String(), Key: []wire.Type{ip.AddrType()}}
 }
 
+// leavingOf returns the set, of a's family, of the VIPs that are relayed already because this host is about to remove them.
 func leavingOf(a netip.Addr) wire.Set {
 	set := setOf(leavingSet, wire.IP(a.Is6()))
 	set.Expires = true
 	return set
 }
 
+// settledOf returns the set, of a's family, of the cloud VIPs' SNAT addresses whose outgoing packets are no longer copied to
+// the other gateways, because the cloud delivers to this holder.
 func settledOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
 
 func (l Layout) hasCloud() bool {
 	return slices.ContainsFunc(l.VIPs, func(v Routed) bool { return v.Cloud })
 }
 
+// needs names the kernel features that the rules need, for error messages.
 func (l Layout) needs() string {
 	const always = "CONFIG_NF_TABLES_NETDEV, CONFIG_NFT_FWD_NETDEV and CONFIG_NFT_FIB_NETDEV"
 	if l.hasCloud() {
@@ -96,7 +102,7 @@ func (r rules) chain(name string, hook wire.Hook) string {
 	return name
 }
 
-// fill recreates the table.
+// buildTable recreates the table.
 func (l Layout) fill(tx *wire.Transaction) {
 	r := rules{tx}
 	tx.ReplaceTable(routedRelayTable)
@@ -164,7 +170,7 @@ func (l Layout) relayInbound(r rules, v Routed) {
 	r.add(segment, wire.Count(v.name(received)))
 }
 
-// keepHealthChecks drops the health checks for a VIP that this host does not have.
+// dropStandbyHealthChecks drops the health checks for a VIP that this host does not have.
 func (l Layout) keepHealthChecks(r rules, chain string) {
 	const syn, ack = 0x02, 0x10 // other packets may be replies to a source port of SNAT
 	if l.HealthPort != 0 {

@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// The kernel cannot send a tunnel packet that GRO has merged. So both relays send tunnel packets on a detour through package
-// grosplit, which splits them again. Unmerged packets take the detour too, which keeps a connection's packets in order.
+// The kernel cannot send a tunnel packet that GRO has merged. So Relay and RoutedRelay, which forward a VIP's packets to its
+// holder, first send tunnel packets on a detour through lo. There a tc program (package grosplit) splits them again. Unmerged
+// packets take the detour too, which keeps a connection's packets in order.
 
 const splitChain = "split"
 

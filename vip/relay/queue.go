@@ -13,6 +13,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// During a handover no host answers ARP or NDP for the VIP for a moment. Relayed packets then wait in the kernel's queue for
+// unresolved neighbours (unres_qlen_bytes). This file enlarges that queue by netlink, and restores its size afterwards.
+
 // handoverQueueBytes is how many bytes of packets may wait for a VIP's next holder: half a second of 40,000 small
 // packets a second, each counted with its 768 bytes of memory. The kernel's default of 208 KB has room for 277.
 const handoverQueueBytes = 16 << 20
@@ -31,7 +34,7 @@ type neighbourTable struct{ *layer2.Family }
 func (neighbourTable) Len() int            { return 4 }
 func (t neighbourTable) Serialize() []byte { return []byte{t.Number, 0, 0, 0} }
 
-// queueSizes returns the size in bytes of the queue for unresolved neighbours, by the interface index of each address in ends.
+// queueSizes returns the queue's size in bytes for the interface of each address, by interface index.
 func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
 	all, err := f.allQueueSizes()
 	if err != nil {
@@ -46,7 +49,7 @@ func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
 	return out, nil
 }
 
-// saveQueues writes the original sizes into the table.
+// saveQueues writes the original sizes into an nftables map, so that a later process can restore them.
 func (f *familyRelay) saveQueues(tx *wire.Transaction, sizes map[int]uint32) {
 	for index, bytes := range sizes {
 		tx.AddElements(f.table(), queuesMap, wire.Element{Key: wire.Native(uint32(index)), Data: wire.Native(bytes)})

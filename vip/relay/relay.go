@@ -19,7 +19,7 @@ import (
 //
 // The relay acts before routing: a packet that is forwarded normally would meet this host's rules, and its sender would
 // get an ICMP redirect. Nothing is translated and nothing leaves with the VIP as source. The relay acts on an
-// address from Take until Leave.
+// address from StartRelaying until StopRelaying.
 //
 // Tunnel packets from the successor's own node would return to it with its own address as source, which no kernel accepts
 // from outside in IPv4 (martian source). Such a packet gets this host's address as source instead.
@@ -50,12 +50,12 @@ func (r *Relay) of(addr netip.Addr) *familyRelay {
 func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()) }
 
 // Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing before
-// Take. Others are the addresses of all hosts that may be the successor.
+// StartRelaying. Others are the addresses of all hosts that may be the successor.
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
 	return r.of(addr).up(addr, others)
 }
 
-// Take starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet
+// StartRelaying starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet
 // that arrived before the removal and was routed after it would be lost.
 func (r *Relay) Take(addr netip.Addr) error {
 	if r == nil {
@@ -64,7 +64,7 @@ func (r *Relay) Take(addr netip.Addr) error {
 	return r.of(addr).take(addr)
 }
 
-// Leave stops relaying an address's packets. Call it before the address is added again.
+// StopRelaying stops relaying an address's packets. Call it before the address is added again.
 func (r *Relay) Leave(addr netip.Addr) error {
 	if r == nil {
 		return nil
@@ -78,5 +78,5 @@ func (r *Relay) Down(addr netip.Addr) error { return r.of(addr).down() }
 // Remove removes a relay that an earlier process left. It is no error if there is none.
 func (r *Relay) Remove() error { return errors.Join(r.ipv4.clear(), r.ipv6.clear()) }
 
-// Passed returns how many packets of the VIP's family were forwarded since the relay was installed.
+// Forwarded returns how many packets of the VIP's family were forwarded since the relay was installed.
 func (r *Relay) Passed(addr netip.Addr) (uint64, error) { return r.of(addr).passed() }

@@ -19,8 +19,9 @@ import (
 )
 
 // RoutedRelay is the relay of routed VIPs. The network may deliver their packets to any gateway at any time, so this
-// relay is always up, and stays when the process ends. It forwards a packet over the segment whenever this host does
-// not have the VIP, and the kernel finds the holder there by ARP or NDP. The relay does no NAT.
+// relay is always up, and stays when the process ends. Whenever this host does not have the VIP, it forwards a packet
+// over the segment, the VXLAN network between the gateways. The kernel finds the holder there by ARP or NDP. The relay does
+// no NAT.
 type RoutedRelay struct {
 	host  *layer2.Host
 	stale atomic.Bool // the table may differ from applied
@@ -28,10 +29,10 @@ type RoutedRelay struct {
 	mu       sync.Mutex
 	nft      *nft.TableReconciler
 	applied  Layout
-	compared time.Time
+	compared time.Time // when the table was last compared with the kernel
 	// The elements of the sets that change between two layouts.
 	leaving map[netip.Addr]time.Time // when each expires
-	settled map[netip.Addr]bool
+	settled map[netip.Addr]bool      // see Settle
 }
 
 // RoutedRelayName is the name of a RoutedRelay's table.
@@ -97,6 +98,7 @@ func (s *RoutedRelay) Apply(l Layout) error {
 // comparison reads every node's set element.
 const compareLaterPerNode = 5 * time.Millisecond
 
+// syncTable writes the table for the layout, with the current set elements, unless the kernel has it already.
 func (s *RoutedRelay) keep(l Layout) error {
 	var tx wire.Transaction
 	l.fill(&tx)
@@ -116,10 +118,10 @@ func (s *RoutedRelay) keep(l Layout) error {
 	return nil
 }
 
-// takeFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.
+// leavingFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.
 const takeFor = 2 * time.Second
 
-// Take starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
+// StartRelaying starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
 // the removal and was routed after it would be lost.
 func (s *RoutedRelay) Take(addr netip.Addr) error {
 	s.mu.Lock()
@@ -129,7 +131,7 @@ func (s *RoutedRelay) Take(addr netip.Addr) error {
 	return err
 }
 
-// Leave undoes Take. Call it before the address is added again.
+// StopRelaying undoes StartRelaying. Call it before the address is added again.
 func (s *RoutedRelay) Leave(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,14 +9,16 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// expectFor is how long a successor's neighbours may take to answer.
+// takeoverWindow is how long a new holder's neighbours may take to answer ARP or NDP.
 const expectFor = 500 * time.Millisecond
 
-// Expect enlarges the neighbour queues of a successor for a moment. Call it before the VIP is announced. The packets that have
-// waited at the old holder then arrive at once, and a standby may not have resolved the router or the pods' nodes.
+// PrepareTakeover runs on the gateway that receives a VIP in a handover, before it announces the VIP. It enlarges the kernel's
+// queues for unresolved neighbours (unres_qlen_bytes) for takeoverWindow. The packets that have waited at the old holder arrive
+// all at once, and a standby may not have resolved the router or the pods' nodes yet.
 func (r *Relay) Expect(v vip.VIP) error { return r.of(v.Addr).expect(v) }
 
-// expect adds no chain, because packets are waiting and hooks are slow to change.
+// prepareTakeover creates the table only to record the original queue sizes. It adds no chain, because packets are waiting and
+// hooks are slow to change.
 func (f *familyRelay) expect(v vip.VIP) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,6 +49,7 @@ func (f *familyRelay) expect(v vip.VIP) error {
 	return nil
 }
 
+// endTakeover restores the queue sizes and removes the table, unless a handover still uses it.
 func (f *familyRelay) stopExpecting() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

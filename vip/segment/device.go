@@ -20,9 +20,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// This file creates and repairs the VXLAN device of the segment, the network on which routed and cloud VIPs live, with its
+// addresses and routes. The gateway and the agent of a host share the device. Each is "the other program" to the other.
+
 const netlinkRoute = unix.NETLINK_ROUTE
 
-// keepDevice returns the device, which it creates or corrects if necessary.
+// ensureDevice returns the device, which it creates or corrects if necessary.
 func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 	want := &netlink.Vxlan{
 		LinkAttrs: netlink.LinkAttrs{Name: s.name(), MTU: mtu, HardwareAddr: MACOf(s.cfg.Local), TxQLen: -1},
@@ -131,9 +134,9 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	return found
 }
 
-// othersMTU reports whether a smaller MTU on the device may have been set by the other Sallyport process on this host (agent or
-// gateway), which may know a narrower underlay. Once it has accepted an MTU, it keeps doing so until this process's own value
-// changes.
+// toleratesMTU reports whether a smaller MTU on the device may have been set by the other Sallyport process on this host (agent
+// or gateway), which may know a narrower underlay. Once it has accepted an MTU, it keeps doing so until this process's own
+// value changes.
 func (s *Segment) othersMTU(mtu int) bool {
 	if mtu == s.tolerated {
 		return true
@@ -168,7 +171,7 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 	}), nil
 }
 
-// keepAddresses gives the device what it needs to resolve neighbours.
+// ensureAddresses gives the device what it needs to resolve neighbours.
 func (s *Segment) keepAddresses(link netlink.Link) error {
 	missing, err := s.missingAddresses(link)
 	errs := []error{err}
@@ -188,7 +191,7 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// keepRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later
+// ensureRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later
 // it removes none, because the host's other program may have another list of VIPs.
 func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
 	for _, v6 := range []bool{false, true} {

@@ -13,6 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
+// This file manages the static forwarding database (FDB) entries of the segment's VXLAN device. They tell the kernel to which
+// hosts it sends a frame for a MAC, and to which it replicates broadcasts.
+
 // MACOf returns the segment MAC of the host whose VXLAN endpoint is addr. Every host can thus address every other without ARP.
 func MACOf(addr netip.Addr) net.HardwareAddr {
 	if addr.Is4() {
@@ -26,10 +29,10 @@ func MACOf(addr netip.Addr) net.HardwareAddr {
 // AllGateways is the multicast address of the gateways. Only gateways may send to it.
 var AllGateways = net.HardwareAddr{0x03, 0x53, 0, 0, 0, 1}
 
-// everybody is the all-zero MAC of the FDB entries to which the VXLAN device floods broadcasts.
+// floodMAC is the all-zero MAC of the FDB entries to which the VXLAN device floods broadcasts.
 var everybody = make(net.HardwareAddr, 6)
 
-// entry of the device's forwarding database.
+// fdbEntry sends the frames for a MAC to a host's VXLAN endpoint.
 type entry struct {
 	mac string
 	to  netip.Addr
@@ -53,7 +56,7 @@ func (s *Segment) wantedEntries(m Members) map[entry]bool {
 	return wanted
 }
 
-// keepEntries adds the missing FDB entries, and removes those of hosts that have left. It keeps those that the other Sallyport
+// syncEntries adds the missing FDB entries, and removes those of hosts that have left. It keeps those that the other Sallyport
 // process on this host may have added.
 func (s *Segment) keepEntries(index int, m Members) error {
 	have, err := s.entries(index)
@@ -86,6 +89,7 @@ func (s *Segment) keepEntries(index int, m Members) error {
 	return errors.Join(errs...)
 }
 
+// on returns the entry in netlink's form, for the device with the index.
 func (e entry) on(index int) *netlink.Neigh {
 	return &netlink.Neigh{
 		LinkIndex: index, Family: unix.AF_BRIDGE, State: netlink.NUD_PERMANENT, Flags: netlink.NTF_SELF, IP: e.to.AsSlice(), HardwareAddr: net.HardwareAddr(e.mac),
@@ -106,7 +110,7 @@ func (s *Segment) entries(index int) (static []entry, err error) {
 	return static, nil
 }
 
-// Former returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
+// PreviousMembers returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
 func (s *Segment) Former() (m Members) {
 	link, err := s.links.LinkByName(s.name())
 	if err != nil {

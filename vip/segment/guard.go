@@ -11,6 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
+// The guard is the segment's nftables table. VXLAN has no authentication, so it lets only the members (gateways and nodes) send
+// to the segment's UDP port. On a gateway it also clamps the TCP MSS of the VIPs.
+
 // Refused is the drop reason for packets to the segment's port that came from no member.
 const Refused = "refused_segment"
 
@@ -21,7 +24,7 @@ type guard struct {
 	mtu       int
 }
 
-// keepGuard writes the nftables tables for g, unless the kernel has them already.
+// ensureGuard writes the nftables tables for g, unless the kernel has them already.
 func (s *Segment) keepGuard(g guard) error {
 	var tx wire.Transaction
 	for _, t := range s.tables() {
@@ -58,7 +61,7 @@ func (s *Segment) Refused() (wire.Counts, error) {
 	return counters[Refused], err
 }
 
-// admit lets only members send to the segment's port. Whoever can send there can forge ARP and tunnel packets.
+// allowOnlyMembers lets only members send to the segment's port. Whoever can send there can forge ARP and tunnel packets.
 func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
 	ip, refuse := t.Family, wire.All(wire.Count(Refused), wire.Drop)
 	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)

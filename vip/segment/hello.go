@@ -11,7 +11,8 @@ import (
 // helloType is an EtherType for local use (IEEE 802), in network byte order.
 var helloType = binary.NativeEndian.Uint16([]byte{0x88, 0xb5})
 
-// Hello lets the gateways find out whether the segment connects them, before a failover depends on it.
+// Hello lets the gateways find out whether their VXLAN segment connects them, before a failover depends on it. Each gateway
+// multicasts an empty Ethernet frame, a greeting, and notes whose greetings arrive.
 type Hello struct{ socket int }
 
 // OpenHello returns a Hello that keeps the greetings that arrive from now on.

@@ -10,9 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to. Beside Cilium, the segment's device
-// therefore gets a name that Cilium ignores, as the tunnel's device does. The gateway and the agent share the device and
-// restart at different times, so an existing device usually keeps its name.
+// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to. On a node with Cilium, the segment's
+// VXLAN device therefore gets a name that Cilium ignores, as the tunnel's device does. The gateway and the agent share the device
+// and restart at different times, so an existing device usually keeps its name.
 
 // ChooseName chooses the name of the segment's device, and sets it as the Interface of the routed VIPs.
 func ChooseName(vips []vip.VIP, tunnelDevice string) {
@@ -31,7 +31,7 @@ func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	}
 }
 
-// needsSpeaker reports whether a BGP speaker announces one of the VIPs. Its configuration names vip.SegmentDevice.
+// needsBGPSpeaker reports whether a BGP speaker announces one of the VIPs. Its configuration names vip.SegmentDevice.
 func needsSpeaker(vips []vip.VIP) bool {
 	return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed && !v.Cloud })
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// NodesOf returns Members.Nodes and Members.Sources for the node with the given name and the VXLAN endpoint local. ends maps
-// each other node's endpoint addresses, of both families, to the one that it uses on the segment.
+// NodesOf finds the segment's VXLAN endpoints in the cluster state, for the node with the given name and the endpoint local.
+// nodes are the other nodes' endpoints in local's address family, sorted (Members.Nodes). sources are this node's own IPv4 and
+// IPv6 endpoints (Members.Sources). endpoints maps each other node's endpoints, of both families, to the one in nodes.
 func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, ends map[netip.Addr]netip.Addr) {
 	ends = map[netip.Addr]netip.Addr{}
 	for _, n := range snap.Nodes {

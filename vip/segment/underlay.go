@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// underlays finds the interfaces that lead to the network. An interface stays one for as long as it exists: packets
-// keep arriving by it while its own routes are withdrawn.
+// underlays finds the interfaces by which the segment's VXLAN packets and partners' packets may arrive. An interface stays an
+// underlay for as long as it exists: packets keep arriving by it while its own routes are withdrawn.
 type underlays struct {
 	links   *netlink.Handle
 	known   map[int]bool // by index
@@ -26,7 +26,7 @@ type underlays struct {
 	// unchanged is true from that check until a link or a default route changes.
 	unchanged atomic.Bool
 
-	headerless []string // of the last find
+	headerless []string // the underlays without Ethernet headers, as of the last find
 }
 
 // find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's VXLAN

@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// Usually one shared routing table sends all VIPs' packets out by the right interface. This file decides when that is not
+// enough, as with VIPs on several networks, and plans a routing table for each VIP.
+
 // exit is the interface and the router of a VIP.
 type exit struct {
 	iface  string
@@ -24,7 +27,7 @@ func (h Host) exit(vip netip.Addr) exit {
 	return exit{iface, h.Routers[iface]}
 }
 
-// onlyGiven returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
+// soleConfiguredRouter returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
 func (h Host) onlyGiven(iface string) (only netip.Addr) {
 	for vip, router := range h.Given {
 		if iface == "" || h.Interfaces[vip] != iface {
@@ -38,13 +41,13 @@ func (h Host) onlyGiven(iface string) (only netip.Addr) {
 	return only
 }
 
-// NeedOwn reports whether each VIP needs its own routing table, because the shared routes, which Plan has returned, cannot
+// NeedVIPTables reports whether each VIP needs its own routing table, because the shared routes, which Plan has returned, cannot
 // serve all VIPs. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit changes
 // how another tenant's packets are routed.
 func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
 	for vip, iface := range h.Awaited {
-		// Only its own table drops a VIP's packets between the claim and the apply that adds the new interface's routes.
+		// Between the claim and the apply that adds the new interface's routes, only a VIP's own table drops its packets.
 		if iface != h.Default && len(h.Segments[iface]) == 0 {
 			return true
 		}
@@ -84,7 +87,7 @@ func MayStray(shared []Route, h Host) bool {
 	return len(shared) > 0
 }
 
-// givenExits yields sample addresses of the destinations whose VIP has gateway=, each with that VIP's exit.
+// configuredExits yields sample addresses of the destinations whose VIP has gateway=, each with that VIP's exit.
 func (h Host) givenExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 	return func(yield func(netip.Addr, exit) bool) {
 		for _, r := range plan.RoutesByVIP() {
@@ -131,8 +134,8 @@ func leavesOutPartners(plan cluster.Plan) bool {
 	return false
 }
 
-// PlanOwn returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the rules have
-// allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can outlive its
+// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the rules
+// have allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can outlive its
 // destination.
 func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
@@ -171,7 +174,7 @@ func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	return withoutIdleThrows(t.routes), strays
 }
 
-// withoutIdleThrows removes the throw routes (those without an interface) that are not an exception from a wider route. In
+// withoutNeedlessThrows removes the throw routes (those without an interface) that are not an exception from a wider route. In
 // IPv6, the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
 func withoutIdleThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })

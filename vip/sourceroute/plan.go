@@ -7,39 +7,42 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// This file plans the shared routing table, which sends packets to the EgressRoutes' destinations out by their VIP's interface.
+
 // Host is what is known of the gateway's host in one address family.
 type Host struct {
 	// Interfaces are the interfaces of the VIPs that the host may hold. A routed VIP that may use any has "".
 	Interfaces map[netip.Addr]string
-	// Awaited are the named interfaces of the other VIPs. When one appears, its VIP can be claimed before the next apply.
+	// PendingInterfaces are the named interfaces of the VIPs that the host cannot hold yet. When such an interface appears, its
+	// VIP can be claimed before the next apply.
 	Awaited map[netip.Addr]string
-	// Given are the next hops configured for VIPs. They take precedence over the host's own routes.
+	// ConfiguredRouters are the next hops from gateway=, by VIP. They take precedence over the host's own routes.
 	Given map[netip.Addr]netip.Addr
 	// Routers by interface: the next hop of the interface's own default route, or the unspecified address if it has none.
 	Routers map[string]netip.Addr
-	// Segments by interface: the subnets that need no next hop.
+	// Subnets are the directly connected subnets, by interface.
 	Segments map[string][]netip.Prefix
 	// Default is the interface of the host's default route, or "".
 	Default string
 	// Pods are the addresses of the host's own pods.
 	Pods []netip.Addr
-	// Leaves returns the interface by which the host itself sends to an address, or "" if it has no route.
+	// OutInterface returns the interface by which the host itself sends to an address, or "" if it has no route.
 	Leaves func(netip.Addr) string
 	// NextHops returns the routers by which the host itself sends to an address. The zero Addr means on the link.
 	NextHops func(netip.Addr) []netip.Addr
-	// RoutesPart reports whether the host has a route to a part of a CIDR.
+	// HasRouteWithin reports whether the host has a route to a part of a CIDR.
 	RoutesPart func(netip.Prefix) bool
 }
 
-// onSegment reports whether one of the interface's subnets contains the whole range.
+// inSubnet reports whether one of the interface's subnets contains the whole range.
 func (h Host) onSegment(iface string, dst netip.Prefix) bool {
 	return slices.ContainsFunc(h.Segments[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
 }
 
-// Stray is a destination whose packets leave by another interface than the VIP's, because no route to it can use that
-// interface. Leaves is the interface that they use, or "" if the host has no route to it.
+// Stray is a misrouted destination: its packets leave by another interface than the VIP's, because no route to it can use that
+// interface. OutInterface is the interface that they use, or "" if the host has no route to it.
 type Stray struct {
-	Route     string
+	Route     string // the EgressRoute's name
 	VIP       netip.Addr
 	Interface string // of the VIP
 	Dst       netip.Prefix
@@ -69,7 +72,7 @@ type table struct {
 	except []netip.Prefix          // of the destinations
 }
 
-// lead adds a route unless its destination has one. leaves is the interface that its packets use.
+// add adds a route unless its destination has one. leaves is the interface that its packets use.
 func (t *table) lead(w Route, leaves string) {
 	if _, taken := t.by[w.Dst]; !taken {
 		t.by[w.Dst] = leaves
@@ -132,9 +135,9 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	return t, strays
 }
 
-// callerRoutes returns pseudo routes for the pods' answers to callers that are not destinations of their route. Ranges
-// with addresses of the cluster are left to the host's routes, because packets for this host's own pods come out of the
-// tunnel too.
+// callerRoutes returns pseudo routes for the pods' replies to the clients of callbacks ("callers") that are not destinations of
+// their route. Ranges with addresses of the cluster are left to the host's routes, because packets for this host's own pods come
+// out of the tunnel too.
 func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, r := range routes {

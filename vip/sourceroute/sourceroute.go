@@ -11,12 +11,15 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
+// A VIP's packets must leave by the VIP's interface, whatever the host's routes say. This file turns the planned routes into
+// kernel routes and ip rules: for one table that all VIPs share, or for one table per VIP.
+
 // Route is the kernel route to one destination.
 type Route struct {
 	Dst netip.Prefix
 	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
 	Interface string
-	// Via is the next hop; the zero Addr and the unspecified address mean that the destination is on the segment.
+	// Via is the next hop; the zero Addr and the unspecified address mean that the destination is on the link.
 	Via netip.Addr
 }
 
@@ -35,16 +38,16 @@ func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) t
 	return p
 }
 
-// Own is the table of one VIP.
+// VIPTable is the routing table of one VIP, which its fwmark selects. Other packages call it the VIP's outward table.
 type Own struct {
 	Routes []Route
-	// Only is the interface of all the VIP's packets, or "" if the host's own routes may choose another.
+	// OnlyInterface is the interface of all the VIP's packets, or "" if the host's own routes may choose another.
 	Only string
-	// Closed rejects the VIP's packets.
+	// Prohibit rejects the VIP's packets.
 	Closed bool
 }
 
-// OwnRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
+// VIPTableRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
 func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]Own) tunnel.Plan {
 	if len(own) == 0 {
 		return cfg.Outward(v6, nil)
@@ -94,7 +97,7 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 	return routers, nil
 }
 
-// Routed returns the first address of each unicast route in the main table.
+// MainTableDestinations returns the first address of each unicast route in the main table.
 func Routed() (firsts []netip.Addr, err error) {
 	routes, err := uplink.Routes(unix.RT_TABLE_MAIN, unix.RTN_UNICAST)
 	for _, r := range routes {
