@@ -64,7 +64,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	return allowed, nil
 }
 
-// excludedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended
+// deniedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended
 // and hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
 // reports whether an excluded pod is scheduled and has no address yet.
 func excludedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
@@ -110,8 +110,9 @@ func knownAddrs(view cluster.Snapshot) map[netip.Addr]bool {
 // ErrPodsUnknown means that the proxy cannot tell pod addresses from external ones, and so refuses all clients.
 var ErrPodsUnknown = errors.New("clients could reach into the cluster: give all pod CIDRs with --internal-cidr (cluster.podCIDRs in the chart)")
 
-// Guards checks that the proxy knows the cluster's pod CIDRs. It returns an error unless Never covers the addresses of the
-// proxy's own pod. If it does not, clients could reach other pods too: many CNIs do not allocate from the Nodes' podCIDRs.
+// CheckPodCIDRs checks that the proxy knows the cluster's pod CIDRs. It returns an error unless Forbidden covers the addresses
+// of the proxy's own pod. If it does not, clients could reach other pods too: many CNIs do not allocate from the Nodes'
+// podCIDRs.
 func (a *Allowed) Guards(pod []netip.Addr) error {
 	for _, addr := range pod {
 		if !a.never(addr.Unmap()) {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// rereadAfter is the age at which get reads the folder again.
+// rereadAfter is the age at which get reads the directory again.
 const rereadAfter = time.Second
 
-// cache holds the last usable value that was read from a folder.
+// cache holds the last usable value that was read from a directory.
 type cache[T any] struct {
 	folder string
 	// read returns nil if nothing is usable. It may return a value together with an error about the unusable parts.
@@ -23,7 +23,7 @@ type cache[T any] struct {
 	lastErr string
 }
 
-// newCache reads the folder for the first time. It fails only if nothing is usable.
+// newCache reads the directory for the first time. It fails only if nothing is usable.
 func newCache[T any](folder string, read func(string) (*T, error), log *slog.Logger) (*cache[T], error) {
 	c := &cache[T]{folder: folder, read: read, log: log}
 	value, err := read(folder)

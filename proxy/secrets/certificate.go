@@ -10,7 +10,7 @@ import (
 // Certificate is the proxy's TLS server certificate. It follows changes of its files.
 type Certificate struct{ cache *cache[tls.Certificate] }
 
-// OpenCertificate loads tls.crt and tls.key from a folder, such as a mounted Secret of type kubernetes.io/tls.
+// OpenCertificate loads tls.crt and tls.key from a directory, such as a mounted Secret of type kubernetes.io/tls.
 func OpenCertificate(folder string, log *slog.Logger) (*Certificate, error) {
 	c, err := newCache(folder, func(folder string) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(folder, "tls.crt"), filepath.Join(folder, "tls.key"))

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// mostPassword is the maximum size of a password file, in bytes. SOCKS5 allows only 255.
+// maxPasswordBytes is the maximum size of a password file, in bytes. SOCKS5 allows only 255.
 const mostPassword = 1 << 10
 
 // Keys of a Secret of type kubernetes.io/basic-auth.
@@ -32,8 +32,8 @@ type Users struct{ cache *cache[passwords] }
 // passwords maps names to hashed passwords. Hashes have one length, so comparing them takes constant time.
 type passwords map[string][sha256.Size]byte
 
-// OpenUsers loads the users from a folder, such as a mounted Secret. Each file is named after a user and holds the
-// password. A folder with a file username or password describes one user, and its other files are ignored.
+// OpenUsers loads the users from a directory, such as a mounted Secret. Each file is named after a user and holds the
+// password. A directory with a file username or password describes one user, and its other files are ignored.
 func OpenUsers(folder string, log *slog.Logger) (*Users, error) {
 	c, err := newCache(folder, readUsers, log)
 	switch {
@@ -56,7 +56,7 @@ func (u *Users) Verify(name, password string) bool {
 // users admits nobody.
 func readUsers(folder string) (*passwords, error) {
 	texts, err := readFolder(folder)
-	for range 2 { // the kubelet may have swapped the folder during the read
+	for range 2 { // the kubelet may have swapped the directory during the read
 		if errors.Is(err, fs.ErrNotExist) {
 			texts, err = readFolder(folder)
 		}

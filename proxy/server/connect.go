@@ -30,7 +30,7 @@ func (s *Server) connect(c *pendingClient) (*tunnel, error) {
 	return newTunnel(s, c, partner, route), nil
 }
 
-// reach checks the limit of tunnels, and dials the target if the route allows it.
+// openTarget checks the limit of tunnels, and dials the target if the route allows it.
 func (s *Server) reach(to proxy.Target) (_ *net.TCPConn, route string, refusal *proxy.Refusal) {
 	allowed, err := s.cfg.Allowed()
 	if err != nil {

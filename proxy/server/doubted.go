@@ -15,20 +15,20 @@ import (
 // unlisted address in the pod CIDR too, such as that of flannel's device. So it delays such a client until the view catches up.
 
 const (
-	// doubtFor is how long after an address's first connection its clients may wait.
+	// maxDelay is how long after an address's first connection its clients may wait.
 	doubtFor   = 5 * time.Second
 	doubtEvery = 50 * time.Millisecond
-	// doubtedKeptFor is how long an address is remembered after its last connection, so that a node waits only once.
+	// delayedKeptFor is how long an address is remembered after its last connection, so that a node waits only once.
 	doubtedKeptFor = time.Hour
 )
 
-// doubted remembers the unknown client addresses that a forward has delayed.
+// delayedClients remembers the unknown client addresses that a forward has delayed.
 type doubted struct {
 	mu   sync.Mutex
 	seen map[netip.Addr]doubt
 }
 
-// doubt has the times at which an address was first and last checked.
+// checkTimes has the times at which an address was first and last checked.
 type doubt struct{ first, last time.Time }
 
 // until returns the end of the address's wait.
@@ -47,7 +47,7 @@ func (d *doubted) until(client netip.Addr) time.Time {
 	return seen.first.Add(doubtFor)
 }
 
-// forget drops the addresses that were not seen for doubtedKeptFor, and those that the view now knows. The next pod with such
+// forget drops the addresses that were not seen for delayedKeptFor, and those that the view now knows. The next pod with such
 // an address must wait again.
 func (d *doubted) forget(allowed *proxy.Allowed) {
 	d.mu.Lock()

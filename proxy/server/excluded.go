@@ -8,10 +8,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// excludedFor is how long a refused namespace stays a problem after its last attempt.
+// A forward is a listener with a fixed target. It refuses pods whose namespace the EgressRoute does not permit, and can tell
+// them only by a TCP reset. This file reports those namespaces as problems, so that an operator sees the reason.
+
+// deniedReportedFor is how long a refused namespace stays a problem after its last attempt.
 const excludedFor = 10 * time.Minute
 
-// exclusions has the time of the last refusal of each namespace.
+// deniedNamespaces has the time of the last refusal of each namespace.
 type exclusions struct {
 	mu   sync.Mutex
 	last map[string]time.Time

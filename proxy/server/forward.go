@@ -6,10 +6,13 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// excludes returns why the client may not use a forward (a listener with a fixed target), or nil.
+// A forward is a listener with a fixed target. It has no password, so it checks the namespace of the pod that has the client's
+// address: when the client connects, and again whenever the cluster state changes.
+
+// checkForwardClient returns why the client may not use a forward, or nil.
 func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
 	allowed, err := s.cfg.Allowed()
-	if err != nil { // reach reports it
+	if err != nil { // openTarget reports it
 		return nil
 	}
 	refusal := allowed.Forward(client)
@@ -30,6 +33,7 @@ func (s *Server) Recheck() {
 	}
 }
 
+// recheck resets the tunnel if its client is denied. It waits while the labels of the client's namespace are unknown.
 func (t *tunnel) recheck() {
 	if allowed, err := t.server.cfg.Allowed(); err == nil && allowed.Unseen[allowed.Excluded[t.from.Addr()]] {
 		return
@@ -40,7 +44,7 @@ func (t *tunnel) recheck() {
 	}
 }
 
-// carryForward is like carry, and registers the tunnel for Recheck meanwhile.
+// copyForward is like copyBothWays, and registers the tunnel for Recheck meanwhile.
 func (t *tunnel) carryForward() {
 	t.server.forwards.Store(t, nil)
 	defer t.server.forwards.Delete(t)

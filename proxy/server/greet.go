@@ -32,7 +32,7 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
-// greet reads the client's request and checks its credentials, after a TLS handshake if the client begins one.
+// readRequest reads the client's request and checks its credentials, after a TLS handshake if the client begins one.
 func (s *Server) greet(c *pendingClient) error {
 	conn := c.conn.socket
 	b := &peekedConn{conn, make([]byte, 1)}
@@ -72,8 +72,8 @@ func (s *Server) greet(c *pendingClient) error {
 	return err
 }
 
-// admit checks a client's credentials. A wrong password costs a second, and one address gets only mostGuesses checks at
-// a time, so that guessing over many connections is no faster.
+// authenticate checks a client's credentials. A wrong password costs a second, and one address gets only maxPasswordChecks
+// checks at a time, so that guessing over many connections is no faster.
 func (s *Server) admit(client netip.Addr, user, password string) *proxy.Refusal {
 	if s.cfg.Admits == nil {
 		return nil

@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// half is one of a tunnel's two connections.
+// tunnelConn is one of the two TCP connections of a proxy's tunnel: the client's or the partner's.
 type half struct {
 	socket *socket
 	secure *tls.Conn // on top of socket; nil without TLS
 }
 
-// newHalf sets SO_LINGER to 0, so that closing the connection resets it by default. The kernel then also resets it if the proxy
-// is killed, and the peer does not take a truncated stream for a complete one.
+// newTunnelConn sets SO_LINGER to 0, so that closing the connection resets it by default. The kernel then also resets it if the
+// proxy is killed, and the peer does not take a truncated stream for a complete one.
 func newHalf(conn *net.TCPConn) *half {
 	_ = conn.SetLinger(0)
 	raw, _ := conn.SyscallConn() // fails only for a nil connection

@@ -37,12 +37,12 @@ func copyStream(to io.Writer, from *half, early []byte) error {
 	}
 }
 
-// input reads from one half of a tunnel, piece by piece.
+// input reads from one connection of a tunnel, piece by piece.
 type input struct {
 	socket *socket
-	try    func(fd uintptr) bool
+	try    func(fd uintptr) bool // receive as a method value, which is allocated only once
 	buffer *[64 << 10]byte
-	n      int
+	n      int // with err, the result of the last read(2)
 	err    error
 
 	// A TLS connection is read into a buffer of its own: polling the socket would miss data that TLS has buffered.

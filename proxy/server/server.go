@@ -47,20 +47,20 @@ type Listener struct {
 }
 
 const (
-	// greetTimeout is how long a client may take to send its request.
+	// requestTimeout is how long a client may take to send its request.
 	greetTimeout = 10 * time.Second
-	// overflowTimeout is how long the proxy waits for the first byte of a client beyond mostPending, to refuse the
+	// overflowTimeout is how long the proxy waits for the first byte of a client beyond maxPending, to refuse the
 	// client in its own protocol.
 	overflowTimeout = 250 * time.Millisecond
 	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
 	// high because node ports and Services may give many clients the same address.
 	mostPending, mostPendingOfOne = 4096, 3072
-	// mostGuesses is how many wrong passwords from one address are delayed at a time. Further clients from that address
+	// maxPasswordChecks is how many wrong passwords from one address are delayed at a time. Further clients from that address
 	// wait, even with the right password.
 	mostGuesses = 16
 	// refusalLinger is how long a refused client has to read its refusal and close the connection.
 	refusalLinger = time.Second
-	// mostUnread is how much is read and discarded from a refused client that keeps sending. Many HTTP clients
+	// maxDiscardBytes is how much is read and discarded from a refused client that keeps sending. Many HTTP clients
 	// read the response only after their upload.
 	mostUnread = 16 << 20
 )

@@ -21,7 +21,7 @@ const (
 	chunked    framing = -2
 )
 
-// mostChunkLineBytes limits the line that gives a chunk's size and extensions.
+// maxChunkLineBytes limits the line that gives a chunk's size and extensions.
 const mostChunkLineBytes = 4 << 10
 
 // framing returns how a message's body ends. It rejects every framing that two parsers could read differently.

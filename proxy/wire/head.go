@@ -17,7 +17,7 @@ import (
 // longestPrinted is how much of a peer's input a message quotes.
 const longestPrinted = 80
 
-// mostFields is the maximum number of header fields. A short field takes many times its size in memory.
+// maxFields is the maximum number of header fields. A short field takes many times its size in memory.
 const mostFields = 500
 
 // syntaxError means that a peer's HTTP message is invalid, as opposed to a failure of its connection.
@@ -33,7 +33,7 @@ func invalid(what, text string) error {
 
 func isSyntax(err error) bool { return errors.As(err, new(syntaxError)) }
 
-// lines reads the lines of a message's head, and stops at a total size. The proxy does not use the parser of net/http,
+// lineReader reads the lines of a message's head, and stops at a total size. The proxy does not use the parser of net/http,
 // which changes the case and order of fields, adds fields, and hides those that make the framing ambiguous.
 type lines struct {
 	in   *bufio.Reader

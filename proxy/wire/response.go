@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// mostResponseHeadBytes limits the status line and header fields of a partner's response.
+// maxResponseHeadBytes limits the status line and header fields of a partner's response.
 const mostResponseHeadBytes = 64 << 10
 
 // Receive streams the partner's interim responses and its final response to the client.

@@ -12,8 +12,8 @@ import (
 // Admit checks a name and password, and returns nil if they are accepted. Both are "" if the client gave none.
 type Admit func(user, password string) *proxy.Refusal
 
-// Ask is the request of an authenticated client. An Ask with only a Target stands for a client of a listener with a fixed
-// target, which gets no protocol reply.
+// ClientRequest is the request of an authenticated client. One with only a Target stands for a client of a listener with a
+// fixed target, which gets no protocol reply.
 type Ask struct {
 	User   string
 	Target proxy.Target
@@ -34,7 +34,7 @@ func (a *Ask) Answer(refusal *proxy.Refusal) error {
 	return a.answer(a.client, refusal)
 }
 
-// mostRequestBytes limits the head of an HTTP request, and the trailers of a body. Typical clients send a few hundred bytes.
+// maxRequestBytes limits the head of an HTTP request, and the trailers of a body. Typical clients send a few hundred bytes.
 const mostRequestBytes = 16 << 10
 
 // client is a connection whose request is being read.
