@@ -9,8 +9,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// atAnchors returns the callbacks and the crowded destinations with each VIP replaced by its anchor, if it has one. An anchor
-// is this host's private address that a cloud maps to the VIP, so the kernel sees only the anchor.
+// atAnchors returns copies of the callbacks and of the destinations that are short of source ports (crowded), with each VIP
+// replaced by its anchor, if it has one. An anchor is this host's private address that a cloud maps to the VIP, so the kernel
+// sees only the anchor.
 func atAnchors(vips []tunnel.PolicyRoute, callbacks []cluster.PlannedCallback, crowded []Crowded) ([]cluster.PlannedCallback, []Crowded) {
 	anchors := map[netip.Addr]netip.Addr{}
 	for _, w := range vips {
@@ -39,7 +40,7 @@ func atAnchors(vips []tunnel.PolicyRoute, callbacks []cluster.PlannedCallback, c
 // The ports of DHCP (RFC 2131, section 4.1).
 const dhcpServer, dhcpClient = 67, 68
 
-// leaseRules returns the rule that lets DHCP replies to an anchor reach the host, so that it can renew the DHCP lease. All
+// dhcpRules returns the rule that lets DHCP replies to an anchor reach the host, so that it can renew the DHCP lease. All
 // other packets to an anchor are treated as packets to the VIP.
 func leaseRules(vips []tunnel.PolicyRoute) []nf.Rule {
 	if !slices.ContainsFunc(vips, func(w tunnel.PolicyRoute) bool { return w.Anchor.Is4() }) {

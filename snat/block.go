@@ -12,12 +12,14 @@ import (
 
 // blockRules are the parts of a table that exist only if a VIP has a block: a CIDR of further egress IPs that move with it.
 type blockRules struct {
+	// outer, before conntrack, marks the packets to a block as replies. unmatched, after it, drops those of no connection.
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain
 	maps             []nf.AddrMap
 	sets             []nf.Set
 }
 
+// egressMap returns the name of the nftables map from a route's ID, in the ct mark, to the route's egress IP.
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
 func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, down nf.Masked) (b blockRules) {
@@ -106,7 +108,8 @@ func fromSource(cfg Config, plan cluster.Plan, m nf.Match, source netip.Addr, ma
 	return m
 }
 
-// WorstIn is like Worst, for a VIP and all addresses of its block together.
+// WorstIn returns the n destinations that use the largest share of a source port range, over a VIP and all addresses of its
+// block.
 func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse {
 	uses := c.Worst(vip, n)
 	for key := range c.used {

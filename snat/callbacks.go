@@ -8,6 +8,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// A callback is an inbound connection from a partner (the caller) to a port of a VIP. The rules in this file check the caller's
+// address, DNAT the connection to an endpoint pod of a Service, and send it through the tunnel to that pod's node.
+
 // RefusedCaller counts packets to a callback's port from a client (caller) that the route does not list.
 const RefusedCaller = "refused_caller"
 
@@ -28,19 +31,19 @@ type callbacks struct {
 	counters    []string
 	chains      []nf.Chain
 
-	down    []nf.Rule // exempt packets to an endpoint pod from the rules for egress traffic
+	down    []nf.Rule // exempt packets that the tunnel brings to an endpoint pod from the rules for egress traffic
 	arrives []nf.Rule // for packets that arrive at a VIP
 	out     []nf.Rule // for packets that leave into the tunnel
 	hairpin []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
-	keep    []nf.Rule // keep the caller's source address
+	keep    []nf.Rule // preserve the caller's source address
 }
 
 // callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark; routes is the action that counts
 // packets by their connection's mark.
 //
 // Until the pod has answered, packets carry the VIP's mark. That gives them the VIP as the tunnel's outer source, which
-// tells the pod's node which VIP the connection belongs to. Later packets go down as replies do, so that a connection
-// survives when its pod is not ready for a moment.
+// tells the pod's node which VIP the connection belongs to. Later packets carry the replies' fwmark (down), as those
+// of outbound connections do, so that a connection survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, routes nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
 	none, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.Down()), Mask: mask}

@@ -12,6 +12,8 @@ const unmatched = "unmatched"
 // closedRules close a VIP's other ports: they keep unmatched packets from the host's DNAT rules. Published ports and NodePorts
 // match every local address, and would take a packet past the input chain.
 type closedRules struct {
+	// restore sets the replies' fwmark again if the host has overwritten it, and inner leads to the chain unmatched. Both are
+	// for the prerouting chain after conntrack. forward drops health checks that the host has DNATed.
 	restore, inner, forward []nf.Rule
 	chains                  []nf.Chain
 }

@@ -9,8 +9,11 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Crowded is a destination that uses many of a VIP's source ports. Linux gives pods source ports above the NodePorts,
-// so the range below them would stay idle while the range above runs out.
+// SNAT must not use the NodePorts, which split a VIP's source ports into a lower and an upper range. A connection normally
+// stays in the range of its original port. This file moves some connections to the lower range when the upper one fills up.
+
+// Crowded is a destination that uses many of a VIP's source ports. Linux gives pods source ports above the NodePorts, so the
+// range below them would stay idle while the range above runs out.
 type Crowded struct {
 	VIP netip.Addr
 	To  Destination
@@ -23,8 +26,8 @@ type Crowded struct {
 // port early, and if that port was another one, the next pod to get it may meet the partner's TIME_WAIT.
 const crowdedFrom = 0.5
 
-// halves returns the indexes in pools of the unprivileged port ranges below and above the NodePorts. both is false if one is
-// missing.
+// lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. both is false if
+// one is missing.
 func halves(pools []nf.Ports) (lower, upper int, both bool) {
 	lower, upper = len(pools)-2, len(pools)-1
 	return lower, upper, lower >= 0 && pools[lower].First >= 1024
@@ -66,7 +69,7 @@ func weight(pool nf.Ports, t tally) float64 {
 	return free * free / float64(size(pool))
 }
 
-// relieve returns the SNAT rules that move some connections to a VIP's crowded destinations into the lower range.
+// lowerRangeRules returns the SNAT rules that move some connections to a VIP's crowded destinations into the lower range.
 func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule) {
 	pools := cfg.pools()
 	lower, upper, both := halves(pools)
@@ -85,17 +88,17 @@ func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (r
 	return rules
 }
 
-// mayRelieve reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP has
+// mayUseLowerRange reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP has
 // callbacks in that protocol. Their endpoints must keep their source ports, and other pods must not get those ports (see
 // reservePorts). A TCP client does not connect from its listening port.
 func mayRelieve(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
 	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol })
 }
 
-// reliefPorts returns the part of the lower range to which connections to the destination can be moved.
+// usableLowerPorts returns the part of the lower range to which connections to the destination can be moved.
 func reliefPorts(lower nf.Ports, to Destination, tunnelPort uint16) nf.Ports {
 	if cluster.Protocol(to.Protocol) == cluster.UDP {
-		_, lower = widestGap(lower, []uint16{tunnelPort}) // see poolsOf
+		_, lower = widestGap(lower, []uint16{tunnelPort}) // see portRangesOf
 	}
 	return lower
 }

@@ -10,6 +10,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// This file enforces an EgressRoute's spec.limits: the open connections of each pod, and the bandwidth.
+
 // Counters of the packets that exceed a route's limits.
 const (
 	LimitBandwidth   = "limit_bandwidth"
@@ -20,7 +22,7 @@ const (
 func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 
 // Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the smallest number of new
-// connections with which another pod could reach its limit.
+// connections with which another pod could reach its limit, and so says when to count again.
 func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	room = math.MaxInt
 	limited := map[uint16]Restriction{}
@@ -58,7 +60,7 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 
 func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 }
 
-// police returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
+// bandwidthChains returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
 // and VIP has its own chain, because a rule's token bucket is refilled when its chain is rewritten.
 func police(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains []nf.Chain) {
 	routes := nf.GotoByConnMark{Mask: RouteMask | cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// MaskProblems returns a Problem if the marks overlap RouteMask. A gateway still starts with such a mask, because a
-// route whose ID has none of the shared bits works.
+// MaskProblems returns a Problem if --mark-mask overlaps RouteMask, the bits of the ct mark that hold the route's ID. A gateway
+// still starts with such a mask, because a route whose ID has none of the shared bits works.
 func MaskProblems(marks tunnel.Marks) []cluster.Problem {
 	shared := marks.Mask & RouteMask
 	if shared == 0 {

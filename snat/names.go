@@ -8,6 +8,7 @@ import (
 // nameRules are the rules for the holder's TCP port for agents (Config.NamesPort). Agents use it to fetch the addresses of FQDN
 // destinations, and to report new pods.
 type nameRules struct {
+	// For the chains at prerouting (before conntrack), input and output.
 	outer, input, out []nf.Rule
 	chains            []nf.Chain
 }

@@ -10,6 +10,7 @@ import (
 // because an agent on this host would take it for a steered packet.
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	// This fwmark bit tells the gateway's ICMP errors to a partner from an agent's, which enter the tunnel.
 	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
 	mark := nf.GotoByConnMark{Mask: none.Mask, To: map[uint32]string{}}
 	unmark := nf.GotoByMark{Mask: none.Mask, To: map[uint32]string{}}

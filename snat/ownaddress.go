@@ -8,9 +8,10 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// ownAddressRules let pods reach an address of the holder that its Node does not list, such as a floating one. The
-// connection is SNATed on its way in, as if that address were on another node. The host then replies to the VIP, and that
-// destination tells its replies from those to other clients.
+// ownAddressRules handle a pod's connection whose destination is a local address of the holder itself, one that its Node object
+// does not list, such as a floating one. The packets arrive by the tunnel and are delivered locally, so they are SNATed at the
+// input hook, as if that address were on another node. The host then replies to the VIP, and that destination tells its replies
+// from those to other clients. output has the rule for these replies, for the output chain.
 func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (output []nf.Rule, chains []nf.Chain) {
 	if len(vips) == 0 {
 		return nil, nil

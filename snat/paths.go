@@ -7,6 +7,10 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// This file builds the main chains of the gateway's nftables table. A pod's packet arrives in a tunnel packet (outerPacket,
+// checkSender), is decapsulated (innerPacket), must match an EgressRoute (admit), and is SNATed to the VIP (chooseSource). A
+// partner's reply gets the replies' fwmark (replies), which routes it back into the tunnel (forward).
+
 // withVIPs returns the rules, or none if the gateway has no VIP of this address family.
 func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
 	if len(b.vips) == 0 {
@@ -129,7 +133,7 @@ func (b *builder) forward() nf.Chain {
 }
 
 // input keeps packets for a VIP from the host's sockets, except tunnel packets, ICMP and those for the gateway's own ports.
-// It runs before the counters of sally_wall, which would take its drops for those of the host's firewall.
+// It runs before the counters of the table sally_wall, which would take its drops for those of the host's firewall.
 func (b *builder) input(health []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "input", Hook: nf.InputBefore, Early: true, Rules: slices.Concat(
 		leaseRules(b.vips), health, b.names.input,

@@ -11,7 +11,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// pools returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges are split at the
+// This file divides a VIP's source ports into the ranges that SNAT may use, and counts how many of each are in use.
+
+// portRanges returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges are split at the
 // NodePorts and at 1024. A connection is SNATed within the range of its original port, because some servers demand a privileged
 // source port (RFC 1813, section 4.4).
 func (c Config) pools() []nf.Ports {
@@ -31,11 +33,11 @@ func (c Config) pools() []nf.Ports {
 	return pools
 }
 
-// kernelPools approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
+// kernelPortRanges approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
 var kernelPools = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
 
-// poolsOf is like pools, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port would be
-// taken for a forged tunnel packet. Any other socket of the host gets only packets that belong to no translated flow.
+// portRangesOf is like portRanges, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port
+// would be taken for a forged tunnel packet. Any other socket of the host gets only packets that belong to no translated flow.
 func (c Config) poolsOf(protocol cluster.Protocol) (parts []nf.Ports) {
 	pools, port := c.pools(), c.Tunnel.Port
 	if protocol != cluster.UDP {
@@ -89,7 +91,7 @@ type PortUse struct {
 // Share returns the fraction of the range that is in use, from 0 to 1.
 func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 
-// PortCount counts the source ports that translated connections use.
+// PortCount counts the source ports that SNATed connections use, by VIP, destination and range.
 type PortCount struct {
 	pools      []nf.Ports
 	tunnelPort uint16

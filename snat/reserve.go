@@ -43,7 +43,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: own.Name},
 				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
-			if gap == (nf.Ports{}) { // Services have the whole pool
+			if gap == (nf.Ports{}) { // Services have the whole range
 				rule.Action = nf.SNAT{To: vip, Ports: pools[len(pools)-1]}
 			}
 			rules = append(rules, rule)
@@ -52,8 +52,8 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 	return rules, sets
 }
 
-// widestGap returns those of the sorted ports that lie in the pool, and the pool's widest range without any of them.
-// The range is zero if there is none.
+// widestGap returns those of the sorted ports that lie in portRange, and its widest part without any of them. That part is zero
+// if there is none.
 func widestGap(pool nf.Ports, sorted []uint16) (inside []uint16, gap nf.Ports) {
 	first, widest := int(pool.First), 0
 	endAt := func(end int) {

@@ -9,21 +9,24 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// Pods share a gateway's source ports and conntrack table. When a namespace exceeds its fair share of them (share.go), or a pod
+// its route's connectionsPerPod (limits.go), the gateway restricts it. This file turns restrictions into nftables rules.
+
 // RefusedShare counts the new connections that are rejected to keep a namespace within its share of source ports or conntrack
 // entries.
 const RefusedShare = "refused_share"
 
 // Restriction rejects new connections: those of a pod on a Route, or else those of a namespace that need a Resource.
 type Restriction struct {
-	Route    string
-	Resource Resource
+	Route    string   // the EgressRoute whose connectionsPerPod Pod has reached, or ""
+	Resource Resource // what the namespace holds too much of, if Route is ""
 	// PerSecond is how many new connections a second still pass. A namespace that nears its share is rate-limited (paced), or
 	// it could use up the rest before the gateway next counts the connections.
 	PerSecond int
 	// Pod is the restricted pod, or the one that holds the most in the restricted namespace.
 	Pod      Pod
-	PodHolds int
-	Held     int // by the namespace
+	PodHolds int // Pod's open connections, or its part of Held
+	Held     int // how many ports or conntrack entries the namespace holds
 	Size     int // of the Resource, or the Route's limit
 }
 
@@ -63,7 +66,7 @@ func (r Restriction) Problem() cluster.Problem {
 		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.Held, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
 }
 
-// restrict returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They
+// restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They
 // then stay, because removing a base chain empties all NFQUEUEs, and with them the DNS responses that an agent holds.
 func restrict(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, none, down nf.Masked) ([]nf.Chain, []nf.Set) {
 	if !cfg.Restricts {

@@ -8,14 +8,17 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
+// A node may tunnel only the packets of its own pods, or it could use another pod's routes. This file builds the nftables sets
+// that pair each pod's address (the inner source of a tunnel packet) with its node's addresses (the outer source).
+
 // RefusedNode counts tunnel packets that a node has sent for a pod of another node.
 const RefusedNode = "refused_node"
 
 const (
-	innerPods = "inner-pods" // the same as podSet
-	podSet    = "pods"       // the selected pods, and those that answer callbacks
-	senders   = "pod-nodes"  // each of them with each address of its node
-	relays    = "relays"
+	innerPods = "inner-pods" // set: the same addresses as podSet, to match the inner source
+	podSet    = "pods"       // set: the selected pods, and those that answer callbacks
+	senders   = "pod-nodes"  // set: each of those pods, paired with each address of its node
+	relays    = "relays"     // set: the other gateways, which may relay for any pod
 )
 
 // refuseOtherNodes drops a tunnel packet whose inner source is a known pod, unless it comes from that pod's node or from a

@@ -54,26 +54,26 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 // countRoute counts an admitted packet for its route, and ends the base chain.
 var countRoute = nf.Goto{Chain: "count-route"}
 
-// builder has the values that the paths of a packet share.
+// builder has the values that the chains of one table share. Its methods in paths.go build the main chains.
 type builder struct {
 	cfg  Config
 	v6   bool
 	plan cluster.Plan
 	vips []tunnel.PolicyRoute
 
-	device         string
-	port           uint16
+	device         string    // the tunnel's
+	port           uint16    // the tunnel's UDP port
 	none, down     nf.Masked // no mark of Sallyport, and Config.ReplyMark
 	tcp, udp       nf.Protocols
 	marks          map[netip.Addr]uint32 // by VIP, and by its source address
 	addrs, insides []netip.Addr          // the VIPs with their source addresses, and their tunnel addresses
-	routes         nf.CountConnMark
+	routes         nf.CountConnMark      // counts a packet for the route in its ct mark
 
 	// These lead to a VIP's chains: by a tunnel packet's destination, or by the VIP's mark.
 	toCheckSender   nf.GotoByDestination
 	toAdmit, toSNAT map[uint32]string
 
-	// These features have rules on several paths.
+	// These features have rules in several chains.
 	back   callbacks
 	names  nameRules
 	blocks blockRules

@@ -21,8 +21,8 @@ func (p Pod) compare(q Pod) int {
 type Connection struct {
 	Pod, VIP netip.Addr
 	To       Destination
-	Route    uint16
-	Closed   bool
+	Route    uint16 // the EgressRoute's ID
+	Closed   bool   // a TCP connection that has ended
 	// Connecting is a TCP connection without an answer. The pod may have given up on it.
 	Connecting bool
 	// Brief is a UDP flow that conntrack does not treat as a stream, such as a DNS lookup. Its entry outlives its socket.
@@ -32,7 +32,8 @@ type Connection struct {
 	InLower, NeedsLower bool
 }
 
-// Usage counts conntrack entries.
+// Usage counts the conntrack entries of a gateway's outbound connections. The limits, the fair shares of namespaces and the
+// list of top users are computed from it.
 type Usage map[Connection]int
 
 // each visits the counts. The pod is zero for an address that no route selects any more.
