@@ -24,8 +24,8 @@ func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 
 // containerNetworks returns the subnets of the bridges whose ports are all veths. No external host is behind such a bridge.
 func containerNetworks() (networks []netip.Prefix, err error) {
-	links, linksErr := listwatch.Whole(netlink.LinkList)
-	addrs, addrsErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	links, linksErr := listwatch.RetryDump(netlink.LinkList)
+	addrs, addrsErr := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err := errors.Join(linksErr, addrsErr); err != nil {
 		return nil, fmt.Errorf("list the host's bridges: %w", err)
 	}

@@ -18,8 +18,8 @@ import (
 // describeContainers reports mismatches between the container networks of a host without Kubernetes and its hand-written Pods.
 func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
-		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, device)...)
-		s.Notes = append(s.Notes, absentSubnets(s.Pods)...)
+		s.Problems = append(s.Problems, dockerDropProblems(plan.Pods, device)...)
+		s.Notes = append(s.Notes, absentSubnetNotes(s.Pods)...)
 	}
 }
 
@@ -32,13 +32,13 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 	if i < 0 {
 		return nil
 	}
-	return shieldedContainers(pods[i:i+1], device)
+	return dockerDropProblems(pods[i:i+1], device)
 }
 
 // dockerDropProblems returns a problem if Docker's rule against direct routing drops the replies to one of the pods. That rule
 // drops at prerouting, where no counter of Sallyport sees it.
-func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Problem {
-	shielded, err := nft.Shielded(device)
+func dockerDropProblems(pods []cluster.PlannedPod, device string) []cluster.Problem {
+	shielded, err := nft.BlockedAddrs(device)
 	if err != nil {
 		return []cluster.Problem{{Object: doctor.HostFirewall, Reason: cluster.Unreadable, Message: err.Error()}}
 	}
@@ -55,7 +55,7 @@ func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Prob
 
 // absentSubnetNotes returns a note for each Pod whose subnet is on no interface of this host. That is not a problem, because
 // Podman has a bridge only while a container uses it.
-func absentSubnets(pods []status.Pod) (notes []cluster.Problem) {
+func absentSubnetNotes(pods []status.Pod) (notes []cluster.Problem) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil

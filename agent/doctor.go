@@ -13,8 +13,8 @@ import (
 // Doctor collects this node's facts for `sallyport doctor`, and probes the path to each VIP. It implements server.Program.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := check.CollectFacts(ctx, a.conflict, a.filter, a.Status)
-	out.Paths, out.Kernel.Unanswered = a.paths.all(ctx, a.paths.replies.Dump)
-	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.Intact)
+	out.Paths, out.Kernel.Unanswered = a.paths.probeAll(ctx, a.paths.replies.Dump)
+	out.Kernel.TunnellingPods = tunnellingPods(a.ctMarks.KnownMark)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()

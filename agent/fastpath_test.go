@@ -48,10 +48,10 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 	f := newFastPath(Config{FastPath: fastpath.On, NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), Tunnel: tunnel.DefaultConfig()}, slog.New(slog.DiscardHandler))
 	defer f.loop.Detach()
 	f.loop.WatchEvery = 0
-	first := tcx.State{Homes: map[netip.Addr]int{netip.MustParseAddr("10.9.0.2"): pod.Index}, Remotes: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}
+	first := tcx.State{PodInterfaces: map[netip.Addr]int{netip.MustParseAddr("10.9.0.2"): pod.Index}, Remotes: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}
 	more := first
-	more.Homes = maps.Clone(first.Homes)
-	more.Homes[netip.MustParseAddr("10.9.0.3")] = pod.Index
+	more.PodInterfaces = maps.Clone(first.PodInterfaces)
+	more.PodInterfaces[netip.MustParseAddr("10.9.0.3")] = pod.Index
 	for _, c := range []struct {
 		what  string
 		state tcx.State
@@ -62,17 +62,17 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 		{"the same view", first, 0, "", false},
 		{"a view more", first, relistEvery - 1, "", false},
 		{"another pod", more, 0, "", true},
-		{"another VIP", tcx.State{Homes: first.Homes}, 0, "", true},
+		{"another VIP", tcx.State{PodInterfaces: first.PodInterfaces}, 0, "", true},
 		{"a look is due", first, relistEvery, "", true},
 		{"a new device", first, 0, "ip link del sally0; " + tunnelUp, true},
 	} {
 		begin := time.Now()
-		f.set(first, begin)
+		f.applyState(first, begin)
 		if !f.loop.Works() || !attached() {
 			t.Fatalf("%s: the path is not at the pod", c.what)
 		}
 		run("tc qdisc add dev pod root pfifo; " + c.do)
-		f.set(c.state, begin.Add(c.after))
+		f.applyState(c.state, begin.Add(c.after))
 		if looked := !attached(); looked != c.looks || !f.loop.Works() {
 			t.Errorf("%s: looked %t, want %t; works %t", c.what, looked, c.looks, f.loop.Works())
 		}
@@ -82,13 +82,13 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 }
 
 func TestTheFirstSelectedPodDoesNotWaitForThePrograms(t *testing.T) {
-	f := &fastPath{unneeded: true}
+	f := &fastPath{noSelectedPods: true}
 	var ran []int
 	began, loaded := make(chan struct{}), make(chan struct{})
 	f.update(true, func() {
 		close(began)
 		<-loaded
-		f.unneeded, ran = false, append(ran, 1)
+		f.noSelectedPods, ran = false, append(ran, 1)
 	})
 	await.From(t, began)
 	for n := 2; n <= 3; n++ {

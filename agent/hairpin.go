@@ -22,11 +22,11 @@ type hairpins struct {
 // external clients.
 func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
 	before := h.allowed
-	now := cluster.WithFormerVIPs(before, h.of(snap, pods, plan))
+	now := cluster.WithFormerVIPs(before, h.allowedCallbacks(snap, pods, plan))
 	sameEndpoints := func(a, b cluster.PlannedCallback) bool {
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}
-	if !cluster.SameConsent(before, now) || !slices.EqualFunc(before, now, sameEndpoints) {
+	if !cluster.AllowSameConnections(before, now) || !slices.EqualFunc(before, now, sameEndpoints) {
 		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return h.markOf(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluste
 }
 
 // allowedCallbacks returns the callbacks that this node DNATs for its own pods, in both address families.
-func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
+func (h *hairpins) allowedCallbacks(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
 	for _, v6 := range []bool{false, true} {
 		if family := plan.Of(v6); len(family.Callbacks) > 0 {
 			unknownPodRanges := cluster.NewUnknownPodRanges(snap, h.node, v6, pods, h.podRanges)
@@ -52,6 +52,6 @@ func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Pl
 func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
 	at, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
-	was, is := cluster.Answering(before, protocol, o.Src, at), cluster.Answering(now, protocol, o.Src, at)
+	was, is := cluster.ServiceFor(before, protocol, o.Src, at), cluster.ServiceFor(now, protocol, o.Src, at)
 	return e.Zone == 0 && (was != "" && was != is || is != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, at, endpoint))
 }

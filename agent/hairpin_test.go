@@ -25,7 +25,7 @@ func TestHairpinFlowsEndWithTheirEndpointAndTheirService(t *testing.T) {
 			Services:   []cluster.Service{{Namespace: "shop", Name: "syslog", Annotation: "logs", Ports: []cluster.ServicePort{{Protocol: protocol, Port: 514, Pods: endpoints}}}},
 		}
 		plan, _ := cluster.Build(cfg.local(snap), nil)
-		return h.of(snap, nil, plan)
+		return h.allowedCallbacks(snap, nil, plan)
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP} {
 		saved := callbacks(protocol, endpoint)

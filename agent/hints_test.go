@@ -36,7 +36,7 @@ func TestWhichCallersGetAHint(t *testing.T) {
 	called := map[netip.Addr]time.Duration{}
 	for i := range view.Pods {
 		addr := netip.AddrFrom4([4]byte{10, 244, 1, byte(10 + i)})
-		view.Pods[i].Node, view.Pods[i].Addrs, called[addr] = "n1", []netip.Addr{addr}, steer.CallersFor
+		view.Pods[i].Node, view.Pods[i].Addrs, called[addr] = "n1", []netip.Addr{addr}, steer.CallerTimeout
 	}
 	view.Pods = append(view.Pods, cluster.Pod{Namespace: "shop", Name: "quiet", Node: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.99")}})
 	plan, _ := cluster.Build(view, nil)
@@ -69,7 +69,7 @@ func TestTheRulesForHintsHaveEachDestinationOnce(t *testing.T) {
 	}
 	plan, _ := cluster.Build(view, nil)
 	var table netfilter.Table
-	steer.NoteUnselected(&table, cluster.Unselected(view, plan.Of(false), false))
+	steer.RecordUnselected(&table, cluster.Unselected(view, plan.Of(false), false))
 	if classes := table.Classifiers[0].Classes; len(classes) != 1 || len(classes[0]) != routes {
 		t.Errorf("the classes are %v, want one with %d destinations", classes, routes)
 	}

@@ -43,6 +43,6 @@ func refragments(tunnelDevice string) bool {
 	if filters != 1 || !hasFragmented.Match(counters) {
 		return false
 	}
-	links, _ := listwatch.Whole(netlink.LinkList)
+	links, _ := listwatch.RetryDump(netlink.LinkList)
 	return slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Type() == "veth" && l.Attrs().MasterIndex != 0 })
 }

@@ -12,22 +12,22 @@ import (
 // neededVIPs returns the VIPs for which this node needs a fwmark and a routing table. The first call reads those that
 // the previous agent left in the kernel.
 func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
-	if a.former == nil {
-		marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
+	if a.formerVIPs == nil {
+		marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.AgentPlan(a.cfg.NodeIP, nil))
 		if err != nil {
 			return nil, err
 		}
 		a.marks = marks
-		a.former = sweep.NewFormerVIPs(a.saved.Plan, reserved)
+		a.formerVIPs = sweep.NewFormerVIPs(a.saved.Plan, reserved)
 	}
-	return a.former.Needed(plan, a.marks)
+	return a.formerVIPs.Needed(plan, a.marks)
 }
 
 // followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. inherited has the fwmark value
 // (slot) of each VIP from before the apply.
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
-	if !a.ctMarks.Begun() {
+	if !a.ctMarks.Initialized() {
 		if err := a.ctMarks.Inherit(a.saved, view, run.policyRoutes, inherited); err != nil {
 			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)
 		}

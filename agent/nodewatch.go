@@ -16,11 +16,11 @@ import (
 // Nodes, so the source must learn when it has missed a gateway's Node.
 type nodeWatch interface {
 	AlwaysWatchesAllNodes() bool
-	// HeardStranger tells the source that packets have come from an address of no known Node.
-	HeardStranger()
+	// SawUnknownSender tells the source that packets have come from an address of no known Node.
+	SawUnknownSender()
 }
 
-// watchSenders calls HeardStranger when the rules drop packets from a gateway whose Node the source may not be watching. It
+// watchSenders calls SawUnknownSender when the rules drop packets from a gateway whose Node the source may not be watching. It
 // polls the drop counters, because the kernel sends no event for them.
 func (a *Agent) watchSenders(ctx context.Context) {
 	if a.nodeWatch == nil || a.nodeWatch.AlwaysWatchesAllNodes() {
@@ -37,11 +37,11 @@ func (a *Agent) watchSenders(ctx context.Context) {
 	reconcile.Every(ctx, 2*time.Second, func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx) // Status reports the error
 		if err == nil && grew(steer.UnknownGateway, dropped[steer.UnknownGateway].Packets) {
-			a.nodeWatch.HeardStranger()
+			a.nodeWatch.SawUnknownSender()
 		}
 		if s := a.segment.segment; s != nil {
 			if refused, err := s.Refused(); err == nil && grew(segment.Refused, refused.Packets) && slices.ContainsFunc(a.cfg.VIPs, unreachable) {
-				a.nodeWatch.HeardStranger()
+				a.nodeWatch.SawUnknownSender()
 			}
 		}
 	})

@@ -30,13 +30,13 @@ func (a *Agent) listParts() []part {
 	return []part{
 		a.viewPart(),
 		a.kernelPart(),
-		a.strangersPart(),
+		a.unknownSourcesPart(),
 		{Tasks: []task.Task{{Name: "path probe", Run: task.Infallible(a.paths.run)}}, Describe: a.paths.describe},
 		a.processPart(),
 		{Tasks: []task.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
 		a.hostPart(),
 		a.gatePart(),
-		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
+		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.dataPlane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.dataPlane.Problems}},
 		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
 		{Tasks: []task.Task{{Name: "conntrack index", Run: task.Infallible(a.leaks.KeepIndex)}}},
@@ -66,12 +66,12 @@ func (a *Agent) kernelPart() part {
 			{Name: "reconcile", Run: func(ctx context.Context) error {
 				return a.loop.RunOn(ctx, a.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes))
 			}},
-			{Name: "wiring", Run: a.wiring.Run},
+			{Name: "wiring", Run: a.podLinks.Run},
 			{Name: "VIP probe", Run: a.vipProbe.Run},
 			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Repair) }},
 			{Name: "rule watch", Run: func(ctx context.Context) error {
 				return a.filter.Watch(ctx, func(what string) {
-					a.leaks.Damaged.Store(true)
+					a.leaks.RulesWereMissing.Store(true)
 					a.loop.Repair(what)
 				})
 			}},
@@ -80,7 +80,7 @@ func (a *Agent) kernelPart() part {
 		Problems: sources{
 			func() []cluster.Problem { return apply.Stuck(a.cfg.NodeName, a.Healthy()) },
 			a.filter.Problems,
-			func() []cluster.Problem { return apply.Undone(a.loop.Undone()) },
+			func() []cluster.Problem { return apply.TamperingProblems(a.loop.Undone()) },
 			a.tunnel.Check,
 			func() []cluster.Problem {
 				return routingProblems(a.tunnel, a.cfg.Tunnel.Device, a.wanted.Load(), a.loop.Err())
@@ -111,13 +111,13 @@ func (a *Agent) hostPart() part {
 			{Name: "clashes", Run: a.conflict.Run},
 			{Name: "reaper", Run: a.reaper.Run},
 			{Name: "former gateway", Run: task.Infallible(a.removeLeftovers)},
-			{Name: "node address", Run: func(ctx context.Context) error { return check.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
+			{Name: "node address", Run: func(ctx context.Context) error { return check.WatchNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
 		Problems: sources{a.conflict.Problems},
 		Describe: func(s *status.Status, plan cluster.Plan) {
 			a.conflict.Describe(s, plan)
 			s.Problems = append(s.Problems, check.Obstacles("agent", s.VIPs)...)
-			s.Problems = append(s.Problems, check.LeftBehind(a.host, a.floating())...)
+			s.Problems = append(s.Problems, check.LeftBehind(a.host, a.floatingAddrs())...)
 		},
 	}
 }
@@ -126,7 +126,7 @@ func (a *Agent) gatePart() part {
 	return part{
 		Tasks: []task.Task{
 			{Name: "gate", Run: a.gate.Run},
-			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
+			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.handleNewPod) }},
 		},
 		Problems: sources{a.gate.Problems},
 	}

@@ -33,7 +33,7 @@ type retrier struct {
 	failed error // the error of attaching the program, or of the last apply
 }
 
-func (r *retrier) note(err error) {
+func (r *retrier) setError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil && (r.failed == nil || r.failed.Error() != err.Error()) {
@@ -50,13 +50,13 @@ func (r *retrier) apply(plan cluster.Plan) {
 	if r.program.Load() == nil {
 		program, err := sockops.Attach(r.CGroup, r.Waits)
 		if err != nil {
-			r.note(err)
+			r.setError(err)
 			return
 		}
 		r.program.Store(program)
 		r.log.Info("faster TCP retransmission is active", "syn", r.SYN.String(), "request", r.Request.String())
 	}
-	r.note(r.program.Load().Apply(steer.NewRetries(plan)))
+	r.setError(r.program.Load().Apply(steer.NewRetries(plan)))
 }
 
 func (r *retrier) describe(s *status.Status, _ cluster.Plan) {
@@ -87,10 +87,10 @@ func (r *retrier) describe(s *status.Status, _ cluster.Plan) {
 		problem("this kernel does not let BPF programs raise a connection's retry count, so %d connections keep the default timeouts: upgrade to Linux 6.1 or later", counts.Refused)
 	}
 	if r.SYN > 0 {
-		s.SYNRetry = &status.Retry{AfterSeconds: r.SYN.Seconds(), Connections: counts.Sooner}
+		s.SYNRetry = &status.Retry{AfterSeconds: r.SYN.Seconds(), Connections: counts.ShorterSYNWait}
 	}
 	if r.Request > 0 {
-		s.RequestRetry = &status.Retry{AfterSeconds: r.Request.Seconds(), Connections: counts.Asking}
+		s.RequestRetry = &status.Retry{AfterSeconds: r.Request.Seconds(), Connections: counts.LowerMinRTO}
 	}
 }
 

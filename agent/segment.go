@@ -37,7 +37,7 @@ type Peers interface {
 
 // segmentEndpoint keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so
 // a failover needs no agent.
-type segmentEnd struct {
+type segmentEndpoint struct {
 	cfg     Config
 	view    func() (cluster.Snapshot, bool)
 	log     *slog.Logger
@@ -49,8 +49,8 @@ type segmentEnd struct {
 	joined, found []netip.Addr // the gateways by Join and by Peers
 }
 
-func newSegmentEnd(cfg Config, routes *vxlan.Applier, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEnd, err error) {
-	e = &segmentEnd{cfg: cfg, view: view, log: log}
+func newSegmentEndpoint(cfg Config, routes *vxlan.Applier, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEndpoint, err error) {
+	e = &segmentEndpoint{cfg: cfg, view: view, log: log}
 	e.loop = reconcile.New("segment", log, e.apply)
 	e.loop.Resync = time.Second
 	e.loop.Failure = "cannot set up the gateways' segment, will retry"
@@ -60,7 +60,7 @@ func newSegmentEnd(cfg Config, routes *vxlan.Applier, view func() (cluster.Snaps
 	return e, err
 }
 
-func (e *segmentEnd) run(ctx context.Context, h *layer2.Host) error {
+func (e *segmentEndpoint) run(ctx context.Context, h *layer2.Host) error {
 	if e.segment == nil {
 		if err := segment.Remove(segment.Agent); err != nil {
 			e.log.Warn("cannot leave the gateways' segment", "error", err)
@@ -85,7 +85,7 @@ func (e *segmentEnd) run(ctx context.Context, h *layer2.Host) error {
 // lookUpEvery is how often the host names in --join are resolved.
 const lookUpEvery = 30 * time.Second
 
-func (e *segmentEnd) lookUp(ctx context.Context) {
+func (e *segmentEndpoint) lookUp(ctx context.Context) {
 	var joined []netip.Addr
 	for _, name := range e.cfg.Segment.Join {
 		if withoutPort, _, err := net.SplitHostPort(name); err == nil {
@@ -97,7 +97,7 @@ func (e *segmentEnd) lookUp(ctx context.Context) {
 	e.setGateways(&e.joined, joined)
 }
 
-func (e *segmentEnd) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
+func (e *segmentEndpoint) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
 	e.mu.Lock()
 	*list = addrs
 	e.mu.Unlock()
@@ -105,7 +105,7 @@ func (e *segmentEnd) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
 }
 
 // apply updates the segment's members. It waits for the first view, because an empty list of nodes would lock them all out.
-func (e *segmentEnd) apply(context.Context) error {
+func (e *segmentEndpoint) apply(context.Context) error {
 	snap, known := e.view()
 	if !known {
 		return nil
@@ -127,7 +127,7 @@ func (e *segmentEnd) apply(context.Context) error {
 	return err
 }
 
-func (e *segmentEnd) describe(s *status.Status, _ cluster.Plan) {
+func (e *segmentEndpoint) describe(s *status.Status, _ cluster.Plan) {
 	if e.segment == nil {
 		return
 	}

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	countStrangersEvery = 10 * time.Second
+	readDropsEvery = 10 * time.Second
 	// persistentRounds is how many readings of the counter must show new drops before those are a problem.
-	lastingRounds = 3
+	persistentRounds = 3
 	// quietRounds is how many readings in a row must show no new drop to clear the problem.
 	quietRounds = 6
 )
 
 // dropWatch watches a drop counter to notice that the node keeps dropping packets from unknown source addresses. The first
 // packets of a new pod are dropped too, so a change of the known addresses restarts the count.
-type strangers struct {
+type dropWatch struct {
 	mu      sync.Mutex
 	known   []netip.Addr // the addresses of the node's pods at the last reading
 	dropped uint64       // the counter at the last reading
@@ -32,7 +32,7 @@ type strangers struct {
 }
 
 // count records one reading of the drop counter, with the addresses of the node's pods at that time.
-func (s *strangers) count(dropped uint64, known []netip.Addr) {
+func (s *dropWatch) count(dropped uint64, known []netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.quiet++
@@ -47,19 +47,19 @@ func (s *strangers) count(dropped uint64, known []netip.Addr) {
 	s.known = known
 }
 
-func (s *strangers) lasting() bool {
+func (s *dropWatch) persistent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.rounds >= lastingRounds
+	return s.rounds >= persistentRounds
 }
 
-func (s *strangers) problems(node string) []cluster.Problem {
-	if !s.lasting() {
+func (s *dropWatch) problems(node string) []cluster.Problem {
+	if !s.persistent() {
 		return nil
 	}
 	return []cluster.Problem{{
 		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-		Message: "keeps dropping packets to routes' destinations from addresses in its pod CIDR that no Pod has (" + steer.Unknown + "): " +
+		Message: "keeps dropping packets to routes' destinations from addresses in its pod CIDR that no Pod has (" + steer.UnknownPod + "): " +
 			"on a plain host, add a Pod for the container or its subnet; otherwise check the agent's --source and --pod-cidr",
 	}}
 }
@@ -67,12 +67,12 @@ func (s *strangers) problems(node string) []cluster.Problem {
 // unknownSourcesPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
 // --outside-gateways. That gateway cannot detect this itself. The counters are polled, because the kernel sends no event for
 // them.
-func (a *Agent) strangersPart() part {
-	var pods, gateways strangers
+func (a *Agent) unknownSourcesPart() part {
+	var pods, gateways dropWatch
 	count := func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx)
 		if want := a.wanted.Load(); err == nil && want.planned { // Status reports the error
-			pods.count(dropped[steer.Unknown].Packets, cluster.SortedAddrs(cluster.AddrsOf(want.view.Pods)))
+			pods.count(dropped[steer.UnknownPod].Packets, cluster.SortedAddrs(cluster.AddrsOf(want.view.Pods)))
 		}
 		if err == nil && len(a.cfg.Outside) > 0 {
 			gateways.count(dropped[steer.UnknownGateway].Packets, nil)
@@ -80,16 +80,16 @@ func (a *Agent) strangersPart() part {
 	}
 	problems := func() []cluster.Problem {
 		found := pods.problems(a.cfg.NodeName)
-		if gateways.lasting() {
+		if gateways.persistent() {
 			found = append(found, cluster.Problem{
 				Object: cluster.KindNode.Named(a.cfg.NodeName), Field: "--outside-gateways", Reason: cluster.Misconfigured, Effect: cluster.Drop,
-				Message: "the node keeps dropping tunnel packets from an unlisted address (" + steer.Stranger + "): list each gateway's address, and allow no NAT between gateways and nodes",
+				Message: "the node keeps dropping tunnel packets from an unlisted address (" + steer.UnknownSender + "): list each gateway's address, and allow no NAT between gateways and nodes",
 			})
 		}
 		return found
 	}
 	return part{
-		Tasks:    []task.Task{{Name: "unknown sources", Run: task.Infallible(func(ctx context.Context) { reconcile.Every(ctx, countStrangersEvery, count) })}},
+		Tasks:    []task.Task{{Name: "unknown sources", Run: task.Infallible(func(ctx context.Context) { reconcile.Every(ctx, readDropsEvery, count) })}},
 		Problems: sources{problems},
 	}
 }

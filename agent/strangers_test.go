@@ -14,7 +14,7 @@ func TestOnlyLastingDropsOfUnknownSourcesAreAProblem(t *testing.T) {
 		"dddp":       "..!.",
 		"dd......dd": "..........",
 	} {
-		var s strangers
+		var s dropWatch
 		var dropped uint64
 		pod := netip.MustParseAddr("10.244.1.10")
 		s.count(0, []netip.Addr{pod})

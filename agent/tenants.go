@@ -10,21 +10,21 @@ import (
 
 // podsWithOwnedAddrs returns the node's pods, each with only the addresses that the node's interfaces and routes still show as
 // its own. The API server can lag behind them. It also returns the pod addresses and subnets found outside the pod CIDRs.
-func (a *Agent) tenants(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.Found) {
-	network := a.wiring.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
-	if a.plane.AddHomes(network) {
+func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.OutlierAddrs) {
+	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
+	if a.dataPlane.AddPodLinks(network) {
 		a.loop.Kick()
 	}
-	network.Closed = a.gate.Closed()
-	s := a.tenancy.Settle(pods, network, a.view.Live(), time.Now())
-	for _, t := range s.Left {
+	network.NoPodSinceBoot = a.gate.Closed()
+	s := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
+	for _, t := range s.Lost {
 		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", t.Addr, "pod", t.Pod)
 	}
-	for _, t := range s.Back {
+	for _, t := range s.Regained {
 		a.log.Info("the pod has its address again", "address", t.Addr, "pod", t.Pod)
 	}
-	if s.Again > 0 {
-		time.AfterFunc(s.Again, a.loop.Kick)
+	if s.RecheckIn > 0 {
+		time.AfterFunc(s.RecheckIn, a.loop.Kick)
 	}
 	return s.Pods, a.outliers.Follow(s.Pods, a.podCIDRs(snap), network, a.podBridges, time.Now())
 }

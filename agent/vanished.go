@@ -13,20 +13,20 @@ import (
 
 // deletedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see
 // cluster.DeletedRoutes). It saves them in a file, to survive a restart. Only the goroutine that applies the view may use it.
-type vanishedRoutes struct {
-	cluster.Vanished
+type deletedRoutes struct {
+	cluster.DeletedRoutes
 	file    string
 	log     *slog.Logger
 	reapply func() // requests an apply
 
-	before  cluster.Snapshot // the node's last view
-	saved   cluster.Vanished // the content of file
+	before  cluster.Snapshot      // the node's last view
+	saved   cluster.DeletedRoutes // the content of file
 	builder cluster.Builder
 	timer   *time.Timer // calls reapply when the next route stops blocking
 }
 
 // restore takes over from the previous agent, whose last view may have routes that were deleted since.
-func (v *vanishedRoutes) restore(view cluster.Snapshot) {
+func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	saved, err := savedview.Restore(v.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		v.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
@@ -37,31 +37,31 @@ func (v *vanishedRoutes) restore(view cluster.Snapshot) {
 		}
 	}
 	v.before = view
-	v.Vanished = cluster.Vanished(saved)
-	v.saved = v.Vanished
+	v.DeletedRoutes = cluster.DeletedRoutes(saved)
+	v.saved = v.DeletedRoutes
 }
 
 // follow records the routes that the node's next view has lost. It returns the view's plan, with routes added that block their
 // destinations.
-func (v *vanishedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
-	v.Vanished = v.Follow(v.before, view, time.Now())
+func (v *deletedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
+	v.DeletedRoutes = v.Follow(v.before, view, time.Now())
 	v.before = view
 	if v.timer != nil {
 		v.timer.Stop()
 	}
-	if end := v.Ends(); !end.IsZero() {
+	if end := v.NextExpiry(); !end.IsZero() {
 		v.timer = time.AfterFunc(time.Until(end), v.reapply)
 	}
-	if !reflect.DeepEqual(v.Vanished, v.saved) {
+	if !reflect.DeepEqual(v.DeletedRoutes, v.saved) {
 		v.save()
 	}
-	return v.Guard(&v.builder, view, plan)
+	return v.WithBlockingRoutes(&v.builder, view, plan)
 }
 
-func (v *vanishedRoutes) save() {
-	if err := savedview.Save(v.file, cluster.Snapshot(v.Vanished)); err != nil {
+func (v *deletedRoutes) save() {
+	if err := savedview.Save(v.file, cluster.Snapshot(v.DeletedRoutes)); err != nil {
 		v.log.Error("cannot save the deleted routes: a restart would stop blocking their destinations", "error", err)
 		return
 	}
-	v.saved = v.Vanished
+	v.saved = v.DeletedRoutes
 }

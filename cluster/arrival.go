@@ -21,14 +21,14 @@ func (a Arrival) Valid() bool {
 }
 
 // ArrivalState is the result of checking an Arrival against the pods in the view.
-type Fate int
+type ArrivalState int
 
 // The values of ArrivalState.
 const (
 	// Unconfirmed means that the view has no such pod on the node, or that another pod has one of the addresses.
-	Unconfirmed Fate = iota
+	Unconfirmed ArrivalState = iota
 	// Accepted means that the addresses are accepted for the pod until the API reports some.
-	Believed
+	Accepted
 	// Obsolete means that the API has reported the pod's addresses or its end.
 	Obsolete
 )
@@ -39,10 +39,10 @@ const (
 // A node's report is accepted only for a pod that the API shows on that node without an address, and only for addresses that no
 // other pod has. The exception is a terminating pod of the same node, whose address the node may have reused. Of two arrivals
 // with one address, the first wins.
-func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []Fate) {
-	fates := make([]Fate, len(arrivals))
+func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []ArrivalState) {
+	states := make([]ArrivalState, len(arrivals))
 	if len(arrivals) == 0 {
-		return pods, fates
+		return pods, states
 	}
 	byUID, users := map[string]int{}, map[netip.Addr][]int{}
 	for _, a := range arrivals {
@@ -70,13 +70,13 @@ func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []Fate) {
 		switch {
 		case i < 0 || pods[i].Node != a.Node:
 		case len(pods[i].Addrs) > 0 || pods[i].Ended || pods[i].HostNetwork:
-			fates[n] = Obsolete
+			states[n] = Obsolete
 		case !slices.ContainsFunc(a.Addrs, inUse):
-			fates[n], out[i].Addrs = Believed, a.Addrs
+			states[n], out[i].Addrs = Accepted, a.Addrs
 			for _, addr := range a.Addrs {
 				users[addr] = append(users[addr], i)
 			}
 		}
 	}
-	return out, fates
+	return out, states
 }

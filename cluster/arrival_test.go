@@ -15,19 +15,19 @@ func TestANodeIsBelievedOnlyAboutItsOwnNewPods(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		arrivals []Arrival
-		want     []Fate
+		want     []ArrivalState
 	}{
-		"a free address":                         {[]Arrival{{"new", at(9), "n1"}}, []Fate{Believed}},
-		"another node's pod":                     {[]Arrival{{"new", at(9), "n2"}}, []Fate{Unconfirmed}},
-		"an unknown pod":                         {[]Arrival{{"unknown", at(9), "n1"}}, []Fate{Unconfirmed}},
-		"a pod without a node":                   {[]Arrival{{"unscheduled", at(9), "n1"}}, []Fate{Unconfirmed}},
-		"a pod with an address":                  {[]Arrival{{"running", at(9), "n1"}}, []Fate{Obsolete}},
-		"a pod on the host's network":            {[]Arrival{{"host", at(9), "n1"}}, []Fate{Obsolete}},
-		"a running pod's address":                {[]Arrival{{"new", at(1), "n1"}}, []Fate{Unconfirmed}},
-		"a terminating pod's address":            {[]Arrival{{"new", at(2), "n1"}}, []Fate{Believed}},
-		"the same, but the pod is on other node": {[]Arrival{{"new", at(3), "n1"}}, []Fate{Unconfirmed}},
-		"an ended pod's address":                 {[]Arrival{{"new", at(4), "n1"}}, []Fate{Believed}},
-		"one address twice":                      {[]Arrival{{"new", at(9), "n1"}, {"second", at(9), "n1"}}, []Fate{Believed, Unconfirmed}},
+		"a free address":                         {[]Arrival{{"new", at(9), "n1"}}, []ArrivalState{Accepted}},
+		"another node's pod":                     {[]Arrival{{"new", at(9), "n2"}}, []ArrivalState{Unconfirmed}},
+		"an unknown pod":                         {[]Arrival{{"unknown", at(9), "n1"}}, []ArrivalState{Unconfirmed}},
+		"a pod without a node":                   {[]Arrival{{"unscheduled", at(9), "n1"}}, []ArrivalState{Unconfirmed}},
+		"a pod with an address":                  {[]Arrival{{"running", at(9), "n1"}}, []ArrivalState{Obsolete}},
+		"a pod on the host's network":            {[]Arrival{{"host", at(9), "n1"}}, []ArrivalState{Obsolete}},
+		"a running pod's address":                {[]Arrival{{"new", at(1), "n1"}}, []ArrivalState{Unconfirmed}},
+		"a terminating pod's address":            {[]Arrival{{"new", at(2), "n1"}}, []ArrivalState{Accepted}},
+		"the same, but the pod is on other node": {[]Arrival{{"new", at(3), "n1"}}, []ArrivalState{Unconfirmed}},
+		"an ended pod's address":                 {[]Arrival{{"new", at(4), "n1"}}, []ArrivalState{Accepted}},
+		"one address twice":                      {[]Arrival{{"new", at(9), "n1"}, {"second", at(9), "n1"}}, []ArrivalState{Accepted, Unconfirmed}},
 	} {
 		out, fates := WithArrivals(pods, c.arrivals)
 		if !slices.Equal(fates, c.want) || pods[0].Addrs != nil {
@@ -35,7 +35,7 @@ func TestANodeIsBelievedOnlyAboutItsOwnNewPods(t *testing.T) {
 		}
 		for i, p := range out {
 			want := pods[i].Addrs
-			if c.want[0] == Believed && p.UID == c.arrivals[0].UID {
+			if c.want[0] == Accepted && p.UID == c.arrivals[0].UID {
 				want = c.arrivals[0].Addrs
 			}
 			if !slices.Equal(p.Addrs, want) {

@@ -60,12 +60,12 @@ func TestOnlyAGatewayThatLacksAUsedAddressIsImpaired(t *testing.T) {
 }
 
 func FuzzAdvertisedBlocks(f *testing.F) {
-	if got := AdvertisedBlocks(append(someBlocks.Advert(), 0, 0, 9)); !maps.Equal(got, someBlocks) {
+	if got := DecodeBlocks(append(someBlocks.Encode(), 0, 0, 9)); !maps.Equal(got, someBlocks) {
 		f.Errorf("the advert gives %v", got)
 	}
-	f.Add(someBlocks.Advert()[:20])
+	f.Add(someBlocks.Encode()[:20])
 	f.Fuzz(func(t *testing.T, advert []byte) {
-		if blocks := AdvertisedBlocks(advert); !maps.Equal(AdvertisedBlocks(blocks.Advert()), blocks) {
+		if blocks := DecodeBlocks(advert); !maps.Equal(DecodeBlocks(blocks.Encode()), blocks) {
 			t.Errorf("%v changes in an advert", blocks)
 		}
 	})

@@ -14,7 +14,7 @@ const Undelivered Reason = "Undelivered"
 
 // Encode encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and
 // the block's first address.
-func (b Blocks) Advert() (advert []byte) {
+func (b Blocks) Encode() (advert []byte) {
 	for _, vip := range b.VIPs() {
 		advert = slices.Concat(advert, []byte{byte(vip.BitLen() / 8), byte(b[vip].Bits())}, vip.AsSlice(), b[vip].Addr().AsSlice())
 	}
@@ -23,7 +23,7 @@ func (b Blocks) Advert() (advert []byte) {
 
 // DecodeBlocks parses the result of Blocks.Encode. It stops at the first item that is no block, which a later release may
 // have added.
-func AdvertisedBlocks(advert []byte) Blocks {
+func DecodeBlocks(advert []byte) Blocks {
 	blocks := Blocks{}
 	for len(advert) > 0 && len(advert) >= 2+2*int(advert[0]) {
 		size := int(advert[0])
@@ -89,6 +89,6 @@ func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
 	return Problem{Object: object, Reason: Outdated, Effect: Bypass, Message: fmt.Sprintf(
-		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip"+orFirewall,
+		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip"+firewallAdvice,
 		abbreviate(nodes), p.Blocks[vip])}
 }

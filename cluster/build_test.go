@@ -213,7 +213,7 @@ func TestBuildSharedAddress(t *testing.T) {
 			if got := slices.Contains(plan.Members, Member{addr(addr1), addr("192.0.2.1")}); got != c.member {
 				t.Errorf("members %v, want %s in it: %v", plan.Members, addr1, c.member)
 			}
-			for _, p := range plan.Admitted().Pods {
+			for _, p := range plan.WithoutDisputed().Pods {
 				if p.Disputed {
 					t.Errorf("a gateway would admit %v", p)
 				}

@@ -7,7 +7,7 @@ import (
 )
 
 // CallbackExplanation tells `sallyport trace` what happens to inbound connections (callbacks) to one port of a VIP.
-type Call struct {
+type CallbackExplanation struct {
 	Routes []string       `json:"routes,omitempty"` // the routes that have the VIP
 	From   []netip.Prefix `json:"from,omitempty"`   // the source CIDRs that those routes allow at the port
 	// Service is the Service that receives the connections, or "". Admitted are the sources that it allows, which may be fewer
@@ -16,11 +16,11 @@ type Call struct {
 	Admitted []netip.Prefix   `json:"admitted,omitempty"`
 	Pods     []netip.AddrPort `json:"pods,omitempty"` // the Service's ready pods
 	// RefusedServices lists the Problems of the other Services that ask for the port.
-	Refused []string `json:"refused,omitempty"`
+	RefusedServices []string `json:"refused,omitempty"`
 }
 
 // ExplainCallback explains which Service answers at the port of the VIP, and why others do not.
-func ExplainCall(s Snapshot, to Packet) (out Call) {
+func ExplainCallback(s Snapshot, to Packet) (out CallbackExplanation) {
 	plan, problems := Build(s, nil)
 	for i := range s.Routes {
 		if r := &s.Routes[i]; slices.Contains(r.VIPs, to.Dst) {
@@ -42,7 +42,7 @@ func ExplainCall(s Snapshot, to Packet) (out Call) {
 		}
 		for _, p := range problems {
 			if p.Object == serviceObject(service) {
-				out.Refused = append(out.Refused, p.String())
+				out.RefusedServices = append(out.RefusedServices, p.String())
 			}
 		}
 	}

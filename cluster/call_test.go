@@ -32,19 +32,19 @@ func TestWhoAnswersACallAndWhyOthersDoNot(t *testing.T) {
 		"192.0.2.12:443":  "[] []  [] [] |",
 	} {
 		at := netip.MustParseAddrPort(to)
-		c := ExplainCall(view, Packet{Dst: at.Addr(), Protocol: TCP, Port: at.Port()})
+		c := ExplainCallback(view, Packet{Dst: at.Addr(), Protocol: TCP, Port: at.Port()})
 		got := fmt.Sprint(c.Routes, c.From, " ", c.Service, " ", c.Admitted, c.Pods)
 		said, refused, _ := strings.Cut(want, " |")
 		if got != said {
 			t.Errorf("%s: got %s, want %s", to, got, said)
 		}
 		for _, name := range strings.Fields(refused) {
-			if !strings.Contains(strings.Join(c.Refused, "\n"), "Service "+name+": ") {
-				t.Errorf("%s: nothing says why %s does not answer: %q", to, name, c.Refused)
+			if !strings.Contains(strings.Join(c.RefusedServices, "\n"), "Service "+name+": ") {
+				t.Errorf("%s: nothing says why %s does not answer: %q", to, name, c.RefusedServices)
 			}
 		}
-		if refused == "" && len(c.Refused) > 0 {
-			t.Errorf("%s: %q", to, c.Refused)
+		if refused == "" && len(c.RefusedServices) > 0 {
+			t.Errorf("%s: %q", to, c.RefusedServices)
 		}
 	}
 }

@@ -52,11 +52,13 @@ type PlannedCallback struct {
 	Service  string           // namespace/name
 	Affinity time.Duration    // see Service
 
-	others map[netip.Prefix]uint16 // the CIDRs of From that another route of the VIP allows, with that route's ID
+	otherRoutes map[netip.Prefix]uint16 // the CIDRs of From that another route of the VIP allows, with that route's ID
 }
 
 // RouteAllowing returns the ID of the route that allows a CIDR of From.
-func (c PlannedCallback) By(from netip.Prefix) uint16 { return cmp.Or(c.others[from], c.Route) }
+func (c PlannedCallback) RouteAllowing(from netip.Prefix) uint16 {
+	return cmp.Or(c.otherRoutes[from], c.Route)
+}
 
 // callbackAt returns the callback of a port of a VIP, or nil.
 func callbackAt(callbacks []PlannedCallback, protocol Protocol, at netip.AddrPort) *PlannedCallback {
@@ -72,7 +74,7 @@ func compareCallbacks(a, b PlannedCallback) int {
 }
 
 // ServiceFor returns the Service that the caller reaches at a port of a VIP, or "" if there is none.
-func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
+func ServiceFor(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	if c := callbackAt(callbacks, protocol, at); c != nil && inRanges(c.From, caller) {
 		return c.Service
 	}
@@ -81,16 +83,16 @@ func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr
 
 // ServiceForEstablished is like ServiceFor, for an established connection that the route of the given ID has admitted. Such a
 // connection keeps a VIP that has left the route, for as long as the route allows the caller at its present VIPs.
-func (p Plan) StillAnswering(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
+func (p Plan) ServiceForEstablished(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	i := slices.IndexFunc(p.Routes, func(r PlannedRoute) bool { return r.ID == route })
 	if i >= 0 && !slices.Contains(p.Routes[i].VIPs, at.Addr()) {
 		for _, vip := range p.Routes[i].VIPs {
-			if service := Answering(p.Callbacks, protocol, caller, netip.AddrPortFrom(vip, at.Port())); service != "" {
+			if service := ServiceFor(p.Callbacks, protocol, caller, netip.AddrPortFrom(vip, at.Port())); service != "" {
 				return service
 			}
 		}
 	}
-	return Answering(p.Callbacks, protocol, caller, at)
+	return ServiceFor(p.Callbacks, protocol, caller, at)
 }
 
 // WithFormerVIPs returns the callbacks of now, plus each port of before whose Service has since moved to other VIPs. Those
@@ -120,9 +122,9 @@ func inRanges(ranges []netip.Prefix, addr netip.Addr) bool {
 
 // HasStaleEndpoint reports whether a flow to a port of a VIP must move to another pod. That is so for UDP if the port has
 // endpoints and the flow's pod and port are not among them: a sender that keeps its source port would never move.
-func Stranded(callbacks []PlannedCallback, protocol Protocol, at, pod netip.AddrPort) bool {
+func HasStaleEndpoint(callbacks []PlannedCallback, protocol Protocol, at, pod netip.AddrPort) bool {
 	c := callbackAt(callbacks, protocol, at)
-	return c != nil && c.strands(pod)
+	return c != nil && c.isStaleEndpoint(pod)
 }
 
 // IsEndpoint reports whether a pod's port gets new connections to a port of a VIP.
@@ -131,20 +133,20 @@ func IsEndpoint(callbacks []PlannedCallback, protocol Protocol, at, pod netip.Ad
 	return c != nil && slices.Contains(c.Pods, pod)
 }
 
-func (c *PlannedCallback) strands(pod netip.AddrPort) bool {
+func (c *PlannedCallback) isStaleEndpoint(pod netip.AddrPort) bool {
 	_, answers := slices.BinarySearchFunc(c.Pods, pod, netip.AddrPort.Compare)
 	return c.Protocol == UDP && len(c.Pods) > 0 && !answers
 }
 
 // MayLeaveStaleEndpoints reports whether a change of the callbacks can make HasStaleEndpoint true for a flow.
-func MayStrand(before, now []PlannedCallback) bool {
-	pods, anyPod := StrandedPods(before, now)
+func MayLeaveStaleEndpoints(before, now []PlannedCallback) bool {
+	pods, anyPod := StaleEndpoints(before, now)
 	return anyPod || len(pods) > 0
 }
 
 // StaleEndpoints returns the pods for whose flows a change of the callbacks can make HasStaleEndpoint true. If a port gets its
 // first endpoints, that can be any pod.
-func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool) {
+func StaleEndpoints(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool) {
 	for i := range now {
 		c := &now[i]
 		if c.Protocol != UDP || len(c.Pods) == 0 {
@@ -155,7 +157,7 @@ func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool
 			return nil, true
 		}
 		for _, pod := range was.Pods {
-			if c.strands(pod) {
+			if c.isStaleEndpoint(pod) {
 				pods = append(pods, pod.Addr())
 			}
 		}
@@ -165,14 +167,14 @@ func StrandedPods(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool
 
 // AllowSameConnections reports whether two plans' callbacks allow the same connections: they have the same ports, callers and
 // Services. It ignores which pods are ready.
-func SameConsent(before, now []PlannedCallback) bool {
+func AllowSameConnections(before, now []PlannedCallback) bool {
 	return slices.EqualFunc(before, now, func(a, b PlannedCallback) bool {
 		return a.VIP == b.VIP && a.Protocol == b.Protocol && a.Port == b.Port && a.Service == b.Service && slices.Equal(a.From, b.From)
 	})
 }
 
 // CallbackPods yields the pods that receive the VIP's callbacks, each with the VXLAN endpoint of its node.
-func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
+func (p Plan) CallbackPods(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	var called []netip.Addr
 	for _, c := range p.Callbacks {
 		for _, pod := range c.Pods {
@@ -192,12 +194,12 @@ func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 
 // ReserveGatewayPorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each.
 // These are the tunnel's UDP port, and the TCP port at which nodes ask for the addresses of hostnames.
-func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
-	return append(p.SparePort(UDP, tunnel, "the tunnel's port"), p.SparePort(TCP, names, "used by --names-port")...)
+func (p *Plan) ReserveGatewayPorts(tunnel, names uint16) []Problem {
+	return append(p.ReservePort(UDP, tunnel, "the tunnel's port"), p.ReservePort(TCP, names, "used by --names-port")...)
 }
 
 // ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each that says whose the port is.
-func (p *Plan) SparePort(protocol Protocol, port uint16, whose string) []Problem {
+func (p *Plan) ReservePort(protocol Protocol, port uint16, whose string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {
 		if c.Protocol != protocol || c.Port != port {

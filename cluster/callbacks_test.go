@@ -100,7 +100,7 @@ func TestCallbacks(t *testing.T) {
 				var from []string
 				for _, f := range p.From {
 					text := f.String()
-					if i := slices.IndexFunc(plan.Routes, func(r PlannedRoute) bool { return r.ID == p.By(f) }); i != 0 {
+					if i := slices.IndexFunc(plan.Routes, func(r PlannedRoute) bool { return r.ID == p.RouteAllowing(f) }); i != 0 {
 						text += " by " + plan.Routes[i].Name
 					}
 					from = append(from, text)
@@ -123,7 +123,7 @@ func TestOurPortsAreNoServices(t *testing.T) {
 		{VIP: addr("192.0.2.10"), Protocol: TCP, Port: 4793, Service: "shop/hooks"}, {VIP: addr("192.0.2.10"), Protocol: UDP, Port: 4793, Service: "shop/hooks"},
 		{VIP: addr("192.0.2.10"), Protocol: TCP, Port: 7966, Service: "shop/files"},
 	}}
-	wantProblems(t, plan.SparePorts(4793, 7966), "Service shop/hooks: spec.ports[port=4793]: UDP 4793 of 192.0.2.10 is the tunnel's port: choose another port",
+	wantProblems(t, plan.ReserveGatewayPorts(4793, 7966), "Service shop/hooks: spec.ports[port=4793]: UDP 4793 of 192.0.2.10 is the tunnel's port: choose another port",
 		"Service shop/files: spec.ports[port=7966]: TCP 7966 of 192.0.2.10 is used by --names-port: choose another port")
 	if len(plan.Callbacks) != 1 || plan.Callbacks[0].Protocol != TCP {
 		t.Errorf("what is left is %v", plan.Callbacks)
@@ -153,7 +153,7 @@ func TestPortsShareTheirListOfCallers(t *testing.T) {
 	}
 	size := func(s Snapshot) (ports, ranges, closed int) {
 		plan, found := Build(s, nil)
-		for _, class := range Callers("callers", plan.Callbacks, func(PlannedCallback, netip.Prefix) uint32 { return 1 }).Classes {
+		for _, class := range CallerClassifier("callers", plan.Callbacks, func(PlannedCallback, netip.Prefix) uint32 { return 1 }).Classes {
 			ranges += len(class)
 		}
 		return len(plan.Callbacks), ranges, strings.Count(fmt.Sprint(found), "so the port is closed")
@@ -162,7 +162,7 @@ func TestPortsShareTheirListOfCallers(t *testing.T) {
 		t.Errorf("with the same callers: %d ports have %d ranges, and %d are closed", ports, ranges, closed)
 	}
 	ports, ranges, closed := size(view(200, func(callback, port int) bool { return port>>callback&1 == 1 }))
-	if ranges > MostCallerRanges || ranges < MostCallerRanges-1024 || closed == 0 || ports+closed != 200 {
+	if ranges > MaxCallerRanges || ranges < MaxCallerRanges-1024 || closed == 0 || ports+closed != 200 {
 		t.Errorf("with different callers: %d ports have %d ranges, and %d are closed", ports, ranges, closed)
 	}
 }

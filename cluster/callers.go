@@ -44,7 +44,7 @@ func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []
 
 // CallerClassifier returns a classifier that matches an inbound packet if its source may connect to that VIP and port. value
 // gives the number that a match yields.
-func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
+func CallerClassifier(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
 	out := netfilter.Classifier{Name: name, Inbound: true}
 	lists, index := CallerLists(callbacks)
 	for _, c := range lists {
@@ -61,10 +61,10 @@ func Callers(name string, callbacks []PlannedCallback, value func(PlannedCallbac
 }
 
 // CallbackDNAT returns the DNAT load balancing of the callbacks: the pods behind each VIP and port.
-func Spread(name string, callbacks []PlannedCallback) netfilter.Spread {
-	out := netfilter.Spread{Name: name}
+func CallbackDNAT(name string, callbacks []PlannedCallback) netfilter.LoadBalancer {
+	out := netfilter.LoadBalancer{Name: name}
 	for _, c := range callbacks {
-		out.Ports = append(out.Ports, netfilter.Answered{
+		out.Ports = append(out.Ports, netfilter.BalancedPort{
 			Addr: c.VIP, Protocol: uint8(c.Protocol), Port: c.Port, By: c.Pods, Affinity: c.Affinity, Group: c.Service,
 		})
 	}

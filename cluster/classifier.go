@@ -12,7 +12,7 @@ import (
 // use it. value gives the number that a match on a route yields. Pods with the same routes share one list of destinations,
 // called a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := classified(name, plan)
+	c, selections := groupPodsByRoutes(name, plan)
 	for _, routes := range selections {
 		c.Classes = append(c.Classes, plainTargets(rankedTargets(plan, routes, value)))
 	}
@@ -20,7 +20,7 @@ func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilt
 }
 
 // groupPodsByRoutes returns a classifier that lacks its classes, and the routes of each class.
-func classified(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
+func groupPodsByRoutes(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
 	c = netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
 	classOf, shared := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {

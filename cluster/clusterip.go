@@ -34,7 +34,7 @@ func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 
 // NewClusterIPs builds the matches from the node's view s. plan and podRanges must be of the address family that v6 selects. It
 // returns the zero value if no route with pods has a destination that may be a ClusterIP.
-func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) ClusterIPs {
+func NewClusterIPs(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) ClusterIPs {
 	listed := Plan{Routes: make([]PlannedRoute, len(plan.Routes))}
 	for i, r := range plan.Routes {
 		for _, d := range r.Destinations {
@@ -47,5 +47,5 @@ func NewClusterIPs(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) ClusterIP
 	if listed.Pods == nil {
 		return ClusterIPs{}
 	}
-	return ClusterIPs{Listed: Classifier("", listed, func(PlannedRoute) uint32 { return 1 }), Outside: outside(s, v6, h)}
+	return ClusterIPs{Listed: Classifier("", listed, func(PlannedRoute) uint32 { return 1 }), Outside: outside(s, v6, podRanges)}
 }

@@ -14,16 +14,16 @@ import (
 //   - the pods that share an address with any of them.
 //
 // A PodFilter is not safe for concurrent use.
-type Concern struct {
-	node       string
-	callbacks  bool // a route has callbacks
-	namespaces []Namespace
-	sel        *selection
-	foreign    []string // keys in podSelectors that are not pod labels; see reportForeignLabels
+type PodFilter struct {
+	node         string
+	callbacks    bool // a route has callbacks
+	namespaces   []Namespace
+	sel          *selection
+	nonPodLabels []string // keys in podSelectors that are not pod labels; see reportForeignLabels
 
 	own          reserved // the cluster's own CIDRs
 	destinations []Destination
-	edges        []netip.Addr // sorted bounds of the destinations; all addresses between two bounds match alike
+	bounds       []netip.Addr // sorted bounds of the destinations; all addresses between two bounds match alike
 	covered      map[int]bool // by the index of the next bound: whether any destination has those addresses
 }
 
@@ -49,17 +49,17 @@ func (f Fact) Named() bool { return f.kind == inDestination }
 
 // NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and
 // InternalRanges.
-func NewConcern(s Snapshot, node string) *Concern {
+func NewPodFilter(s Snapshot, node string) *PodFilter {
 	var ignored problems // Build reports these
 	routes := byPrecedence(s.Routes, &ignored)
-	c := &Concern{node: node, namespaces: s.Namespaces, sel: newSelection(routes, s.Namespaces, &ignored), covered: map[int]bool{}}
+	c := &PodFilter{node: node, namespaces: s.Namespaces, sel: newSelection(routes, s.Namespaces, &ignored), covered: map[int]bool{}}
 	c.own = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.InternalRanges())
 	for _, r := range routes {
 		c.callbacks = c.callbacks || len(r.Callbacks) > 0
 		if r.PodSelector != nil {
-			c.foreign = append(c.foreign, slices.DeleteFunc(r.PodSelector.requiredKeys(), func(key string) bool {
+			c.nonPodLabels = append(c.nonPodLabels, slices.DeleteFunc(r.PodSelector.requiredKeys(), func(key string) bool {
 				_, cure := labelOrigin(key)
-				return cure == "" || slices.Contains(c.foreign, key)
+				return cure == "" || slices.Contains(c.nonPodLabels, key)
 			})...)
 		}
 		for _, d := range slices.Concat(r.Destinations, r.implied(nil)) {
@@ -69,11 +69,11 @@ func NewConcern(s Snapshot, node string) *Concern {
 			d.Except = normalize(d.Except)
 			c.destinations = append(c.destinations, d)
 			for _, p := range append(slices.Clip(d.Except), d.CIDR) {
-				c.edges = append(c.edges, p.Masked().Addr(), lastAddr(p).Next())
+				c.bounds = append(c.bounds, p.Masked().Addr(), lastAddr(p).Next())
 			}
 		}
 	}
-	c.edges = SortedAddrs(append(c.edges, netip.IPv6Unspecified()))
+	c.bounds = SortedAddrs(append(c.bounds, netip.IPv6Unspecified()))
 	return c
 }
 
@@ -81,20 +81,20 @@ func NewConcern(s Snapshot, node string) *Concern {
 const mostClasses = 1 << 15
 
 // Needs reports whether the pod is selected, has a Problem of its own, or may call a VIP from the gateway's node.
-func (c *Concern) Needs(p *Pod) bool {
+func (c *PodFilter) Needs(p *Pod) bool {
 	if len(c.sel.classes) > mostClasses {
 		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
 	}
 	class := c.sel.class(p)
-	return len(class.all) > 0 || len(class.wrong) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
+	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
 		(c.callbacks && p.Node == c.node) ||
-		(!c.sel.namespace(p.Namespace).known && len(c.sel.chosen[c.sel.choice(p.Labels)]) > 0)
+		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatch(p.Labels)]) > 0)
 }
 
 // Facts calls found for each Fact that the pod shows, with the address that shows it, if any.
-func (c *Concern) Facts(p *Pod, found func(Fact, netip.Addr)) {
+func (c *PodFilter) Facts(p *Pod, found func(Fact, netip.Addr)) {
 	found(Fact{kind: anyPod}, netip.Addr{})
-	for i, key := range c.foreign {
+	for i, key := range c.nonPodLabels {
 		if _, has := p.Labels[key]; has {
 			found(Fact{foreignLabel, i}, netip.Addr{})
 		}
@@ -110,27 +110,27 @@ func (c *Concern) Facts(p *Pod, found func(Fact, netip.Addr)) {
 		if p.Node == c.node {
 			found(Fact{localPod, addr.BitLen()}, addr)
 		}
-		if edge, covered := c.edgeAfter(addr); covered {
+		if bound, covered := c.boundAfter(addr); covered {
 			if _, excluded := c.own.containing(addr); !excluded {
-				found(Fact{inDestination, edge}, addr)
+				found(Fact{inDestination, bound}, addr)
 			}
 		}
 	}
 }
 
 // boundAfter returns the index of the first bound above the address, and whether a destination has the address.
-func (c *Concern) edgeAfter(addr netip.Addr) (edge int, covered bool) {
-	edge = sort.Search(len(c.edges), func(i int) bool { return addr.Less(c.edges[i]) })
-	covered, known := c.covered[edge]
+func (c *PodFilter) boundAfter(addr netip.Addr) (bound int, covered bool) {
+	bound = sort.Search(len(c.bounds), func(i int) bool { return addr.Less(c.bounds[i]) })
+	covered, known := c.covered[bound]
 	if !known {
 		covered = slices.ContainsFunc(c.destinations, func(d Destination) bool { return d.Contains(addr) })
-		c.covered[edge] = covered
+		c.covered[bound] = covered
 	}
-	return edge, covered
+	return bound, covered
 }
 
 // ReferencedAddrs returns the endpoints of the Services and the addresses of the hostnames. Build asks whether pods have them.
-func (s Snapshot) NamedAddrs() (all []netip.Addr) {
+func (s Snapshot) ReferencedAddrs() (all []netip.Addr) {
 	for _, service := range s.Services {
 		for _, port := range service.Ports {
 			for _, endpoint := range port.Pods {

@@ -26,7 +26,7 @@ func (e Effect) Weight() int {
 }
 
 // FillEffects gives NoEffect to the problems that have no Effect.
-func StateEffects(problems []Problem) {
+func FillEffects(problems []Problem) {
 	for i := range problems {
 		if problems[i].Effect == "" {
 			problems[i].Effect = NoEffect

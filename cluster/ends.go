@@ -3,7 +3,7 @@ package cluster
 import "net/netip"
 
 // TunnelAddrIndex returns a function that finds a node's VXLAN endpoint like Snapshot.TunnelAddr, but uses an index of the nodes.
-func (s Snapshot) Ends() func(node string, given netip.Addr, v6 bool) netip.Addr {
+func (s Snapshot) TunnelAddrIndex() func(node string, given netip.Addr, v6 bool) netip.Addr {
 	nodes := s.Nodes // the function must not keep the pods in memory
 	byName := make(map[string]int, len(nodes))
 	for i := range nodes {
@@ -14,6 +14,6 @@ func (s Snapshot) Ends() func(node string, given netip.Addr, v6 bool) netip.Addr
 		if i, known := byName[node]; known {
 			one.Nodes = nodes[i : i+1]
 		}
-		return one.End(node, given, v6)
+		return one.TunnelAddr(node, given, v6)
 	}
 }

@@ -33,7 +33,7 @@ func TestExplain(t *testing.T) {
 	pod("ns", "c", "10.244.1.12", "")
 	pod("ns", "w", "10.244.1.13", "wide")
 	chance := func(e Explanation, route string) RouteVerdict {
-		for _, c := range e.Chances {
+		for _, c := range e.Candidates {
 			if c.Route == route {
 				return c
 			}
@@ -62,15 +62,15 @@ func TestExplain(t *testing.T) {
 	} {
 		e := Explain(view, test.namespace, test.pod, Packet{netip.MustParseAddr(test.to), test.protocol, test.port})
 		c := chance(e, test.chance)
-		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.By != test.by || !strings.Contains(c.Refuses, test.refuses) || (test.refuses == "") != (c.Refuses == "") {
+		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.SelectedBy != test.by || !strings.Contains(c.Refuses, test.refuses) || (test.refuses == "") != (c.Refuses == "") {
 			t.Errorf("%s/%s to %s port %d: %+v", test.namespace, test.pod, test.to, test.port, e)
 		}
 	}
 	e := Explain(view, "ns", "a", Packet{netip.MustParseAddr("198.51.100.1"), TCP, 443})
-	if c := chance(e, "closed"); !c.Exists || c.Admits || c.By != ByAnnotation || c.Refuses != "" {
+	if c := chance(e, "closed"); !c.Exists || c.Admits || c.SelectedBy != ByAnnotation || c.Refuses != "" {
 		t.Errorf("a route that does not admit the namespace: %+v", c)
 	}
-	if c := chance(e, "nowhere"); c.Exists || c.By != ByAnnotation {
+	if c := chance(e, "nowhere"); c.Exists || c.SelectedBy != ByAnnotation {
 		t.Errorf("a route that there is not: %+v", c)
 	}
 	if e := Explain(view, "ns", "nobody", Packet{}); e.Found {

@@ -16,8 +16,8 @@ type Hairpin struct {
 
 // Hairpin returns the callbacks of one family's plan that a node's pods may connect to. A pod may connect to a port if the
 // allowed sources include the pod's address, or an address of its node, to which the pod is masqueraded.
-func (p Plan) Hairpin(s Snapshot, node string, h UnknownPodRanges) Hairpin {
-	out := Hairpin{Ranges: h.Ranges, Pods: h.Known}
+func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairpin {
+	out := Hairpin{Ranges: podRanges.Ranges, Pods: podRanges.Known}
 	if len(p.Callbacks) == 0 {
 		return out
 	}
@@ -27,8 +27,8 @@ func (p Plan) Hairpin(s Snapshot, node string, h UnknownPodRanges) Hairpin {
 			own = n.Addrs
 		}
 	}
-	pods := slices.Clone(h.Ranges)
-	for _, a := range h.Known {
+	pods := slices.Clone(podRanges.Ranges)
+	for _, a := range podRanges.Known {
 		pods = append(pods, netip.PrefixFrom(a, a.BitLen()))
 	}
 	pods = normalize(pods)
@@ -41,7 +41,7 @@ func (p Plan) Hairpin(s Snapshot, node string, h UnknownPodRanges) Hairpin {
 		}
 	}
 	for i, c := range p.Callbacks {
-		if c.From, c.others = lists[index[i]].From, nil; len(c.From) > 0 {
+		if c.From, c.otherRoutes = lists[index[i]].From, nil; len(c.From) > 0 {
 			out.Callbacks = append(out.Callbacks, c)
 		}
 	}

@@ -45,14 +45,14 @@ const (
 )
 
 // HolderOnlyFaults are the faults that only a holder can test. A standby reports them for a while, even after their repair.
-const Remembered = Firewall | SwitchPort | BlockDelivery
+const HolderOnlyFaults = Firewall | SwitchPort | BlockDelivery
 
 // subjectBits are the upper 16 bits. They distinguish faults of the same kind: see WithSubject.
-const subjects Faults = 0xffff << 16
+const subjectBits Faults = 0xffff << 16
 
 // WithSubject sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Two faults of one kind then look the
 // same in only one case of sixty, so a fault that all gateways have rarely hides another.
-func (f Faults) About(subject string) Faults {
+func (f Faults) WithSubject(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
 }
@@ -69,7 +69,7 @@ func (f Faults) Names() (names []string) {
 			names = append(names, name)
 		}
 	}
-	if (f&^subjects)>>len(faultNames) != 0 {
+	if (f&^subjectBits)>>len(faultNames) != 0 {
 		names = append(names, "other")
 	}
 	return names
@@ -82,7 +82,7 @@ func (f Faults) OfHolder() Faults { return f &^ Mover }
 
 // Compare orders gateways as holders, the best first: it returns a negative number if f is better than other.
 func (f Faults) Compare(other Faults) int {
-	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjects)) }
+	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjectBits)) }
 	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
 }
 
@@ -96,13 +96,13 @@ type Harm struct {
 }
 
 // AsTotal returns the harm with Total set.
-func (h Harm) Totally() Harm {
+func (h Harm) AsTotal() Harm {
 	h.Total = true
 	return h
 }
 
 // Affects reports whether the harm concerns the VIP.
-func (h Harm) Hits(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
+func (h Harm) Affects(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
 
 // Of returns the harm to one VIP.
 func (f Faults) Of(vip netip.Addr) Harm {
@@ -123,7 +123,7 @@ func (f Faults) OfAll() Harm { return Harm{Fault: f} }
 // FaultsOf returns the faults by which the problems harm the traffic of the VIP.
 func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
 	for _, p := range problems {
-		if p.Harm.Hits(vip) {
+		if p.Harm.Affects(vip) {
 			f |= p.Harm.Fault
 		}
 	}

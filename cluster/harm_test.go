@@ -16,8 +16,8 @@ func TestAHarmConcernsAllVIPsOneFamilyOrOneVIP(t *testing.T) {
 }
 
 func TestASharedFaultHidesNoOtherOfItsKind(t *testing.T) {
-	shared := Routing.About("retired")
-	holder := shared | Routing.About("payments")
+	shared := Routing.WithSubject("retired")
+	holder := shared | Routing.WithSubject("payments")
 	if holder == shared || shared.Compare(holder) >= 0 || holder.String() != "routing" {
 		t.Errorf("the holder has the faults %#x (%v), and the others %#x", uint32(holder), holder, uint32(shared))
 	}

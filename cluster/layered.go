@@ -16,11 +16,11 @@ import (
 
 // minClassesToShare is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a
 // single lookup.
-const commonFrom = 16
+const minClassesToShare = 16
 
 // LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := classified(name, plan)
+	c, selections := groupPodsByRoutes(name, plan)
 	uses := make([]int, len(plan.Routes))
 	for _, routes := range selections {
 		for _, r := range routes {
@@ -31,10 +31,10 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		c.Classes = append(c.Classes, plainTargets(targets))
 		return len(c.Classes) - 1
 	}
-	commons := map[string]*layer{}
+	commons := map[string]*commonClass{}
 	sources := make([]netfilter.Source, len(selections))
 	for i, routes := range selections {
-		isCommon := func(r int) bool { return uses[r] >= commonFrom }
+		isCommon := func(r int) bool { return uses[r] >= minClassesToShare }
 		if !slices.ContainsFunc(routes, isCommon) {
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 			continue
@@ -44,35 +44,35 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		common := commons[key]
 		if common == nil {
 			targets := rankedTargets(plan, commonRoutes, value)
-			common = newLayer(targets, add(targets))
+			common = newCommonClass(targets, add(targets))
 			commons[key] = common
 		}
 		own := rankedTargets(plan, slices.DeleteFunc(slices.Clone(routes), isCommon), value)
 		switch found := common.compare(own); {
 		case len(own) == 0:
 			sources[i].Class = common.class
-		case found.mayLead && len(found.inside) > 0:
-			sources[i] = netfilter.Source{Class: common.class, Then: 1 + add(own)}
-		case found.mayFollow:
+		case found.mayGoFirst && len(found.inside) > 0:
+			sources[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
+		case found.mayGoSecond:
 			own = append(own, found.inside...)
 			slices.SortFunc(own, func(a, b rankedTarget) int {
 				return cmp.Or(cmp.Compare(slices.Index(routes, a.route), slices.Index(routes, b.route)), cmp.Compare(a.position, b.position))
 			})
 			own = slices.CompactFunc(own, func(a, b rankedTarget) bool { return a.route == b.route && a.position == b.position })
-			sources[i] = netfilter.Source{Class: add(own), Then: 1 + common.class}
+			sources[i] = netfilter.Source{Class: add(own), Fallback: 1 + common.class}
 		default:
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 		}
 	}
 	for i := range c.Sources {
 		s := &c.Sources[i]
-		s.Class, s.Then = sources[s.Class].Class, sources[s.Class].Then
+		s.Class, s.Fallback = sources[s.Class].Class, sources[s.Class].Fallback
 	}
 	return c
 }
 
 // commonClass has the targets of a set of common routes.
-type layer struct {
+type commonClass struct {
 	class  int
 	sorted []rankedTarget           // by address, and then the widest first
 	tiers  map[netip.Prefix][]uint8 // of the targets with each CIDR
@@ -83,8 +83,8 @@ func byCIDR(t rankedTarget, p netip.Prefix) int {
 	return cmp.Or(t.CIDR.Masked().Addr().Compare(p.Masked().Addr()), cmp.Compare(t.CIDR.Bits(), p.Bits()))
 }
 
-func newLayer(targets []rankedTarget, class int) *layer {
-	l := &layer{class: class, sorted: targets, tiers: map[netip.Prefix][]uint8{}}
+func newCommonClass(targets []rankedTarget, class int) *commonClass {
+	l := &commonClass{class: class, sorted: targets, tiers: map[netip.Prefix][]uint8{}}
 	slices.SortFunc(l.sorted, func(a, b rankedTarget) int { return byCIDR(a, b.CIDR) })
 	for _, t := range targets {
 		l.tiers[t.CIDR.Masked()] = append(l.tiers[t.CIDR.Masked()], t.Tier)
@@ -100,14 +100,14 @@ type overlap struct {
 	// inside are the common targets whose CIDR lies in, or equals, that of an own target.
 	inside []rankedTarget
 	// mayGoFirst means that the common class may be looked up first, because no own target wins over a common one.
-	mayLead bool
+	mayGoFirst bool
 	// mayGoSecond means that the common class may be looked up second, because none of its wider targets wins over an own target,
 	// or over one of inside.
-	mayFollow bool
+	mayGoSecond bool
 }
 
-func (l *layer) compare(own []rankedTarget) overlap {
-	found := overlap{mayLead: true, mayFollow: true}
+func (l *commonClass) compare(own []rankedTarget) overlap {
+	found := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {
 		highest := t.Tier
 		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
@@ -116,7 +116,7 @@ func (l *layer) compare(own []rankedTarget) overlap {
 				break
 			}
 			found.inside = append(found.inside, other)
-			found.mayLead = found.mayLead && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
+			found.mayGoFirst = found.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
 			highest = max(highest, other.Tier)
 		}
 		for _, bits := range l.bits {
@@ -124,8 +124,8 @@ func (l *layer) compare(own []rankedTarget) overlap {
 				break
 			}
 			for _, tier := range l.tiers[netip.PrefixFrom(t.CIDR.Addr(), bits).Masked()] {
-				found.mayLead = found.mayLead && tier < t.Tier
-				found.mayFollow = found.mayFollow && tier >= highest
+				found.mayGoFirst = found.mayGoFirst && tier < t.Tier
+				found.mayGoSecond = found.mayGoSecond && tier >= highest
 			}
 		}
 	}

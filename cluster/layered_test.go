@@ -15,10 +15,10 @@ func idOfRoute(r PlannedRoute) uint32 { return uint32(r.ID) }
 // boxesOf returns the boxes of a source's first class, and then those of its second.
 func boxesOf(c netfilter.Classifier, source int) []netfilter.Box {
 	s := c.Sources[source]
-	if s.Then == 0 {
+	if s.Fallback == 0 {
 		return netfilter.Flatten(c.Classes[s.Class])
 	}
-	return append(netfilter.Flatten(c.Classes[s.Class]), netfilter.Flatten(c.Classes[s.Then-1])...)
+	return append(netfilter.Flatten(c.Classes[s.Class]), netfilter.Flatten(c.Classes[s.Fallback-1])...)
 }
 
 func verdictOf(boxes []netfilter.Box, to netip.Addr, port uint16) uint32 {
@@ -78,11 +78,11 @@ func TestLayersChangeNoVerdict(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		compare(t, tenantsPlan(commonFrom, rapid.SliceOfN(route, 1, 4).Draw(t, "common"), func(int) PlannedRoute { return route.Draw(t, "own") }))
+		compare(t, tenantsPlan(minClassesToShare, rapid.SliceOfN(route, 1, 4).Draw(t, "common"), func(int) PlannedRoute { return route.Draw(t, "own") }))
 	})
 	// Of two common targets with one CIDR, one beats the own target, and the other does not.
 	wide, inside := netip.PrefixFrom(at(0), 29), netip.PrefixFrom(at(4), 32)
-	compare(t, tenantsPlan(commonFrom, []PlannedRoute{
+	compare(t, tenantsPlan(minClassesToShare, []PlannedRoute{
 		{Destinations: []Destination{{CIDR: inside}, {CIDR: wide, Ports: []Port{{TCP, 2, 2}}}}}, {Destinations: []Destination{{CIDR: wide}}, Blocks: true},
 	}, func(int) PlannedRoute {
 		return PlannedRoute{Destinations: []Destination{{CIDR: netip.PrefixFrom(at(4), 30), implied: true}}}

@@ -28,7 +28,7 @@ func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool)
 // DestinationsInServiceCIDR returns Problems for the destinations that lie within a Service range. Packets are classified
 // after the Service's destination NAT, so such a destination matches nothing. A range wider than the Service range is
 // fine.
-func ServiceDestinations(s Snapshot) []Problem {
+func DestinationsInServiceCIDR(s Snapshot) []Problem {
 	var found problems
 	for _, r := range s.resolved() {
 		for i, d := range r.Destinations {

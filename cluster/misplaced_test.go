@@ -32,7 +32,7 @@ func TestARouteToAServicesAddressIsNamed(t *testing.T) {
 	for _, cidr := range []string{"0.0.0.0/0", "10.0.0.0/8", "10.96.7.7/32", "203.0.113.0/24"} { // wide ones work
 		s.Routes = append(s.Routes, Route{Name: cidr, Destinations: []Destination{{CIDR: netip.MustParsePrefix("198.51.100.0/24")}, {CIDR: netip.MustParsePrefix(cidr)}}})
 	}
-	found := ServiceDestinations(s)
+	found := DestinationsInServiceCIDR(s)
 	if len(found) != 1 || found[0].Object != routeObject("10.96.7.7/32") || found[0].Field != "spec.destinations[1].cidr" || !strings.Contains(found[0].Message, "Service CIDR (10.96.0.0/12)") {
 		t.Errorf("%v", found)
 	}

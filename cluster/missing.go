@@ -12,14 +12,14 @@ func (s Snapshot) Empty() bool {
 
 // Incomplete reports whether the source could not read everything. A missing object may then be in a file that was not
 // read.
-func (s Snapshot) Doubtful() bool {
+func (s Snapshot) Incomplete() bool {
 	return slices.ContainsFunc(s.Problems, func(p Problem) bool {
 		return p.File != "" && (p.Reason == Unreadable || p.Reason == Invalid)
 	})
 }
 
 // LastValidVersions returns the older view's versions of the objects that s reports as invalid.
-func (s Snapshot) Refused(older Snapshot) Snapshot {
+func (s Snapshot) LastValidVersions(older Snapshot) Snapshot {
 	refused := map[Object]bool{}
 	for _, p := range s.Problems {
 		if p.Reason == Invalid {

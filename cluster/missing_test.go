@@ -41,7 +41,7 @@ func TestDoubtfulIsAboutFilesOnly(t *testing.T) {
 		{Problem{File: "a.yaml", Reason: Duplicate}, false},
 		{Problem{Object: ObjectOf("Pod x/p"), Reason: UnknownRoute}, false},
 	} {
-		if got := (Snapshot{Problems: []Problem{c.problem}}).Doubtful(); got != c.want {
+		if got := (Snapshot{Problems: []Problem{c.problem}}).Incomplete(); got != c.want {
 			t.Errorf("%+v: %v", c.problem, got)
 		}
 	}
@@ -54,13 +54,13 @@ func TestRefusedKeepsEveryKind(t *testing.T) {
 		Nodes: []Node{{Name: "n1"}}, Services: []Service{{Namespace: "x", Name: "s"}},
 	}
 	var now Snapshot
-	if got := now.Refused(older); !got.Empty() {
+	if got := now.LastValidVersions(older); !got.Empty() {
 		t.Errorf("nothing is refused, and it keeps %+v", got)
 	}
 	for _, object := range []string{"EgressRoute r", "Pod x/p", "Namespace x", "Node n1", "Service x/s"} {
 		now.Problems = append(now.Problems, Problem{Object: ObjectOf(object), Reason: Invalid})
 	}
-	if got := now.Refused(older); !reflect.DeepEqual(got, older) {
+	if got := now.LastValidVersions(older); !reflect.DeepEqual(got, older) {
 		t.Errorf("it keeps %+v of %+v", got, older)
 	}
 }

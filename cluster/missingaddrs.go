@@ -16,13 +16,13 @@ type MissingAddrs struct {
 
 // WithBlockingRoutes returns a copy of the plan from which to build the node's rules. It sets PlannedRoute.Awaits on the
 // fail-closed routes with an awaited hostname, and adds routes that reject connections to evicted addresses.
-func (m MissingAddrs) Guard(plan Plan, view Snapshot) Plan {
+func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
 		return plan
 	}
 	plan.Routes = slices.Clone(plan.Routes)
 	view.Names = Names{{}: m.Evicted}
-	inside := view.Inside()
+	inside := view.IsInternalFunc()
 	evicted := map[string][]Destination{}
 	for _, r := range view.resolved() {
 		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !inside(d.CIDR.Addr()) })
@@ -72,7 +72,7 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 // AddAwaiting adds to r the pods whose routes wait for a hostname's addresses, so that their traffic out of the cluster is
 // dropped. If there are any, it also adds the node's pod CIDRs, because a pod that is not known yet may have such a route. plan
 // must be of one address family.
-func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h UnknownPodRanges) {
+func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return
 	}
@@ -82,6 +82,6 @@ func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h UnknownPodRang
 		}
 	}
 	r.Pods = SortedAddrs(r.Pods)
-	r.Ranges = h.Ranges
-	r.bound(s, v6, h)
+	r.Ranges = podRanges.Ranges
+	r.setBlockedAddrs(s, v6, podRanges)
 }

@@ -32,7 +32,7 @@ func CutWildcard(host string) (domain string, depth Depth) {
 }
 
 // HostMatches reports whether a destination's hostname, which may have a wildcard, matches the DNS name.
-func HostTakes(host, name string) bool {
+func HostMatches(host, name string) bool {
 	domain, depth := CutWildcard(host)
 	if depth == NoWildcard {
 		return host == name
@@ -92,7 +92,7 @@ func (n Names) of(host string) (all []netip.Addr) {
 			continue
 		}
 		for name, addrs := range names {
-			if HostTakes(host, name) {
+			if HostMatches(host, name) {
 				all = append(all, addrs...)
 			}
 		}

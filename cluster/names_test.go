@@ -17,7 +17,7 @@ func TestHostTakes(t *testing.T) {
 		{"**.pay.example", "eu1.pay.example", true}, {"**.pay.example", "a.b.eu1.pay.example", true},
 		{"**.pay.example", "pay.example", false}, {"**.pay.example", "a.repay.example", false},
 	} {
-		if HostTakes(c.host, c.name) != c.takes {
+		if HostMatches(c.host, c.name) != c.takes {
 			t.Errorf("%s takes %s: %t", c.host, c.name, !c.takes)
 		}
 	}
@@ -65,7 +65,7 @@ func TestTheClustersDNSPodsAreNotInspected(t *testing.T) {
 		pods = append(pods, Pod{Labels: labels, Addrs: []netip.Addr{addr(byte(i))}})
 		plan.Pods = append(plan.Pods, PlannedPod{Addr: addr(byte(i)), Routes: []int{i / 4}})
 	}
-	if got := fmt.Sprint(Resolving(plan, pods, []netip.AddrPort{netip.AddrPortFrom(addr(3), 53)})); got != "[10.244.1.0]" {
+	if got := fmt.Sprint(DNSInspectedPods(plan, pods, []netip.AddrPort{netip.AddrPortFrom(addr(3), 53)})); got != "[10.244.1.0]" {
 		t.Error(got)
 	}
 }

@@ -25,31 +25,31 @@ func Notes(s Snapshot) []Problem {
 	dual := s.dualStack()
 	for i := range s.Routes {
 		r := &s.Routes[i]
-		var shut []string
-		takes := map[bool]bool{}
+		var blocked []string
+		families := map[bool]bool{}
 		hosts, everything := false, false
 		for _, d := range r.Destinations {
 			if hosts = hosts || d.Host != ""; d.Host != "" {
 				continue
 			}
 			v6 := d.CIDR.Addr().Is6()
-			takes[v6] = true
+			families[v6] = true
 			everything = everything || d.isEverything()
 			if len(addrsOfFamily(v6, r.VIPs)) == 0 {
-				shut = append(shut, d.CIDR.String())
+				blocked = append(blocked, d.CIDR.String())
 			}
 		}
-		if len(shut) > 0 {
+		if len(blocked) > 0 {
 			lacks := "IPv6"
 			if r.VIP().Is6() {
 				lacks = "IPv4"
 			}
 			found.add(routeObject(r.Name), "spec.destinations", OneFamily,
-				"blocked for the route's pods, because the route has no %s VIP: %s; dual-stack clients fall back to the other address family at once", lacks, strings.Join(shut, ", "))
+				"blocked for the route's pods, because the route has no %s VIP: %s; dual-stack clients fall back to the other address family at once", lacks, strings.Join(blocked, ", "))
 		}
-		if dual && len(takes) == 1 && !hosts {
+		if dual && len(families) == 1 && !hosts {
 			has, lacks := "IPv4", "IPv6"
-			if takes[true] {
+			if families[true] {
 				has, lacks = lacks, has
 			}
 			switch {
@@ -57,7 +57,7 @@ func Notes(s Snapshot) []Problem {
 				found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
 					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 					has, lacks)
-			case len(addrsOfFamily(!takes[true], r.VIPs)) == 0:
+			case len(addrsOfFamily(!families[true], r.VIPs)) == 0:
 				found.add(routeObject(r.Name), "spec.destinations", OneFamily,
 					"all %s addresses imply all public %s addresses, which are blocked for the route's pods, because the route has no %[2]s VIP; dual-stack clients fall back to %[1]s at once",
 					has, lacks)
@@ -66,7 +66,7 @@ func Notes(s Snapshot) []Problem {
 	}
 	s.noteUnmatchedSelectors(&found)
 	s.noteSharedPodCIDRs(&found)
-	s.noteStraySubnets(&found)
+	s.noteSubnetsOutsidePodCIDRs(&found)
 	return SortProblems(append(found, TooManyWildcards(s)...))
 }
 
@@ -80,8 +80,8 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 	sel := newSelection(byPrecedence(s.Routes, &ignored), s.Namespaces, &ignored)
 	selects := make([]bool, len(sel.routes))
 	for i := range s.Pods {
-		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.choice(s.Pods[i].Labels)
-		for _, r := range sel.chosen[choice] {
+		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.podMatch(s.Pods[i].Labels)
+		for _, r := range sel.matchedRoutes[choice] {
 			selects[r] = selects[r] || !ns.known || sel.admitted(ns, r)
 		}
 	}

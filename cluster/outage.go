@@ -1,7 +1,7 @@
 package cluster
 
 // StoppingFaults are the faults that always stop all of a VIP's traffic. Under any other fault, some traffic may still flow.
-const Stopping = Forwarding | NodeAddress
+const StoppingFaults = Forwarding | NodeAddress
 
 // Outage records that a route's traffic through some VIPs cannot pass at all. The route then loses the Ready condition in its
 // status.
@@ -21,7 +21,7 @@ type Outage struct {
 // OutagesOf returns an Outage for each problem that stops all traffic of its VIPs.
 func OutagesOf(problems []Problem) (outages []Outage) {
 	for _, p := range problems {
-		if p.Harm.Total || p.Harm.Fault&Stopping != 0 {
+		if p.Harm.Total || p.Harm.Fault&StoppingFaults != 0 {
 			outages = append(outages, Outage{Harm: p.Harm, Cause: p.String()})
 		}
 	}

@@ -39,7 +39,7 @@ func TestOnlyPodsShowWhereUnknownSendersAreHeld(t *testing.T) {
 		for i, s := range c.steps {
 			now = now.Add(s.after)
 			var pods []Pod
-			var network Network
+			var network NodeNetwork
 			if s.inView {
 				pods = []Pod{{UID: c.uid, Addrs: addrs}}
 			}
@@ -47,7 +47,7 @@ func TestOnlyPodsShowWhereUnknownSendersAreHeld(t *testing.T) {
 				o.Assigned(addrs, now)
 			}
 			if s.shown {
-				network.Behind = map[netip.Addr]Home{addrs[0]: {Interface: 5}}
+				network.LinkOf = map[netip.Addr]PodLink{addrs[0]: {Interface: 5}}
 			}
 			if got := fmt.Sprint(UnknownPodRanges{}.With(o.Follow(pods, ranges("10.244.1.0/24"), network, bridges, now), false).Ranges); got != s.want {
 				t.Errorf("%s, step %d: the node holds %s, want %s", c.name, i, got, s.want)

@@ -8,7 +8,7 @@ import (
 // CheckOwnNode checks that the view has a Node called node with the address addr, from which the program sends its tunnel
 // packets. It returns a Problem if not: other hosts accept tunnel packets only from peers, which are the addresses of all Nodes
 // (Plan.Peers). program is "agent" or "gateway".
-func OwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
+func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
 	var found problems
 	with := func(n Node) bool { return slices.Contains(n.Addrs, addr) }
 	own := func(n Node) bool { return n.Name == node }

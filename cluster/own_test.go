@@ -26,7 +26,7 @@ func TestOwnNode(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			plan, _ := Build(Snapshot{Nodes: c.nodes}, nil)
 			var got []string
-			for _, p := range OwnNode("gateway", "n1", first, c.nodes, plan.Peers) {
+			for _, p := range CheckOwnNode("gateway", "n1", first, c.nodes, plan.Peers) {
 				got = append(got, p.String())
 			}
 			if len(got) > 1 || (c.want == "") != (len(got) == 0) || !strings.HasPrefix(strings.Join(got, ""), c.want) {

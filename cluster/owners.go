@@ -14,7 +14,7 @@ type Owners map[netip.Addr]Owner
 // Owner is the pod, or the pods, that an address belongs to. The zero Owner is nobody.
 type Owner struct {
 	namespace, name, uid string
-	among                string // all owners, if there are several
+	allOwners            string // all owners, if there are several
 }
 
 func (o Owner) String() string { return o.namespace + "/" + o.name + "/" + o.uid }
@@ -65,7 +65,7 @@ func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod,
 	}
 	for addr, owners := range shared {
 		slices.Sort(owners)
-		assigned[addr] = Owner{among: strings.Join(owners, " ")}
+		assigned[addr] = Owner{allOwners: strings.Join(owners, " ")}
 	}
 	maps.Copy(s, assigned)
 }
@@ -82,7 +82,7 @@ func (s Owners) Follow(before, now []Pod) (ended Owners) {
 		}
 	}
 	for i := range max(len(before), len(now)) {
-		if i >= len(before) || i >= len(now) || !sameTenant(&before[i], &now[i]) {
+		if i >= len(before) || i >= len(now) || !sameOwnership(&before[i], &now[i]) {
 			touch(before, i)
 			touch(now, i)
 		}
@@ -107,7 +107,7 @@ func (s Owners) Follow(before, now []Pod) (ended Owners) {
 }
 
 // AddMissing adds the former owners of those addresses for which s has none yet. A nil s stays nil.
-func (s Owners) Keep(former Owners) {
+func (s Owners) AddMissing(former Owners) {
 	for addr, owner := range former {
 		if _, known := s[addr]; s != nil && !known {
 			s[addr] = owner
@@ -115,7 +115,7 @@ func (s Owners) Keep(former Owners) {
 	}
 }
 
-func sameTenant(a, b *Pod) bool {
+func sameOwnership(a, b *Pod) bool {
 	return a.Name == b.Name && a.UID == b.UID && a.Namespace == b.Namespace && a.Ended == b.Ended && a.HostNetwork == b.HostNetwork &&
 		a.Terminating == b.Terminating && slices.Equal(a.Addrs, b.Addrs)
 }
@@ -142,7 +142,7 @@ func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 }
 
 // EndedAddrs returns the addresses for which Ended is true. It returns none if before is nil.
-func (s Owners) Over(before Owners) []netip.Addr {
+func (s Owners) EndedAddrs(before Owners) []netip.Addr {
 	var over []netip.Addr
 	for addr, owner := range before {
 		if s[addr] != owner {

@@ -49,7 +49,7 @@ func TestStandingEndsWithThePod(t *testing.T) {
 			if got := now.Ended(before, a); got != c.ended {
 				t.Errorf("Ended is %v", got)
 			}
-			if over := now.Over(before); slices.Contains(over, a) != c.ended {
+			if over := now.EndedAddrs(before); slices.Contains(over, a) != c.ended {
 				t.Errorf("Over gives %v", over)
 			}
 		})
@@ -95,7 +95,7 @@ func TestStandingFollowed(t *testing.T) {
 				next = append(next, other...)
 			}
 			want, ended := OwnersOf(next), Owners{}
-			for _, addr := range want.Over(s) {
+			for _, addr := range want.EndedAddrs(s) {
 				ended[addr] = s[addr]
 			}
 			if got := s.Follow(pods, next); !maps.Equal(got, ended) {

@@ -73,7 +73,7 @@ func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 			s.reportLabel(podObject(p))
 		}
 		c := s.class(p)
-		for _, w := range c.wrong {
+		for _, w := range c.unusable {
 			s.report(podObject(p), p.Namespace, w)
 		}
 		if p.HostNetwork {
@@ -138,15 +138,15 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 		for n < len(addrs) && addrs[n].addr == addrs[0].addr {
 			n++
 		}
-		rivals := addrs[:n]
+		claimants := addrs[:n]
 		addrs = addrs[n:]
 		if n > 1 {
-			rivals = liveRivals(rivals)
+			claimants = liveClaimants(claimants)
 		}
-		first, disputed := rivals[0], false
+		first, disputed := claimants[0], false
 		routes := first.routes()
-		if len(rivals) > 1 {
-			first, routes, disputed = s.resolveDispute(rivals)
+		if len(claimants) > 1 {
+			first, routes, disputed = s.resolveDispute(claimants)
 		}
 		node := nodes[first.pod.Node]
 		end := node.tunnelEnd(first.addr)
@@ -160,7 +160,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 			Addr: first.addr, Namespace: first.pod.Namespace, Name: first.pod.Name, UID: first.pod.UID,
 			Node: first.pod.Node, Zone: node.zone(), Routes: routes, Disputed: disputed, Subnet: first.pod.subnetOf(first.addr),
 		})
-		for _, c := range rivals {
+		for _, c := range claimants {
 			for _, r := range c.routes() {
 				if len(c.pod.Addrs) > 1 {
 					key := podRoute{c.podIndex, r}
@@ -180,24 +180,24 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 }
 
 // liveClaimants filters the pods that report the same address. It drops duplicates and, if any pod is live, the terminating ones.
-func liveRivals(rivals []podAddr) []podAddr {
-	rivals = slices.CompactFunc(slices.Clone(rivals), func(a, b podAddr) bool { return comparePods(a.pod, b.pod) == 0 })
+func liveClaimants(claimants []podAddr) []podAddr {
+	claimants = slices.CompactFunc(slices.Clone(claimants), func(a, b podAddr) bool { return comparePods(a.pod, b.pod) == 0 })
 	live := func(c podAddr) bool { return !c.pod.Terminating }
-	if slices.ContainsFunc(rivals, live) {
-		rivals = slices.DeleteFunc(rivals, func(c podAddr) bool { return !live(c) })
+	if slices.ContainsFunc(claimants, live) {
+		claimants = slices.DeleteFunc(claimants, func(c podAddr) bool { return !live(c) })
 	}
-	return rivals
+	return claimants
 }
 
 // resolveDispute handles an address that several pods report. It returns the pod to plan it for, the union of all their routes,
 // and whether the address is disputed. It is not if the pods have the same routes and node.
-func (s *selection) resolveDispute(rivals []podAddr) (first podAddr, routes []int, disputed bool) {
-	first = rivals[0]
-	selected := slices.IndexFunc(rivals, func(c podAddr) bool { return len(c.routes()) > 0 })
+func (s *selection) resolveDispute(claimants []podAddr) (first podAddr, routes []int, disputed bool) {
+	first = claimants[0]
+	selected := slices.IndexFunc(claimants, func(c podAddr) bool { return len(c.routes()) > 0 })
 	if selected >= 0 {
-		first = rivals[selected]
+		first = claimants[selected]
 	}
-	for _, c := range rivals {
+	for _, c := range claimants {
 		disputed = disputed || c.set != first.set || c.pod.Node != first.pod.Node
 		routes = append(routes, c.routes()...)
 	}
@@ -208,10 +208,10 @@ func (s *selection) resolveDispute(rivals []podAddr) (first podAddr, routes []in
 		if disputed {
 			consequence = "traffic that matches their routes is dropped until one of them is gone"
 		}
-		for _, c := range rivals {
+		for _, c := range claimants {
 			switch {
 			case comparePods(c.pod, first.pod) == 0:
-			case c.pod.standsForAddresses() && first.pod.standsForAddresses():
+			case c.pod.isHandWritten() && first.pod.isHandWritten():
 				s.found.drop(podObject(first.pod), "status.podIPs", Duplicate, "%s is also the address of %s; %s: give each Pod its own addresses, and each host its own subnet",
 					sharedAddrs(first, c), podObject(c.pod), consequence)
 			default:
@@ -233,6 +233,6 @@ func (s *selection) reportNoTunnelEnd(c podAddr, nodes map[string]*Node) {
 		s.found.drop(podObject(c.pod), "spec.nodeName", UnknownNode, "there is no Node %s, %s: add the Node, or correct spec.nodeName", c.pod.Node, consequence)
 	default:
 		s.found.drop(podObject(c.pod), "spec.nodeName", UnknownNode,
-			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses", c.pod.Node, c.pod.written(c.addr), consequence)
+			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses", c.pod.Node, c.pod.addrAsWritten(c.addr), consequence)
 	}
 }

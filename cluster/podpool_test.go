@@ -25,8 +25,8 @@ func TestPartnersAreCutOutOfThePodPool(t *testing.T) {
 		"10.51.0.9": false, "10.60.0.9": false, "10.70.0.10": false, "10.50.0.1": false, "10.244.1.9": false, "10.96.0.9": false, "172.16.0.9": false,
 	} {
 		addr := netip.MustParseAddr(dst)
-		if e := Explain(view, "shop", "p", Packet{Dst: addr, Protocol: TCP, Port: 443}); (e.Route != "") != steered || view.Inside()(addr) == steered {
-			t.Errorf("%s has the route %q, and is inside the cluster: %t", dst, e.Route, view.Inside()(addr))
+		if e := Explain(view, "shop", "p", Packet{Dst: addr, Protocol: TCP, Port: 443}); (e.Route != "") != steered || view.IsInternalFunc()(addr) == steered {
+			t.Errorf("%s has the route %q, and is inside the cluster: %t", dst, e.Route, view.IsInternalFunc()(addr))
 		}
 		if _, reachable := rangeOf(addr, free); reachable == steered {
 			t.Errorf("a routeless pod reaches %s: %t", dst, reachable)

@@ -62,7 +62,7 @@ func TestANodeClassifiesAPodByItsOwnVIP(t *testing.T) {
 	for i := range 20 {
 		plan.Pods = append(plan.Pods, PlannedPod{Addr: netip.AddrFrom4([4]byte{10, 244, 1, byte(i)}), Namespace: "shop", Name: fmt.Sprint("web-", i), Routes: shared})
 	}
-	chosen := plan.Of(false).Chosen()
+	chosen := plan.Of(false).WithChosenVIPs()
 	for _, pod := range chosen.Pods {
 		var got []string
 		for _, r := range pod.Routes {

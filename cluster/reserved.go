@@ -75,15 +75,15 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
-		cure := "remove it"
+		advice := "remove it"
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
-			cure += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
+			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
 		}
-		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, cure)
+		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, advice)
 		return d, false
 	}
 	d.Except = normalize(d.Except)
-	if exhausted(d.CIDR, d.Except, d.excluded) {
+	if fullyExcepted(d.CIDR, d.Except, d.excluded) {
 		problem(Misconfigured, "nothing is left of %s after its exceptions and the cluster's own addresses are excluded: remove it, or shorten except", d.text())
 		return d, false
 	}
@@ -119,7 +119,7 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 
 // fullyExcepted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range.
 // It stops at the first gap. A set of addresses, as in go4.org/netipx, would cost destinations times nodes.
-func exhausted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
+func fullyExcepted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
 	for next := whole.Addr(); whole.Contains(next); {
 		in, excepted := rangeOf(next, lists...)
 		if !excepted {

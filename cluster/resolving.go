@@ -8,7 +8,7 @@ import (
 // DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
 // hostname. It leaves out the cluster's DNS pods and the pods at the given servers' addresses. The VIP's holder resolves names
 // through these pods, so their own lookups must not wait for the holder.
-func Resolving(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
+func DNSInspectedPods(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
 	serves := map[netip.Addr]bool{}
 	for i := range pods {
 		p := &pods[i]
@@ -34,7 +34,7 @@ func isClusterDNS(p *Pod) bool {
 }
 
 // IsInternalFunc returns a test for the addresses that no route matches: those of nodes, pods and Services, and link-local ones.
-func (s Snapshot) Inside() func(netip.Addr) bool {
+func (s Snapshot) IsInternalFunc() func(netip.Addr) bool {
 	own := reservedRanges(nodesOf(s.Nodes, new(problems)), nil, nil, slices.Concat(s.InternalRanges(), s.ServiceRanges))
 	return func(addr netip.Addr) bool {
 		_, is := own.containing(addr)

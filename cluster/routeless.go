@@ -28,7 +28,7 @@ func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
 // NewRouteless finds the routeless pods in one node's view. found are Build's Problems for that view, and podRanges must be of
 // the address family that v6 selects.
-func NewRouteless(s Snapshot, found []Problem, v6 bool, h UnknownPodRanges) Routeless {
+func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
 		if server.Addr().Is6() == v6 {
@@ -38,25 +38,25 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h UnknownPodRanges) Rout
 	for _, p := range RoutelessPods(s.Pods, found) {
 		out.Pods = append(out.Pods, p.Addrs...)
 		if len(p.Addrs) == 0 && !p.Terminating {
-			out.Ranges = h.Ranges
+			out.Ranges = podRanges.Ranges
 		}
 	}
 	out.Pods = addrsOfFamily(v6, SortedAddrs(out.Pods))
 	if out.Any() {
-		out.bound(s, v6, h)
+		out.setBlockedAddrs(s, v6, podRanges)
 	}
 	return out
 }
 
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
-func (r *Routeless) bound(s Snapshot, v6 bool, h UnknownPodRanges) {
-	r.Outside, r.InPool = outside(s, v6, h), nil
+func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
+	r.Outside, r.InPool = outside(s, v6, podRanges), nil
 	pools := s.PodPool
-	h.Ranges = filter(h.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
+	podRanges.Ranges = filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
 	s.PodPool = nil
 	for _, pool := range pools {
 		if pool.Addr().Is6() == v6 {
-			r.InPool = append(r.InPool, netfilter.Target{CIDR: pool, Value: 1, Except: outside(s, v6, h).Except})
+			r.InPool = append(r.InPool, netfilter.Target{CIDR: pool, Value: 1, Except: outside(s, v6, podRanges).Except})
 		}
 	}
 }
@@ -86,13 +86,13 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 }
 
 // outside returns a target for all addresses of the family except the cluster's own. Its Value is 1.
-func outside(s Snapshot, v6 bool, h UnknownPodRanges) netfilter.Target {
+func outside(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.Target {
 	t := netfilter.Target{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Value: 1}
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	own := filter(h.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) }) // the pool may have partners
-	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, h.Known, slices.Concat(s.InternalRanges(), own)) {
+	own := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) }) // the pool may have partners
+	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), own)) {
 		if r.Addr().Is6() == v6 {
 			t.Except = append(t.Except, r.Prefix)
 		}

@@ -15,15 +15,15 @@ type selection struct {
 	byName map[string]int
 	found  *problems
 
-	admits     []matcher        // namespaceSelector of each route
-	admitting  map[label][]int  // routes by the first of their namespaceSelector's labels
-	unlabelled []verdict        // namespace.admits of a namespace that has none of those labels
-	chooses    []matcher        // podSelector of each route that has one
-	choosing   map[label][]int  // routes by the first of their podSelector's labels
-	choosesAny []int            // routes whose podSelector requires no label's value
-	keys       []string         // every label key that a podSelector looks at
-	choices    map[string]int32 // values of those keys → index into matchedRoutes
-	chosen     [][]int          // routes whose podSelector matches, ascending
+	admits                 []matcher        // namespaceSelector of each route
+	routesByNamespaceLabel map[label][]int  // routes by the first of their namespaceSelector's labels
+	unlabelled             []verdict        // namespace.admits of a namespace that has none of those labels
+	podSelectors           []matcher        // podSelector of each route that has one
+	routesByPodLabel       map[label][]int  // routes by the first of their podSelector's labels
+	routesWithoutPodLabel  []int            // routes whose podSelector requires no label's value
+	keys                   []string         // every label key that a podSelector looks at
+	podMatches             map[string]int32 // values of those keys → index into matchedRoutes
+	matchedRoutes          [][]int          // routes whose podSelector matches, ascending
 
 	namespaces      map[string]*namespace
 	annotations     map[string]int32 // value → index into annotationNames
@@ -52,7 +52,7 @@ const (
 	notAdmitted
 )
 
-type classKey struct{ namespace, annotation, choice int32 }
+type classKey struct{ namespace, annotation, podMatch int32 }
 
 // noAnnotation is the annotation of a pod that has none: its namespace's applies.
 const noAnnotation = -1
@@ -60,11 +60,11 @@ const noAnnotation = -1
 // class is the result for one class of pods: their routes, and the names in their annotation that cannot be used.
 type class struct {
 	*routeSet
-	wrong []wrongName // only of the pod's own annotation
+	unusable []unusableRoute // only of the pod's own annotation
 }
 
 // unusableRoute is a route's name in an annotation that cannot be used, and why.
-type wrongName struct {
+type unusableRoute struct {
 	name   string
 	reason Reason
 }
@@ -78,9 +78,9 @@ type routeSet struct {
 func newSelection(routes []*Route, namespaces []Namespace, found *problems) *selection {
 	s := &selection{
 		routes: routes, byName: make(map[string]int, len(routes)), found: found,
-		admits: make([]matcher, len(routes)), chooses: make([]matcher, len(routes)),
-		admitting: map[label][]int{}, unlabelled: make([]verdict, len(routes)),
-		choosing: map[label][]int{}, choices: map[string]int32{},
+		admits: make([]matcher, len(routes)), podSelectors: make([]matcher, len(routes)),
+		routesByNamespaceLabel: map[label][]int{}, unlabelled: make([]verdict, len(routes)),
+		routesByPodLabel: map[label][]int{}, podMatches: map[string]int32{},
 		namespaces: make(map[string]*namespace, len(namespaces)), annotations: map[string]int32{},
 		classes: map[classKey]*class{}, sets: map[string]*routeSet{}, unknown: map[string][]mention{},
 	}
@@ -89,14 +89,14 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 		s.byName[r.Name] = i
 		s.admits[i] = compile(r.NamespaceSelector)
 		if required := s.admits[i].labels; len(required) > 0 {
-			s.admitting[required[0]] = append(s.admitting[required[0]], i)
+			s.routesByNamespaceLabel[required[0]] = append(s.routesByNamespaceLabel[required[0]], i)
 			s.unlabelled[i] = notAdmitted
 		}
 		if r.PodSelector == nil {
 			continue
 		}
 		m := compile(*r.PodSelector)
-		s.chooses[i] = m
+		s.podSelectors[i] = m
 		for _, l := range m.labels {
 			keys[l.key] = true
 		}
@@ -104,9 +104,9 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			keys[e.Key] = true
 		}
 		if len(m.labels) > 0 {
-			s.choosing[m.labels[0]] = append(s.choosing[m.labels[0]], i)
+			s.routesByPodLabel[m.labels[0]] = append(s.routesByPodLabel[m.labels[0]], i)
 		} else {
-			s.choosesAny = append(s.choosesAny, i)
+			s.routesWithoutPodLabel = append(s.routesWithoutPodLabel, i)
 		}
 	}
 	s.keys = slices.Sorted(maps.Keys(keys))
@@ -123,8 +123,8 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			}
 			continue
 		}
-		_, wrong := s.resolve(ns, s.annotation(ns.Annotation))
-		for _, w := range wrong {
+		_, unusable := s.resolve(ns, s.annotation(ns.Annotation))
+		for _, w := range unusable {
 			s.report(namespaceObject(name), name, w)
 		}
 	}
@@ -167,7 +167,7 @@ func (s *selection) admitted(ns *namespace, route int) bool {
 	if ns.admits == nil {
 		ns.admits = slices.Clone(s.unlabelled)
 		for key, value := range ns.Labels {
-			for _, r := range s.admitting[label{key, value}] {
+			for _, r := range s.routesByNamespaceLabel[label{key, value}] {
 				ns.admits[r] = unevaluated
 			}
 		}
@@ -199,24 +199,24 @@ func (s *selection) annotation(value string) int32 {
 }
 
 // resolve returns the routes that an annotation names and that admit the namespace, and the names that cannot be used.
-func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, wrong []wrongName) {
+func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, unusable []unusableRoute) {
 	for _, name := range s.annotationNames[annotation] {
 		i, ok := s.byName[name]
 		switch {
 		case !ok:
-			wrong = append(wrong, wrongName{name, UnknownRoute})
+			unusable = append(unusable, unusableRoute{name, UnknownRoute})
 		case s.admitted(ns, i):
 			routes = append(routes, i)
 		case !ns.known:
-			wrong = append(wrong, wrongName{name, UnknownNamespace})
+			unusable = append(unusable, unusableRoute{name, UnknownNamespace})
 		default:
-			wrong = append(wrong, wrongName{name, NotAllowed})
+			unusable = append(unusable, unusableRoute{name, NotAllowed})
 		}
 	}
-	return routes, wrong
+	return routes, unusable
 }
 
-func (s *selection) report(object Object, namespace string, w wrongName) {
+func (s *selection) report(object Object, namespace string, w unusableRoute) {
 	switch w.reason {
 	case UnknownRoute:
 		s.unknown[w.name] = append(s.unknown[w.name], mention{len(*s.found), namespace})
@@ -232,7 +232,7 @@ func (s *selection) report(object Object, namespace string, w wrongName) {
 
 // podMatch returns the index into matchedRoutes of the routes whose podSelector matches the labels. The result is cached by the
 // values of the labels that any podSelector looks at.
-func (s *selection) choice(labels map[string]string) int32 {
+func (s *selection) podMatch(labels map[string]string) int32 {
 	s.values = s.values[:0]
 	for _, key := range s.keys {
 		if value, ok := labels[key]; ok {
@@ -242,25 +242,25 @@ func (s *selection) choice(labels map[string]string) int32 {
 			s.values = append(s.values, '-')
 		}
 	}
-	i, ok := s.choices[string(s.values)]
+	i, ok := s.podMatches[string(s.values)]
 	if !ok {
 		var routes []int
 		for _, key := range s.keys {
-			for _, r := range s.choosing[label{key, labels[key]}] {
-				if s.chooses[r].matches(labels) {
+			for _, r := range s.routesByPodLabel[label{key, labels[key]}] {
+				if s.podSelectors[r].matches(labels) {
 					routes = append(routes, r)
 				}
 			}
 		}
-		for _, r := range s.choosesAny {
-			if s.chooses[r].matches(labels) {
+		for _, r := range s.routesWithoutPodLabel {
+			if s.podSelectors[r].matches(labels) {
 				routes = append(routes, r)
 			}
 		}
 		slices.Sort(routes)
-		i = int32(len(s.chosen))
-		s.chosen = append(s.chosen, routes)
-		s.choices[string(s.values)] = i
+		i = int32(len(s.matchedRoutes))
+		s.matchedRoutes = append(s.matchedRoutes, routes)
+		s.podMatches[string(s.values)] = i
 	}
 	return i
 }
@@ -268,7 +268,7 @@ func (s *selection) choice(labels map[string]string) int32 {
 // class returns the pod's class, and evaluates it on first use.
 func (s *selection) class(p *Pod) *class {
 	ns := s.namespace(p.Namespace)
-	key := classKey{namespace: ns.index, annotation: noAnnotation, choice: s.choice(p.Labels)}
+	key := classKey{namespace: ns.index, annotation: noAnnotation, podMatch: s.podMatch(p.Labels)}
 	if p.Annotated {
 		key.annotation = s.annotation(p.Annotation)
 	}
@@ -278,11 +278,11 @@ func (s *selection) class(p *Pod) *class {
 		var routes []int
 		switch {
 		case p.Annotated:
-			routes, c.wrong = s.resolve(ns, key.annotation)
+			routes, c.unusable = s.resolve(ns, key.annotation)
 		case ns.Annotated:
 			routes, _ = s.resolve(ns, s.annotation(ns.Annotation)) // reported with the namespace
 		}
-		for _, r := range s.chosen[key.choice] {
+		for _, r := range s.matchedRoutes[key.podMatch] {
 			if s.admitted(ns, r) {
 				routes = append(routes, r)
 			}

@@ -20,7 +20,7 @@ func (p *Pod) subnetOf(addr netip.Addr) netip.Prefix {
 }
 
 // addrAsWritten returns an address of the Pod as its manifest has it. A Problem with this text appears once for a subnet.
-func (p *Pod) written(addr netip.Addr) string {
+func (p *Pod) addrAsWritten(addr netip.Addr) string {
 	if subnet := p.subnetOf(addr); subnet.IsValid() {
 		return subnet.String()
 	}
@@ -41,7 +41,7 @@ func sharedAddrs(a, b podAddr) string {
 
 // isHandWritten reports whether the Pod object represents any container with its addresses, rather than one sandbox. Such
 // a Pod was written by hand, so no API server will report a new pod at the address.
-func (p *Pod) standsForAddresses() bool { return p.UID == "" || len(p.Subnets) > 0 }
+func (p *Pod) isHandWritten() bool { return p.UID == "" || len(p.Subnets) > 0 }
 
 // sampleAddrs returns the Pod's addresses, but of a subnet only the one that Docker and Podman assign first.
 func (p *Pod) sampleAddrs() []netip.Addr {
@@ -85,7 +85,7 @@ func (s Snapshot) noteSharedPodCIDRs(found *problems) {
 }
 
 // noteSubnetsOutsidePodCIDRs adds a note for each subnet outside its Node's pod CIDRs, as after copying another host's Pod.
-func (s Snapshot) noteStraySubnets(found *problems) {
+func (s Snapshot) noteSubnetsOutsidePodCIDRs(found *problems) {
 	for i := range s.Pods {
 		p := &s.Pods[i]
 		for _, subnet := range p.Subnets {

@@ -19,14 +19,14 @@ func subnetPod(name, node, subnet string) Pod {
 func TestARestartedContainerKeepsItsAddress(t *testing.T) {
 	container := addr("10.244.1.2")
 	for _, p := range []Pod{subnetPod("subnet", "n1", "10.244.1.0/30"), {Name: "without a UID", Addrs: []netip.Addr{container}}} {
-		var tenancy Tenancy
+		var tenancy OwnerTracker
 		for _, port := range []int{5, 0, 6, 7} {
-			network := Network{}
+			network := NodeNetwork{}
 			if port != 0 {
-				network = Network{Behind: map[netip.Addr]Home{container: {Interface: port}}, Interfaces: map[int]bool{port: true}}
+				network = NodeNetwork{LinkOf: map[netip.Addr]PodLink{container: {Interface: port}}, Interfaces: map[int]bool{port: true}}
 			}
-			got := tenancy.Settle([]Pod{p}, network, true, time.Time{}).Pods[0].Addrs
-			if home := tenancy.Homes()[container]; len(got) != len(p.Addrs) || home.Interface != port {
+			got := tenancy.Update([]Pod{p}, network, true, time.Time{}).Pods[0].Addrs
+			if home := tenancy.PodLinks()[container]; len(got) != len(p.Addrs) || home.Interface != port {
 				t.Errorf("%s has lost its address behind port %d: it has %v behind %v", p.Name, port, got, home)
 			}
 		}

@@ -25,7 +25,7 @@ func (p Plan) Successor(c Connection) (id uint16, exists bool) {
 	}
 	if callback := callbackAt(p.Callbacks, c.Protocol, c.To); callback != nil {
 		callers, allowed := rangeOf(c.From, callback.From)
-		return callback.By(callers), allowed
+		return callback.RouteAllowing(callers), allowed
 	}
 	return 0, false
 }

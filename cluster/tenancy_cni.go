@@ -29,7 +29,7 @@ type assignment struct {
 // Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Update
 // on, the pod owns the addresses without waiting for ReturnAfter, and any other pod that the view still shows with one of them
 // loses it. It is safe to call Assigned during Update.
-func (t *Tenancy) Assigned(a Arrival, now time.Time) {
+func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
 	if t.assigned.to == nil {
@@ -41,14 +41,14 @@ func (t *Tenancy) Assigned(a Arrival, now time.Time) {
 }
 
 // applyAssignments applies and removes the pending reports whose pods are in the view. It discards those that have timed out.
-func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
+func (t *OwnerTracker) applyAssignments(pods []Pod, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
 	for addr, to := range t.assigned.to {
 		switch {
 		case now.Sub(to.at) > assignmentTimeout:
 		case slices.ContainsFunc(pods, func(p Pod) bool { return p.UID == to.uid }):
-			t.handOver(pods, addr, to.uid)
+			t.transferAddr(pods, addr, to.uid)
 		default:
 			continue
 		}
@@ -58,24 +58,24 @@ func (t *Tenancy) takeAssignments(pods []Pod, now time.Time) {
 
 // transferAddr makes the pod with this UID the owner of addr. It forgets the recorded interface of every pod that lists the
 // address, and marks the others as replaced, so that Update takes the address from them.
-func (t *Tenancy) handOver(pods []Pod, addr netip.Addr, uid string) {
+func (t *OwnerTracker) transferAddr(pods []Pod, addr netip.Addr, uid string) {
 	if t.gone == nil {
-		t.gone, t.addrs = map[Tenant]*absence{}, map[netip.Addr]bool{}
+		t.gone, t.addrs = map[PodIP]*lostAddr{}, map[netip.Addr]bool{}
 	}
 	for i := range pods {
 		p := &pods[i]
 		if !slices.Contains(p.Addrs, addr) {
 			continue
 		}
-		who := tenantOf(p, addr)
-		delete(t.homes, who)
+		who := podIPOf(p, addr)
+		delete(t.links, who)
 		delete(t.gone, who)
 		if p.UID != uid {
-			t.gone[who], t.addrs[addr] = &absence{replaced: true}, true
+			t.gone[who], t.addrs[addr] = &lostAddr{replaced: true}, true
 		}
 	}
 }
 
-func tenantOf(p *Pod, addr netip.Addr) Tenant {
-	return Tenant{Addr: addr, Pod: p.Namespace + "/" + p.Name + "/" + p.UID}
+func podIPOf(p *Pod, addr netip.Addr) PodIP {
+	return PodIP{Addr: addr, Pod: p.Namespace + "/" + p.Name + "/" + p.UID}
 }

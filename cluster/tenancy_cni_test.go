@@ -10,35 +10,35 @@ import (
 func TestTheCNIDecidesWhoHasAnAddress(t *testing.T) {
 	addr := netip.MustParseAddr("10.244.1.7")
 	addrs := []netip.Addr{addr}
-	behind := func(i int) Network {
-		return Network{Behind: map[netip.Addr]Home{addr: {Interface: i, Routed: true}}, Interfaces: map[int]bool{i: true}}
+	behind := func(i int) NodeNetwork {
+		return NodeNetwork{LinkOf: map[netip.Addr]PodLink{addr: {Interface: i, Routed: true}}, Interfaces: map[int]bool{i: true}}
 	}
 	old, next := Pod{Name: "old", UID: "old", Addrs: addrs}, Pod{Name: "next", UID: "next"}
 	for _, c := range []struct {
 		name          string
-		before, after Network
+		before, after NodeNetwork
 		assigned      []string // UIDs, in order
 		keeps         bool     // the old pod has the address
 	}{
 		{"another pod, on another interface", behind(1), behind(2), []string{"next"}, false},
-		{"another pod, after a boot", Network{Closed: true}, behind(2), []string{"next"}, false},
-		{"another pod, on a network that shows no pods", Network{}, Network{}, []string{"next"}, false},
+		{"another pod, after a boot", NodeNetwork{NoPodSinceBoot: true}, behind(2), []string{"next"}, false},
+		{"another pod, on a network that shows no pods", NodeNetwork{}, NodeNetwork{}, []string{"next"}, false},
 		{"a new sandbox of the same pod", behind(1), behind(2), []string{"old"}, true},
-		{"the same pod, after a boot", Network{Closed: true}, behind(2), []string{"old"}, true},
+		{"the same pod, after a boot", NodeNetwork{NoPodSinceBoot: true}, behind(2), []string{"old"}, true},
 		{"another pod, then the same pod again", behind(1), behind(2), []string{"next", "old"}, true},
 		{"a repeated ADD", behind(1), behind(1), []string{"old", "old"}, true},
 		{"a static pod, which has another UID in the API", behind(1), behind(1), []string{"hash"}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var tenancy Tenancy
+			var tenancy OwnerTracker
 			now, pods := time.Now(), []Pod{old, next}
-			tenancy.Settle(pods, c.before, true, now)
+			tenancy.Update(pods, c.before, true, now)
 			for _, uid := range c.assigned {
 				tenancy.Assigned(Arrival{UID: uid, Addrs: addrs}, now)
-				tenancy.Settle(pods, c.after, true, now)
+				tenancy.Update(pods, c.after, true, now)
 			}
 			for _, later := range []time.Duration{0, ReturnAfter, time.Hour} {
-				s := tenancy.Settle(pods, c.after, true, now.Add(later))
+				s := tenancy.Update(pods, c.after, true, now.Add(later))
 				if has := slices.Contains(s.Pods[0].Addrs, addr); has != c.keeps {
 					t.Errorf("after %s the old pod has the address: %t", later, has)
 				}

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// step is what one Settle sees and should say.
+// step is what one Update sees and should say.
 type step struct {
 	at         time.Duration
-	pods       string // name/uid of those at the address; a final ! is terminating
-	behind     Home   // zero for nowhere
+	pods       string  // name/uid of those at the address; a final ! is terminating
+	behind     PodLink // zero for nowhere
 	interfaces []int
 	saved      bool // the view is not the API's own
 	closed     bool // no pod has come in since the boot
@@ -22,12 +22,12 @@ type step struct {
 
 func TestTenancy(t *testing.T) {
 	addr := netip.MustParseAddr("10.244.1.10")
-	port := func(i int) Home { return Home{Interface: i} }
-	route := func(i int) Home { return Home{Interface: i, Routed: true} }
+	port := func(i int) PodLink { return PodLink{Interface: i} }
+	route := func(i int) PodLink { return PodLink{Interface: i, Routed: true} }
 	s := time.Second
 	for name, steps := range map[string][]step{
 		"a new sandbox of a pod that the network shows only by its packets": {
-			{pods: "a/1", behind: Home{Interface: 5, Learned: true}, interfaces: []int{5}, want: "a/1"},
+			{pods: "a/1", behind: PodLink{Interface: 5, Learned: true}, interfaces: []int{5}, want: "a/1"},
 			{pods: "a/1", want: "left a/1"},
 			{at: 1 * s, pods: "a/1", want: "", again: UnseenAfter - s},
 			{at: 60 * s, pods: "a/1", want: "back a/1"},
@@ -116,12 +116,12 @@ func TestTenancy(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var tenancy Tenancy
+			var tenancy OwnerTracker
 			start := time.Now()
 			for i, st := range steps {
-				network := Network{Behind: map[netip.Addr]Home{}, Interfaces: map[int]bool{}, Closed: st.closed}
+				network := NodeNetwork{LinkOf: map[netip.Addr]PodLink{}, Interfaces: map[int]bool{}, NoPodSinceBoot: st.closed}
 				if st.behind.Interface != 0 {
-					network.Behind[addr] = st.behind
+					network.LinkOf[addr] = st.behind
 				}
 				for _, n := range st.interfaces {
 					network.Interfaces[n] = true
@@ -131,12 +131,12 @@ func TestTenancy(t *testing.T) {
 					name, uid, _ := strings.Cut(strings.TrimSuffix(text, "!"), "/")
 					pods = append(pods, Pod{Namespace: "x", Name: name, UID: uid, Addrs: []netip.Addr{addr}, Terminating: strings.HasSuffix(text, "!")})
 				}
-				got := tenancy.Settle(pods, network, !st.saved, start.Add(st.at))
+				got := tenancy.Update(pods, network, !st.saved, start.Add(st.at))
 				if len(got.Pods) != len(pods) {
 					t.Fatalf("step %d: %d pods of %d", i, len(got.Pods), len(pods))
 				}
-				if said := spell(got); said != st.want || got.Again != st.again {
-					t.Errorf("step %d: %q, again in %v; want %q, %v", i, said, got.Again, st.want, st.again)
+				if said := spell(got); said != st.want || got.RecheckIn != st.again {
+					t.Errorf("step %d: %q, again in %v; want %q, %v", i, said, got.RecheckIn, st.want, st.again)
 				}
 			}
 		})
@@ -144,11 +144,11 @@ func TestTenancy(t *testing.T) {
 }
 
 // spell names who has an address, or who has lost it or got it back.
-func spell(s Settled) string {
-	for _, who := range s.Left {
+func spell(s OwnerUpdate) string {
+	for _, who := range s.Lost {
 		return "left " + strings.TrimPrefix(who.Pod, "x/")
 	}
-	for _, who := range s.Back {
+	for _, who := range s.Regained {
 		return "back " + strings.TrimPrefix(who.Pod, "x/")
 	}
 	var out []string
@@ -163,11 +163,11 @@ func spell(s Settled) string {
 func TestTenancyLeavesTheSnapshotAlone(t *testing.T) {
 	addr := netip.MustParseAddr("10.244.1.10")
 	pods := []Pod{{Namespace: "x", Name: "a", UID: "1", Addrs: []netip.Addr{addr}}, {Name: "host", HostNetwork: true, Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}
-	var tenancy Tenancy
-	tenancy.Settle(pods, Network{Behind: map[netip.Addr]Home{addr: {Interface: 5}}, Interfaces: map[int]bool{5: true}}, true, time.Now())
-	got := tenancy.Settle(pods, Network{}, true, time.Now())
-	if len(got.Left) != 1 || len(got.Pods[0].Addrs) != 0 || len(pods[0].Addrs) != 1 {
-		t.Errorf("left %v; settled %v, the snapshot's %v", got.Left, got.Pods[0].Addrs, pods[0].Addrs)
+	var tenancy OwnerTracker
+	tenancy.Update(pods, NodeNetwork{LinkOf: map[netip.Addr]PodLink{addr: {Interface: 5}}, Interfaces: map[int]bool{5: true}}, true, time.Now())
+	got := tenancy.Update(pods, NodeNetwork{}, true, time.Now())
+	if len(got.Lost) != 1 || len(got.Pods[0].Addrs) != 0 || len(pods[0].Addrs) != 1 {
+		t.Errorf("left %v; settled %v, the snapshot's %v", got.Lost, got.Pods[0].Addrs, pods[0].Addrs)
 	}
 	if len(got.Pods) != 2 || len(got.Pods[1].Addrs) != 1 {
 		t.Errorf("a pod on the node's network lost its address: %v", got.Pods)
@@ -188,7 +188,7 @@ func TestPlanTakes(t *testing.T) {
 		{"203.0.113.5", TCP, 443, true}, {"203.0.113.5", TCP, 444, true}, {"203.0.113.5", TCP, 445, false}, {"203.0.113.5", UDP, 443, false},
 		{"203.0.113.9", TCP, 443, false}, {"198.51.100.7", 1, 0, true}, {"192.0.2.1", TCP, 443, false},
 	} {
-		if got := plan.Takes(netip.MustParseAddr(c.dst), c.protocol, c.port); got != c.want {
+		if got := plan.MatchesAnyRoute(netip.MustParseAddr(c.dst), c.protocol, c.port); got != c.want {
 			t.Errorf("%s protocol %d port %d: %t", c.dst, c.protocol, c.port, got)
 		}
 	}

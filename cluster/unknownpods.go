@@ -17,18 +17,18 @@ type UnknownPodRanges struct {
 	Known  []netip.Addr   // the addresses of the known pods; sorted
 	// CountedNamespaces lists the namespaces on the node that get their own counter of dropped packets. It has at most
 	// MaxCountedNamespaces entries, sorted by name.
-	Told []Resident
+	CountedNamespaces []NamespaceAddrs
 }
 
 // NamespaceAddrs is a namespace with its pods on one node.
-type Resident struct {
+type NamespaceAddrs struct {
 	Namespace string
 	Addrs     []netip.Addr // sorted
 }
 
 // MaxCountedNamespaces limits the namespaces in UnknownPodRanges.CountedNamespaces. Each costs a counter, and a rule that
 // dropped packets must pass.
-const ToldMost = 20
+const MaxCountedNamespaces = 20
 
 // NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. If ranges has any of the
 // family, they replace those of the Node object.
@@ -49,12 +49,12 @@ func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []
 	}
 	h.Ranges = normalize(h.Ranges)
 	h.Known = addrsOfFamily(v6, SortedAddrs(AddrsOf(pods)))
-	h.Told = residents(v6, pods)
+	h.CountedNamespaces = largestNamespaces(v6, pods)
 	return h
 }
 
 // largestNamespaces returns the MaxCountedNamespaces namespaces with the most addresses, sorted by name.
-func residents(v6 bool, pods []Pod) []Resident {
+func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
 	of := map[string][]netip.Addr{}
 	for len(pods) > 0 { // the pods of a namespace are often adjacent
 		n := 1
@@ -66,17 +66,17 @@ func residents(v6 bool, pods []Pod) []Resident {
 		}
 		pods = pods[n:]
 	}
-	all := make([]Resident, 0, len(of))
+	all := make([]NamespaceAddrs, 0, len(of))
 	for namespace, addrs := range of {
 		if addrs = addrsOfFamily(v6, SortedAddrs(addrs)); len(addrs) > 0 {
-			all = append(all, Resident{namespace, addrs})
+			all = append(all, NamespaceAddrs{namespace, addrs})
 		}
 	}
-	slices.SortFunc(all, func(a, b Resident) int {
+	slices.SortFunc(all, func(a, b NamespaceAddrs) int {
 		return cmp.Or(cmp.Compare(len(b.Addrs), len(a.Addrs)), strings.Compare(a.Namespace, b.Namespace))
 	})
-	all = all[:min(ToldMost, len(all))]
-	slices.SortFunc(all, func(a, b Resident) int { return strings.Compare(a.Namespace, b.Namespace) })
+	all = all[:min(MaxCountedNamespaces, len(all))]
+	slices.SortFunc(all, func(a, b NamespaceAddrs) int { return strings.Compare(a.Namespace, b.Namespace) })
 	return all
 }
 
@@ -118,7 +118,7 @@ func describeAddrs(addrs []netip.Addr) string {
 
 // FailClosedClassifier returns a classifier for the packets that a node drops until it knows their pod: all those to a
 // destination of a route that fails closed.
-func Held(name string, plan Plan, value uint32) netfilter.Classifier {
+func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classifier {
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }
 
@@ -126,12 +126,12 @@ func Held(name string, plan Plan, value uint32) netfilter.Classifier {
 // one of its pod's own routes.
 func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
-	c.Others = slices.DeleteFunc(c.Others, func(t netfilter.Target) bool { return t.Tier == impliedTier }) // other pods cannot leak
+	c.DefaultTargets = slices.DeleteFunc(c.DefaultTargets, func(t netfilter.Target) bool { return t.Tier == impliedTier }) // other pods cannot leak
 	return c
 }
 
 // MatchesAnyRoute reports whether any route matches the destination.
-func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
+func (p Plan) MatchesAnyRoute(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Matches(dst, protocol, port) })
 	})
@@ -141,7 +141,7 @@ func forAnySource(name string, plan Plan, value uint32, applies func(PlannedRout
 	c := netfilter.Classifier{Name: name, Except: plan.Excluded}
 	for _, r := range plan.Routes {
 		if applies(r) {
-			c.Others = append(c.Others, targetsOf(r, value)...)
+			c.DefaultTargets = append(c.DefaultTargets, targetsOf(r, value)...)
 		}
 	}
 	return c

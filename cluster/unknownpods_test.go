@@ -67,10 +67,10 @@ func TestHeldAndExclusive(t *testing.T) {
 		{Name: "open", FailOpen: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("198.51.100.0/24")}}},
 		{Name: "only", Exclusive: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("192.88.99.0/24")}}},
 	}}
-	if got, want := fmt.Sprint(Held("held", plan, 1).Others), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {
+	if got, want := fmt.Sprint(FailClosedClassifier("held", plan, 1).DefaultTargets), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("held %s, want %s", got, want)
 	}
-	if got, want := fmt.Sprint(Exclusive("only", plan, 1).Others), "[192.88.99.0/24: 0x1]"; got != want {
+	if got, want := fmt.Sprint(Exclusive("only", plan, 1).DefaultTargets), "[192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("exclusive %s, want %s", got, want)
 	}
 }
@@ -83,16 +83,16 @@ func TestTheNamespacesToldOfAreCapped(t *testing.T) {
 			pods = append(pods, Pod{Namespace: namespace, Name: fmt.Sprint(i), Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 244, 1, byte(i)})}})
 		}
 	}
-	for i := range ToldMost + 5 {
+	for i := range MaxCountedNamespaces + 5 {
 		add(fmt.Sprintf("few-%02d", i), 1)
 	}
 	add("many", 2)
 	pods = append(pods, Pod{Namespace: "kube-system", HostNetwork: true, Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}})
 	h := NewUnknownPodRanges(Snapshot{}, "n1", false, pods, nil)
-	if len(h.Told) != ToldMost || h.Told[0].Namespace != "few-00" {
-		t.Fatalf("%d namespaces are told of, from %v on; want %d from few-00 on", len(h.Told), h.Told, ToldMost)
+	if len(h.CountedNamespaces) != MaxCountedNamespaces || h.CountedNamespaces[0].Namespace != "few-00" {
+		t.Fatalf("%d namespaces are told of, from %v on; want %d from few-00 on", len(h.CountedNamespaces), h.CountedNamespaces, MaxCountedNamespaces)
 	}
-	last := h.Told[ToldMost-1]
+	last := h.CountedNamespaces[MaxCountedNamespaces-1]
 	if last.Namespace != "many" || len(last.Addrs) != 2 {
 		t.Errorf("the one with the most pods is told of as %v", last)
 	}

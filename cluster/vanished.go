@@ -13,7 +13,7 @@ import (
 // A route that stays deleted looks the same, and frees its pods that much later.
 
 // DeletedRouteBlocksFor is how long a node blocks the destinations of a deleted route.
-const VanishedFor = 30 * time.Second
+const DeletedRouteBlocksFor = 30 * time.Second
 
 // DeletedRoutes has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it
 // can be saved like one:
@@ -22,15 +22,15 @@ const VanishedFor = 30 * time.Second
 //     DeletedRouteBlocksFor is over, and that the route still blocks the terminating pods in Pods.
 //   - Pods also has the hand-written Pods of that time, and Namespaces has their Namespaces. They may have been in the
 //     route's file.
-type Vanished Snapshot
+type DeletedRoutes Snapshot
 
 // Follow returns the state after the node's view has changed from before to now.
-func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
+func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes {
 	gone := withMissing(now.Routes, before.Routes, func(r Route) string { return r.Name })[len(now.Routes):]
 	if len(v.Routes)+len(gone) == 0 {
-		return Vanished{}
+		return DeletedRoutes{}
 	}
-	v = Vanished(Snapshot(vanishedOf(gone, before, at)).WithMissing(Snapshot(v)))
+	v = DeletedRoutes(Snapshot(deletedRoutesOf(gone, before, at)).WithMissing(Snapshot(v)))
 	v.Pods = filter(v.Pods, func(p *Pod) bool {
 		return !p.Terminating || slices.ContainsFunc(now.Pods, func(q Pod) bool { return comparePods(p, &q) == 0 && !q.Ended })
 	})
@@ -40,7 +40,7 @@ func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
 		if slices.ContainsFunc(successors, r.isReplacedBy) {
 			continue
 		}
-		if !r.FailOpen && at.Sub(r.Created) >= VanishedFor {
+		if !r.FailOpen && at.Sub(r.Created) >= DeletedRouteBlocksFor {
 			r.FailOpen = true
 			v.Pods = withMissing(r.terminating(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
 		}
@@ -49,14 +49,14 @@ func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
 		}
 	}
 	if v.Routes = kept; kept == nil {
-		return Vanished{}
+		return DeletedRoutes{}
 	}
 	return v
 }
 
 // deletedRoutesOf returns the deleted fail-closed routes, with the hand-written Pods and their Namespaces, in the form of
 // DeletedRoutes.
-func vanishedOf(gone []Route, view Snapshot, at time.Time) (v Vanished) {
+func deletedRoutesOf(gone []Route, view Snapshot, at time.Time) (v DeletedRoutes) {
 	view.Routes = filter(gone, func(r *Route) bool { return !r.FailOpen })
 	for _, r := range view.resolved() {
 		v.Routes = append(v.Routes, Route{Name: r.Name, Created: at, NamespaceSelector: r.NamespaceSelector, PodSelector: r.PodSelector, Destinations: addressesOf(r.Destinations)})
@@ -93,9 +93,9 @@ func (r *Route) terminating(pods []Pod, namespaces []Namespace) []Pod {
 }
 
 // NextExpiry returns when DeletedRouteBlocksFor is over for the next route, or the zero Time.
-func (v Vanished) Ends() (first time.Time) {
+func (v DeletedRoutes) NextExpiry() (first time.Time) {
 	for _, r := range v.Routes {
-		if end := r.Created.Add(VanishedFor); !r.FailOpen && (first.IsZero() || end.Before(first)) {
+		if end := r.Created.Add(DeletedRouteBlocksFor); !r.FailOpen && (first.IsZero() || end.Before(first)) {
 			first = end
 		}
 	}
@@ -104,7 +104,7 @@ func (v Vanished) Ends() (first time.Time) {
 
 // blocking returns the routes that can select a pod. A route without a podSelector needs an annotation for that, and a new pod
 // with that annotation is blocked (see Routeless) until the node knows it.
-func (v Vanished) blocking(now Snapshot) []Route {
+func (v DeletedRoutes) blocking(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
 		byNamespace := func(n Namespace) bool { return strings.Contains(n.Annotation, r.Name) }
@@ -115,7 +115,7 @@ func (v Vanished) blocking(now Snapshot) []Route {
 
 // WithBlockingRoutes returns the plan of the node's view with the deleted and the invalid routes added. These have
 // PlannedRoute.Blocks set, so the node drops their traffic. Only the node's rules are built from this plan.
-func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
+func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
 	routes := v.blocking(now)
 	for _, r := range now.Invalid {
 		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
@@ -124,7 +124,7 @@ func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 		}
 	}
 	if len(routes) == 0 {
-		return unguarded
+		return base
 	}
 	addrs := SortedAddrs(AddrsOf(now.Pods))
 	free := func(p *Pod) bool {
@@ -138,7 +138,7 @@ func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 		more.Routes[i].blocks = true
 	}
 	plan, _ := b.Build(now.WithMissing(more), nil)
-	plan.Callbacks = unguarded.Callbacks
+	plan.Callbacks = base.Callbacks
 	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
 		isKept := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
 		if !slices.ContainsFunc(v.Pods, isKept) {
@@ -150,7 +150,7 @@ func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 }
 
 // Notes returns a note for each deleted route that blocks a pod of a plan that WithBlockingRoutes has returned.
-func (v Vanished) Notes(plan Plan) []Problem {
+func (v DeletedRoutes) Notes(plan Plan) []Problem {
 	var found problems
 	for _, r := range plan.Routes {
 		switch {
@@ -159,7 +159,7 @@ func (v Vanished) Notes(plan Plan) []Problem {
 			found.drop(routeObject(r.Name), "", UnknownRoute, "the route was deleted, and its terminating pods cannot open connections to its destinations: wait until they have ended")
 		default:
 			found.drop(routeObject(r.Name), "", UnknownRoute,
-				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait", VanishedFor)
+				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait", DeletedRouteBlocksFor)
 		}
 	}
 	return found

@@ -10,7 +10,7 @@ import (
 // shop is a node with a route for the pods with the label app=web.
 type shop struct {
 	view, before Snapshot
-	vanished     Vanished
+	vanished     DeletedRoutes
 	now          time.Time
 }
 
@@ -51,7 +51,7 @@ func (s *shop) delete() Route {
 // fate says what the node does to a new connection from the address.
 func (s *shop) fate(addr string) string {
 	plan, _ := Build(s.view, nil)
-	plan = s.vanished.Guard(new(Builder), s.view, plan)
+	plan = s.vanished.WithBlockingRoutes(new(Builder), s.view, plan)
 	for _, pod := range plan.Pods {
 		if r, taken := plan.RouteOf(pod, shopPartner); taken && pod.Addr.String() == addr {
 			if r.Blocks {
@@ -84,8 +84,8 @@ func TestAVanishedRouteBlocksItsPodsForAWhile(t *testing.T) {
 		name, pod, want string
 		story           func(*shop)
 	}{
-		{"just before the end", first, "blocked", func(s *shop) { s.delete(); s.apply(VanishedFor - time.Second) }},
-		{"at the end", first, "free", func(s *shop) { s.delete(); s.apply(VanishedFor) }},
+		{"just before the end", first, "blocked", func(s *shop) { s.delete(); s.apply(DeletedRouteBlocksFor - time.Second) }},
+		{"at the end", first, "free", func(s *shop) { s.delete(); s.apply(DeletedRouteBlocksFor) }},
 		{"a route that fails open", first, "free", func(s *shop) { s.view.Routes[0].FailOpen = true; s.delete() }},
 		{"an annotated pod", first, "blocked", func(s *shop) {
 			s.view.Routes[0].PodSelector = nil
@@ -143,7 +143,7 @@ func TestAVanishedRouteBlocksItsPodsForAWhile(t *testing.T) {
 			t.Errorf("%s: the connection is %s, want %s", c.name, got, c.want)
 		}
 		s.view.Pods = nil
-		if s.apply(VanishedFor); !Snapshot(s.vanished).Empty() {
+		if s.apply(DeletedRouteBlocksFor); !Snapshot(s.vanished).Empty() {
 			t.Errorf("%s: %+v is left after the pods have gone", c.name, s.vanished)
 		}
 	}

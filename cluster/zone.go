@@ -12,7 +12,7 @@ type VIPZones map[netip.Addr]string
 // none. The route must be of one address family (see Plan.Of).
 //
 // The configured zone decides and the present holder does not, so a failover changes no pod's source address.
-func (r PlannedRoute) In(zone string) PlannedRoute {
+func (r PlannedRoute) InZone(zone string) PlannedRoute {
 	if zone == "" || len(r.Zones) == 0 || len(r.VIPs) < 2 {
 		return r
 	}
@@ -24,7 +24,7 @@ func (r PlannedRoute) In(zone string) PlannedRoute {
 
 // VIPFor returns the VIP that a pod's new connections use. The route must be of one address family.
 func (r PlannedRoute) VIPFor(pod PlannedPod) netip.Addr {
-	return r.In(pod.Zone).VIPOf(pod.Namespace, pod.Name)
+	return r.InZone(pod.Zone).VIPOf(pod.Namespace, pod.Name)
 }
 
 // ZoneOf returns the zone of the Node that has the address, or "".

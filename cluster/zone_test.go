@@ -23,7 +23,7 @@ func TestPodsChooseAmongTheVIPsOfTheirZone(t *testing.T) {
 		}
 	}
 	plan, _ := Build(view, nil)
-	chosen, got := plan.Of(false).Chosen(), map[string][]netip.Addr{}
+	chosen, got := plan.Of(false).WithChosenVIPs(), map[string][]netip.Addr{}
 	for _, pod := range chosen.Pods {
 		vip := chosen.Routes[pod.Routes[0]].VIP()
 		got[pod.Node] = append(got[pod.Node], vip)

@@ -21,8 +21,8 @@ func TestWhoAnswersACallIsTold(t *testing.T) {
 			switch {
 			case err != nil:
 				return err
-			case step == "" && r.First == 0 && r.Asked && strings.Contains(said(r), found):
-			case step == "" || r.First == 0 || r.Steps[r.First-1].Name != step || !strings.Contains(r.Steps[r.First-1].Found, found):
+			case step == "" && r.FirstWrong == 0 && r.Complete && strings.Contains(said(r), found):
+			case step == "" || r.FirstWrong == 0 || r.Steps[r.FirstWrong-1].Name != step || !strings.Contains(r.Steps[r.FirstWrong-1].Found, found):
 				return errors.New(said(r))
 			}
 			return nil

@@ -109,7 +109,7 @@ func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
 		pending := successor.Manifest()
 		pending.Addr = netip.Addr{}
 		w.must(w.Manifests.WritePod(pending))
-		cni.Link{Mark: mark}.Announce(cluster.Arrival{UID: successor.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
+		cni.PluginConf{MarkerFile: mark}.Announce(cluster.Arrival{UID: successor.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
 		w.awaitSelected(2, "heir", true) // the plugin does not wait for a stalled machine
 		w.seenEventually("heir", partner, theVIP)
 		w.noLeak()
@@ -123,7 +123,7 @@ func (w *world) restartWithCNIPlugin(j int) (mark string) {
 	dir := w.t.TempDir()
 	_, err := w.StartAgent(j, "--cni-conf-dir", dir, "--cni-bin-dir", dir, "--run-dir", dir)
 	w.must(err)
-	w.await(cni.Mark(dir + "/steering").Check)
+	w.await(cni.MarkerFile(dir + "/steering").Check)
 	return dir + "/steering"
 }
 

@@ -145,7 +145,7 @@ func (c *besideCilium) steers() {
 	c.sees(selected(2), lab.PartnerService, theVIP)
 	c.sees("n2", lab.PublicAddr, c.NodeIP(2))
 	c.young("young", 2)
-	c.blocks("young", steer.Unknown)
+	c.blocks("young", steer.UnknownPod)
 }
 
 // blocks waits until node 2 has dropped a connection of the pod to the partner.
@@ -306,10 +306,10 @@ func (c *besideCilium) keepsPolicies() {
 // guardsTheTunnel has a pod send to the tunnel's port, where it would arrive with its node's address.
 func (c *besideCilium) guardsTheTunnel() {
 	for _, end := range []netip.Addr{theVIP, c.NodeIP(1)} {
-		before := c.dropped(lab.Agent, 2)[steer.Stranger].Packets
+		before := c.dropped(lab.Agent, 2)[steer.UnknownSender].Packets
 		c.sendTunnelled(unselected(2), end, c.inner(selected(1)))
 		c.await(func() error {
-			if c.dropped(lab.Agent, 2)[steer.Stranger].Packets == before {
+			if c.dropped(lab.Agent, 2)[steer.UnknownSender].Packets == before {
 				return fmt.Errorf("the pod's node has not dropped its packet to %s", end)
 			}
 			return nil

@@ -101,7 +101,7 @@ func TestADataPlaneThatCannotBeSteeredIsNamed(t *testing.T) {
 				w.says(lab.Agent, 2, "Cilium", "--tunnel-device")
 				w.silent(selected(2))
 				w.noLeak()
-				if _, err := w.SeenAs(unselected(2), lab.PublicAddr, lostAfter); w.dropped(lab.Agent, 2)[steer.Strayed].Packets > 0 {
+				if _, err := w.SeenAs(unselected(2), lab.PublicAddr, lostAfter); w.dropped(lab.Agent, 2)[steer.MissedTunnel].Packets > 0 {
 					w.t.Fatal("a pod without a route is cut off:", err)
 				}
 				// The settings are corrected, with the old tunnel device and ip rules still in the kernel.

@@ -360,8 +360,8 @@ func TestAVIPOutsideEverySubnetIsHeldByOthers(t *testing.T) {
 	})
 	w.await(func() error { // from both, until what it may have promised before it started has ended
 		for _, v := range w.status(lab.Gateway, 1).VIPs {
-			if (v.Barred != "") != (v.Addr.String() == far) {
-				return fmt.Errorf("barred from %s: %q", v.Addr, v.Barred)
+			if (v.WhyIneligible != "") != (v.Addr.String() == far) {
+				return fmt.Errorf("barred from %s: %q", v.Addr, v.WhyIneligible)
 			}
 		}
 		return nil

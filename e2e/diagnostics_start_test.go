@@ -111,7 +111,7 @@ func TestNodesWithoutAnAgentAreNamed(t *testing.T) {
 	}
 	named("")
 	for j := 1; j <= 4; j++ {
-		if n := w.dropped(lab.Agent, j)[steer.Unmatched].Packets; n > 0 {
+		if n := w.dropped(lab.Agent, j)[steer.NoConnection].Packets; n > 0 {
 			t.Errorf("the agent of n%d counts %d questions as refused", j, n)
 		}
 	}

@@ -84,9 +84,9 @@ func (w *tracer) traced(args ...string) (trace.Report, error) {
 		status = exit.ExitCode()
 	}
 	switch {
-	case r.First > 0:
+	case r.FirstWrong > 0:
 		want = 1
-	case !r.Asked:
+	case !r.Complete:
 		want = 2
 	}
 	if status != want {
@@ -100,7 +100,7 @@ func (w *tracer) well(pod, to string) {
 	w.t.Helper()
 	w.await(func() error {
 		r, err := w.trace(pod, to)
-		if err == nil && (r.First != 0 || !r.Asked) {
+		if err == nil && (r.FirstWrong != 0 || !r.Complete) {
 			err = fmt.Errorf("%s", said(r))
 		}
 		return err
@@ -119,10 +119,10 @@ func (w *tracer) names(pod, to, step, found string, fault func() error) {
 		if err != nil {
 			return err
 		}
-		if r.First == 0 {
+		if r.FirstWrong == 0 {
 			return errors.New("nothing is wrong: " + said(r))
 		}
-		s := r.Steps[r.First-1]
+		s := r.Steps[r.FirstWrong-1]
 		if s.Name != step || !strings.Contains(s.Found, found) || s.Cure == "" {
 			return errors.New(said(r))
 		}
@@ -263,8 +263,8 @@ func (w *tracer) probed(pod, to, step, text string, args ...string) {
 			return err
 		}
 		wrong := ""
-		if r.First > 0 {
-			wrong = r.Steps[r.First-1].Name
+		if r.FirstWrong > 0 {
+			wrong = r.Steps[r.FirstWrong-1].Name
 		}
 		if wrong != step || !strings.Contains(said(r), text) {
 			return fmt.Errorf("want %q: %s", text, said(r))

@@ -253,7 +253,7 @@ func (w *world) together(holder int, others ...int) {
 			return fmt.Errorf("n%d has not all standbys", holder)
 		}
 		for _, s := range v.Replication.Standbys {
-			if !s.InStep {
+			if !s.InSync {
 				return fmt.Errorf("%s is not in step", s.Name)
 			}
 		}

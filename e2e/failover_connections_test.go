@@ -209,7 +209,7 @@ func TestAStandbyHasTheConnectionsOfPodsThatItsFirstViewLacks(t *testing.T) {
 	_, err = w.StartGateway(standby, "--source", "dir:"+old, "--state-dir", t.TempDir())
 	w.must(err)
 	w.await(func() error {
-		if s := w.status(lab.Gateway, standby); len(s.VIPs) == 0 || s.VIPs[0].Replication == nil || !s.VIPs[0].Replication.InStep {
+		if s := w.status(lab.Gateway, standby); len(s.VIPs) == 0 || s.VIPs[0].Replication == nil || !s.VIPs[0].Replication.InSync {
 			return errors.New("the snapshot has not come")
 		}
 		return nil

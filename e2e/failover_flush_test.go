@@ -42,7 +42,7 @@ func TestAStandbyFetchesFlushedConnectionsAgain(t *testing.T) {
 	await.True(t, "both gateways know that the standby keeps losing its entries", func() bool {
 		run("conntrack", "-F")
 		r := replication()
-		inSync := slices.ContainsFunc(r.Standbys, func(s status.Standby) bool { return s.Name == lab.NodeName(standby) && s.InStep })
+		inSync := slices.ContainsFunc(r.Standbys, func(s status.Standby) bool { return s.Name == lab.NodeName(standby) && s.InSync })
 		return r.Snapshots >= before+2 && !inSync && reports("keeps deleting")
 	})
 	if took := time.Since(began); took < 3*time.Second {

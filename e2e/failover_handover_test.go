@@ -209,7 +209,7 @@ func TestWithoutASuccessorTheVIPIsReleased(t *testing.T) {
 	for _, j := range w.Others(holder) {
 		w.must(w.CutOutside(j))
 		w.await(func() error {
-			if v := w.status(lab.Gateway, j).VIPs[0]; v.Barred == "" {
+			if v := w.status(lab.Gateway, j).VIPs[0]; v.WhyIneligible == "" {
 				return fmt.Errorf("n%d would still hold", j)
 			}
 			return nil

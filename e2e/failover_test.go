@@ -265,7 +265,7 @@ func (w *world) allFollow() {
 	w.await(func() error {
 		for _, j := range w.Options.GatewayNodes {
 			for _, v := range w.status(lab.Gateway, j).VIPs {
-				if !v.Held && (v.Holder == "" || v.Replication == nil || !v.Replication.InStep) {
+				if !v.Held && (v.Holder == "" || v.Replication == nil || !v.Replication.InSync) {
 					return fmt.Errorf("n%d is not in step with %q, the holder of %s", j, v.Holder, v.Addr)
 				}
 			}
@@ -342,8 +342,8 @@ func TestAGatewayWithoutTranslationDoesNotHold(t *testing.T) {
 	}
 	for _, j := range []int{1, 2} {
 		w.await(func() error {
-			if v := w.status(lab.Gateway, j).VIPs[0]; len(v.Voters) != 2 || v.Barred == "" || v.Held {
-				return fmt.Errorf("n%d hears %v, is barred by %q, holds: %t", j, v.Voters, v.Barred, v.Held)
+			if v := w.status(lab.Gateway, j).VIPs[0]; len(v.Voters) != 2 || v.WhyIneligible == "" || v.Held {
+				return fmt.Errorf("n%d hears %v, is barred by %q, holds: %t", j, v.Voters, v.WhyIneligible, v.Held)
 			}
 			return nil
 		})
@@ -378,7 +378,7 @@ func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	w.await(func() error { // both have had their turn
 		for _, j := range []int{1, 2} {
 			vips := w.status(lab.Gateway, j).VIPs
-			if len(vips) == 0 || !strings.Contains(vips[0].Barred, "is not Sallyport's (kind bridge): rename it") {
+			if len(vips) == 0 || !strings.Contains(vips[0].WhyIneligible, "is not Sallyport's (kind bridge): rename it") {
 				return fmt.Errorf("n%d does not say why it cannot hold: %+v", j, vips)
 			}
 		}
@@ -393,8 +393,8 @@ func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	w.seenEventually(selected(4), partner, theVIP)
 	for _, j := range []int{1, 2} { // their pause is over
 		w.await(func() error {
-			if s := w.status(lab.Gateway, j).VIPs[0]; s.Barred != "" || !slices.Contains(s.Voters, lab.NodeName(3)) {
-				return fmt.Errorf("n%d does not stand by: barred %q, hears %v", j, s.Barred, s.Voters)
+			if s := w.status(lab.Gateway, j).VIPs[0]; s.WhyIneligible != "" || !slices.Contains(s.Voters, lab.NodeName(3)) {
+				return fmt.Errorf("n%d does not stand by: barred %q, hears %v", j, s.WhyIneligible, s.Voters)
 			}
 			return nil
 		})

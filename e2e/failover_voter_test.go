@@ -26,8 +26,8 @@ func TestTwoGatewaysAndAVoterSurviveTheLossOfEither(t *testing.T) {
 			w.begin()
 			w.await(func() error {
 				s := w.status(lab.Gateway, voter)
-				if v := s.VIPs[0]; v.Barred != status.VoteOnly || len(v.Voters) != 3 || len(s.Problems) > 0 {
-					return fmt.Errorf("the voter is barred by %q, hears %v, and has the problems %v", v.Barred, v.Voters, s.Problems)
+				if v := s.VIPs[0]; v.WhyIneligible != status.VoteOnly || len(v.Voters) != 3 || len(s.Problems) > 0 {
+					return fmt.Errorf("the voter is barred by %q, hears %v, and has the problems %v", v.WhyIneligible, v.Voters, s.Problems)
 				}
 				return nil
 			})

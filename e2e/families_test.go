@@ -148,7 +148,7 @@ destinations: [{cidr: %s/32}, {cidr: "%s/128"}]
 		return nil
 	})
 	w.seenEventually(pod, partner, theVIP)
-	if n := w.dropped(lab.Agent, 2)[steer.Shut].Packets; n == 0 {
+	if n := w.dropped(lab.Agent, 2)[steer.NoVIPInFamily].Packets; n == 0 {
 		t.Error("what is shut is not counted")
 	}
 	if notes := fmt.Sprint(w.status(lab.Gateway, 1).Notes); !strings.Contains(notes, "blocked for the route's pods, because the route has no IPv6 VIP: "+partner6.String()) {
@@ -242,11 +242,11 @@ func TestIPv6FailsClosed(t *testing.T) {
 	six := families[1]
 	w.seenEventually(selected(1), six.partner, six.vip)
 
-	before := w.dropped(lab.Agent, 1)[steer.Unknown].Packets
+	before := w.dropped(lab.Agent, 1)[steer.UnknownPod].Packets
 	w.young("young", 1)
 	echo, err := w.StartEcho("young", six.partner, pace)
 	w.must(err)
-	w.awaitDropped(1, steer.Unknown, before+20)
+	w.awaitDropped(1, steer.UnknownPod, before+20)
 	w.must(w.Annotate("young", "payments"))
 	w.await(func() error {
 		if echo.Report().Sources()[six.vip] == 0 {
@@ -306,7 +306,7 @@ func TestAHostWithoutIPv6ServesIPv4(t *testing.T) {
 	}
 	w.await(func() error {
 		for _, v := range w.status(lab.Gateway, 1).VIPs {
-			if v.Addr == theVIP6 && v.Barred == "" {
+			if v.Addr == theVIP6 && v.WhyIneligible == "" {
 				return fmt.Errorf("n1 does not say why it does not stand for the IPv6 VIP: %+v, problems %v", v, w.status(lab.Gateway, 1).Problems)
 			}
 		}

@@ -20,7 +20,7 @@ func (w *world) left(j int, where, why string) {
 		if len(s.Problems) > 0 {
 			w.t.Fatalf("problems %v", s.Problems)
 		}
-		for _, a := range s.FastPath.Aside {
+		for _, a := range s.FastPath.SlowTraffic {
 			if a.Where == where && strings.Contains(a.Why, why) {
 				return nil
 			}

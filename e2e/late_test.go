@@ -63,7 +63,7 @@ func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	held("out0", named, bySubnet)
 
 	// The listener for conflicts must be on the new interface. The probe after a claim hears only answers, not this request.
-	w.awaitVIP(1, named, "settled", func(v status.VIP) bool { return time.Since(v.Since) > 2*vip.Moving })
+	w.awaitVIP(1, named, "settled", func(v status.VIP) bool { return time.Since(v.Since) > 2*vip.TakeoverGrace })
 	w.sh(lab.Router, "sysctl -w net.ipv4.conf.out0.arp_ignore=8; ip addr add %s/32 dev out0", named)
 	w.awaitVIP(1, named, "reported as a duplicate", func(v status.VIP) bool {
 		w.sh(lab.Router, "ip neigh flush dev out0; ping -c1 -W0.1 -I %s 198.51.100.99 || true", named)
@@ -198,7 +198,9 @@ func TestEachNeedOfAGatewayMayComeLateGoAndReturn(t *testing.T) {
 	for _, n := range variants(1, needsOfAGateway()) {
 		t.Run(n.name, func(t *testing.T) {
 			n.comesLateGoesAndReturns(t, lab.Gateway, 1, func(w *world, addr netip.Addr) {
-				w.awaitVIP(1, addr, "barred for "+n.says, func(v status.VIP) bool { return !v.Held && v.Barred != "" && strings.Contains(v.Barred, n.says) })
+				w.awaitVIP(1, addr, "barred for "+n.says, func(v status.VIP) bool {
+					return !v.Held && v.WhyIneligible != "" && strings.Contains(v.WhyIneligible, n.says)
+				})
 			})
 		})
 	}
@@ -236,7 +238,7 @@ func TestAHealthPortInUseBarsOnlyItsVIPUntilItIsFree(t *testing.T) {
 	w.must(w.StartAll())
 	w.says(lab.Gateway, 1, theVIP6.String(), "cannot listen for --health-port")
 	w.seenEventually(selected(2), partner, theVIP)
-	w.awaitVIP(1, theVIP6, "barred", func(v status.VIP) bool { return !v.Held && strings.Contains(v.Barred, "--health-port") })
+	w.awaitVIP(1, theVIP6, "barred", func(v status.VIP) bool { return !v.Held && strings.Contains(v.WhyIneligible, "--health-port") })
 	other.Close()
 	w.seenEventually(selected(2), partner6, theVIP6)
 	w.content(lab.Gateway, 1)

@@ -242,7 +242,7 @@ func TestBystanderIsNotTakenForAGateway(t *testing.T) {
 		for _, payload := range [][]byte{nil, make([]byte, 100), to.reply} {
 			w.sendDatagram(lab.Router, netip.AddrPortFrom(to.node, tunnel.DefaultConfig().Port), payload)
 		}
-		await.True(t, "all datagrams are dropped", func() bool { return counts(steer.Stranger, 3) })
+		await.True(t, "all datagrams are dropped", func() bool { return counts(steer.UnknownSender, 3) })
 		if !counts(steer.UnknownGateway, 1) {
 			t.Errorf("%s: not just the packet for the pod counts as a gateway's", family)
 		}

@@ -45,7 +45,7 @@ func TestLeaksOfAnUnknownPodAreHeld(t *testing.T) {
 				}
 			}
 			w.runAgent()
-			w.isDropped("new", steer.Unknown)
+			w.isDropped("new", steer.UnknownPod)
 			for _, f := range families {
 				w.seenEventually(unselected(2), f.public, f.node(2))
 			}
@@ -59,7 +59,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w := longLeakTest(t)
 	w.createRoute(noTimestamp)
 	w.runAgent()
-	link := cni.Link{Mark: w.restartWithCNIPlugin(2)}
+	link := cni.PluginConf{MarkerFile: w.restartWithCNIPlugin(2)}
 	pod, err := w.AddPod(lab.PodSpec{Name: "new", Node: 2, Unlisted: true})
 	w.must(err)
 	addrs := []netip.Addr{netip.MustParseAddr("10.99.0.5")}
@@ -79,7 +79,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 		if as, err := w.SeenAs("new", lab.PublicAddr, 300*time.Millisecond); err == nil {
 			t.Fatalf("the pod has reached the partner as %s", as)
 		}
-		return w.status(lab.Agent, 2).Dropped[steer.Unknown].Packets > 0
+		return w.status(lab.Agent, 2).Dropped[steer.UnknownPod].Packets > 0
 	})
 }
 

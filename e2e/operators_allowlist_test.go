@@ -116,9 +116,9 @@ func (s *syncs) hold(want ...string) {
 	for kind, sets := range s.kinds {
 		s.await(func() error {
 			set := allowlist.Set{Sets: sets, Version: 4}
-			list := []string{"ipset", "save", set.Full()}
+			list := []string{"ipset", "save", set.KernelName()}
 			if sets.Table != "" {
-				list = []string{"nft", "list", "set", sets.Family, sets.Table, set.Full()}
+				list = []string{"nft", "list", "set", sets.Family, sets.Table, set.KernelName()}
 			}
 			out, err := s.Exec(lab.PartnerHost, list[0], list[1:]...)
 			if err != nil {

@@ -141,7 +141,7 @@ func (w *world) followed(nodes ...int) {
 	w.t.Helper()
 	w.await(func() error {
 		for _, j := range nodes {
-			if r := w.status(lab.Gateway, j).VIPs[0].Replication; r == nil || !r.InStep {
+			if r := w.status(lab.Gateway, j).VIPs[0].Replication; r == nil || !r.InSync {
 				return fmt.Errorf("n%d is not in step with the holder", j)
 			}
 		}

@@ -52,13 +52,13 @@ func TestFirstPacketsWaitUntilThePodIsKnown(t *testing.T) {
 	w := start(t, lab.Options{GatewayArgs: unhurried})
 	w.holder()
 	w.seenEventually(selected(1), partner, theVIP)
-	before := w.dropped(lab.Agent, 1)[steer.Unknown].Packets
+	before := w.dropped(lab.Agent, 1)[steer.UnknownPod].Packets
 	pod := w.young("young", 1)
 	connects, err := w.StartConnects("young", partner, 20*time.Millisecond)
 	w.must(err)
 	echo, err := w.StartEcho("young", partner, 20*time.Millisecond)
 	w.must(err)
-	w.awaitDropped(1, steer.Unknown, before+20)
+	w.awaitDropped(1, steer.UnknownPod, before+20)
 	w.sees("young", lab.PublicAddr, w.NodeIP(1)) // no route's destination
 	if left := w.tracked(1, pod.Addr); left != "" {
 		t.Errorf("what was held back is tracked: %s", left)
@@ -161,8 +161,8 @@ func TestExclusiveKeepsOthersOut(t *testing.T) {
 		return nil
 	})
 	kept := w.status(lab.Agent, 1)
-	if all, own := kept.Dropped[steer.NotSelected].Packets, kept.KeptOut["default"].Packets; own != all || len(kept.KeptOut) != 1 {
-		t.Errorf("of %d packets kept out %v are told of by namespace: all are of default's pods", all, kept.KeptOut)
+	if all, own := kept.Dropped[steer.NotSelected].Packets, kept.ExclusiveDrops["default"].Packets; own != all || len(kept.ExclusiveDrops) != 1 {
+		t.Errorf("of %d packets kept out %v are told of by namespace: all are of default's pods", all, kept.ExclusiveDrops)
 	}
 	w.awaitSilent(selected(2), lab.PublicAddr) // by another route than this one
 	w.sees(selected(1), lab.PublicAddr, theVIP)
@@ -231,7 +231,7 @@ func TestNewPodsWaitForADeadAgent(t *testing.T) {
 	_, err := w.StartAgent(1)
 	w.must(err)
 	w.seenEventually("young", partner, theVIP)
-	if w.dropped(lab.Agent, 1)[steer.Unknown].Packets == 0 {
+	if w.dropped(lab.Agent, 1)[steer.UnknownPod].Packets == 0 {
 		t.Error("what was held back while the agent was dead is not counted")
 	}
 	w.noLeak()
@@ -278,7 +278,7 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 				}
 				return nil
 			})
-			held := w.dropped(lab.Agent, 2)[steer.Unknown].Packets
+			held := w.dropped(lab.Agent, 2)[steer.UnknownPod].Packets
 
 			successor, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: old.Addr, Unlisted: true})
 			w.must(err)
@@ -287,8 +287,8 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 			}
 			w.await(func() error { // on a busy machine it may say its first word after its patience
 				w.silent("heir")
-				if n := w.dropped(lab.Agent, 2)[steer.Unknown].Packets; n <= held {
-					return fmt.Errorf("n2 counted %d %s, as before", n, steer.Unknown)
+				if n := w.dropped(lab.Agent, 2)[steer.UnknownPod].Packets; n <= held {
+					return fmt.Errorf("n2 counted %d %s, as before", n, steer.UnknownPod)
 				}
 				return nil
 			})

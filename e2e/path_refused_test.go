@@ -151,7 +151,7 @@ var refusals = []refusal{
 	{
 		name: "a tunnel packet from a stranger to a node",
 		send: func(w *world) { w.sendTunnelled(lab.Router, w.NodeIP(2), w.inner(selected(1))) },
-		role: lab.Agent, node: func(*world) int { return 2 }, reason: steer.Stranger,
+		role: lab.Agent, node: func(*world) int { return 2 }, reason: steer.UnknownSender,
 	},
 }
 
@@ -368,7 +368,7 @@ func TestAPodDoesNotPassForItsNode(t *testing.T) {
 	})
 	w.sendTunnelled(unselected(3), theVIP, w.inner(selected(1)))
 	w.await(func() error {
-		if w.dropped(lab.Agent, 3)[steer.Stranger].Packets == 0 {
+		if w.dropped(lab.Agent, 3)[steer.UnknownSender].Packets == 0 {
 			return errors.New("the node of the pod dropped nothing")
 		}
 		return nil

@@ -55,7 +55,7 @@ func TestAHolderThatRestartsItselfLosesNoPacket(t *testing.T) {
 			w := startWithSpareVIPs(t, c.spare)
 			w.loads = append(w.loads, w.startLoadOn(families[0], 1, 4))
 			for _, j := range []int{2, 3} {
-				w.awaitVIP(j, theVIP, "replicated", func(v status.VIP) bool { return v.Replication.InStep })
+				w.awaitVIP(j, theVIP, "replicated", func(v status.VIP) bool { return v.Replication.InSync })
 			}
 			w.restarts(c.script)
 			w.logs(lab.Gateway, 1, c.logs)

@@ -50,7 +50,7 @@ func (w *world) allInStep() {
 	for _, j := range w.Options.GatewayNodes {
 		w.await(func() error {
 			for _, v := range w.status(lab.Gateway, j).VIPs {
-				if !v.Held && !v.Replication.InStep {
+				if !v.Held && !v.Replication.InSync {
 					return fmt.Errorf("n%d lacks connections of %s", j, v.Addr)
 				}
 			}

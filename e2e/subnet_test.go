@@ -29,7 +29,7 @@ func TestAPodStandsForASubnet(t *testing.T) {
 		w.sees(name, partner6, vips[1])
 		w.must(w.LosePod(name))
 	}
-	if s := w.status(lab.Agent, 2); len(s.Pods) != 4 || s.Dropped[steer.Unknown].Packets > 0 || len(s.Problems) > 0 {
+	if s := w.status(lab.Agent, 2); len(s.Pods) != 4 || s.Dropped[steer.UnknownPod].Packets > 0 || len(s.Problems) > 0 {
 		t.Errorf("%d entries for two dual-stack Pods, dropped %v, problems %v", len(s.Pods), s.Dropped, s.Problems)
 	}
 	if neighbours, err := w.Exec("n2", "ip", "neighbour", "show", "10.244.2.200", "nud", "all"); err != nil || neighbours != "" {

@@ -36,7 +36,7 @@ func TestARouteWithTooManyVIPsBlocksNoOther(t *testing.T) {
 		})
 	}
 	w.await(func() error { // an agent reports a problem before the rules are in the kernel
-		if _, err := w.SeenAs(selected(2), lab.PublicAddr, time.Second); w.status(lab.Agent, 2).Dropped[steer.Shut].Packets == 0 {
+		if _, err := w.SeenAs(selected(2), lab.PublicAddr, time.Second); w.status(lab.Agent, 2).Dropped[steer.NoVIPInFamily].Packets == 0 {
 			return errors.Join(errors.New("the agent has rejected nothing"), err)
 		}
 		return nil

@@ -46,8 +46,8 @@ func (w *world) fastPathOff(role lab.Role, j int) (why string) {
 		switch f := w.status(role, j).FastPath; {
 		case f != nil && f.On:
 			return nil
-		case f != nil && len(f.Aside) > 0:
-			why = f.Aside[0].Why
+		case f != nil && len(f.SlowTraffic) > 0:
+			why = f.SlowTraffic[0].Why
 			return nil
 		}
 		return errors.New("the fast path is neither on nor off")

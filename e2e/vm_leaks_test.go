@@ -71,13 +71,13 @@ func TestVMFlushLeaksNothing(t *testing.T) {
 	hasDropped := func(family, counter string) bool {
 		return !strings.Contains(w.run("n2", "nft list counter %s %s _%s", family, steer.GuardName, counter), "packets 0 ")
 	}
-	if hasDropped("ip", steer.Strayed) || hasDropped("ip6", steer.Strayed) {
+	if hasDropped("ip", steer.MissedTunnel) || hasDropped("ip6", steer.MissedTunnel) {
 		t.Error("the guard drops packets beside the steering rules")
 	}
 
 	w.must(w.agent(2).Pause())
 	w.run("n2", "nft flush ruleset")
-	await.True(t, "the guard drops the open flows", func() bool { return hasDropped("ip", steer.Strayed) && hasDropped("ip6", steer.Strayed) })
+	await.True(t, "the guard drops the open flows", func() bool { return hasDropped("ip", steer.MissedTunnel) && hasDropped("ip6", steer.MissedTunnel) })
 	for _, f := range families {
 		for _, pod := range []string{selected(2), "new"} {
 			if as, err := w.SeenAs(pod, f.public, 2*time.Second); err == nil {

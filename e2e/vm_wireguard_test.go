@@ -133,7 +133,7 @@ func (w *encryptedWorld) isBlockedAt(host, far string) {
 }
 
 func (w *encryptedWorld) failsOver() {
-	w.awaitVIP(2, encryptedVIP, "the holder's connections", func(v status.VIP) bool { return v.Replication != nil && v.Replication.InStep })
+	w.awaitVIP(2, encryptedVIP, "the holder's connections", func(v status.VIP) bool { return v.Replication != nil && v.Replication.InSync })
 	w.must(w.gateway(1).Kill())
 	w.holderOf(encryptedVIP, 2, 3)
 	w.talks()

@@ -9,7 +9,7 @@ import (
 
 // electAuto starts three members with --timing auto, and returns the holder and the standbys.
 func (w *world) electAuto() (*node, []*node) {
-	w.starts = func(n *node) { n.cfg.Longest = autoLongest }
+	w.starts = func(n *node) { n.cfg.LongestLease = autoLongest }
 	holder := w.elect(three...)
 	return holder, slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == holder })
 }
@@ -77,7 +77,7 @@ func TestNeverTwoHoldersWithAuto(t *testing.T) {
 	eachSeed(t, 3, func(w *world) string {
 		w.starts = func(n *node) {
 			n.cfg.Voters = three
-			n.cfg.Longest = time.Duration(w.rand.IntN(3)) * 2 * w.timing.Lease
+			n.cfg.LongestLease = time.Duration(w.rand.IntN(3)) * 2 * w.timing.Lease
 		}
 		return chaos(w)
 	})
@@ -90,8 +90,8 @@ func TestARollbackForgetsNoLongPromise(t *testing.T) {
 		w.survives(time.Second, standbys[0])
 		w.split(holder)
 		w.starts = func(n *node) {
-			n.cfg.Longest = 0
-			n.cfg.Earlier = Memory{}
+			n.cfg.LongestLease = 0
+			n.cfg.PreviousRun = Memory{}
 		}
 		for _, n := range standbys {
 			n.do(func(m *Machine, now time.Duration) Ready { return m.ResignAll(now, "stopped") })
@@ -104,8 +104,8 @@ func TestARollbackForgetsNoLongPromise(t *testing.T) {
 
 func TestTheDefaultTimingAdaptsLikeAuto(t *testing.T) {
 	for profile := range Profiles {
-		if adapts := Longest(profile) > 0; adapts != (profile == "default" || profile == "auto") {
-			t.Errorf("the longest lease of %s is %v", profile, Longest(profile))
+		if adapts := LongestLease(profile) > 0; adapts != (profile == "default" || profile == "auto") {
+			t.Errorf("the longest lease of %s is %v", profile, LongestLease(profile))
 		}
 	}
 }

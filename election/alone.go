@@ -12,24 +12,24 @@ import (
 // are down.
 
 // discoveryTime is how long a member that has started may need to find the others.
-const meetWithin = 3 * time.Second
+const discoveryTime = 3 * time.Second
 
 // MayRunAlone returns why RunAlone would refuse, or nil.
 func (m *Machine) MayRunAlone() error {
-	if m.isQuorum(m.fresh) {
+	if m.isQuorum(m.isLive) {
 		return fmt.Errorf("it has reached a quorum within the last %v (%s)", m.memberTimeout(), strings.Join(m.voters(), ", "))
 	}
 	for _, c := range m.vipStates {
-		if c.stage != holding && (c.holder.id != "" || m.last < c.takenUntil()) {
+		if c.stage != holding && (c.holder.id != "" || m.last < c.foreignHolderUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}
 	}
 	switch {
-	case m.last-m.started < meetWithin:
+	case m.last-m.started < discoveryTime:
 		return errors.New("it has only just started, and may yet find the others: try again in a few seconds")
 	case m.whyAbstains != "":
 		return errors.New(m.whyAbstains)
-	case !slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.whyBarred() == "" }):
+	case !slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.whyIneligible() == "" }):
 		return errors.New("it is not eligible for any VIP: sallyport status shows why")
 	}
 	return nil
@@ -53,13 +53,13 @@ func (m *Machine) Alone() bool {
 }
 
 // endAloneIfJoined ends the effect of RunAlone on this VIP once there is a quorum or another holder.
-func (c *vipState) rejoin(now time.Duration) {
+func (c *vipState) endAloneIfJoined(now time.Duration) {
 	if !c.alone {
 		return
 	}
 	if c.stage == holding {
 		c.alone = c.promisedUntil() <= now
 	} else {
-		c.alone = c.holder.id == "" && now >= c.takenUntil() && !c.m.isQuorum(c.m.fresh)
+		c.alone = c.holder.id == "" && now >= c.foreignHolderUntil() && !c.m.isQuorum(c.m.isLive)
 	}
 }

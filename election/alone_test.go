@@ -13,7 +13,7 @@ func TestASurvivorRunsAloneUntilTheOthersReturn(t *testing.T) {
 		survivor := w.nodes[0]
 		w.nodes[1].kill(true)
 		w.nodes[2].kill(true)
-		w.run(meetWithin)
+		w.run(discoveryTime)
 		if err := survivor.m.RunAlone(); err != nil {
 			return err.Error()
 		}
@@ -38,7 +38,7 @@ func TestRunningAloneIsRefused(t *testing.T) {
 		}
 	}
 	holder := w.elect(five...)
-	w.run(meetWithin)
+	w.run(discoveryTime)
 	refuses(holder, "reached a quorum")
 	for _, n := range w.nodes[2:] {
 		n.kill(true)
@@ -46,7 +46,7 @@ func TestRunningAloneIsRefused(t *testing.T) {
 	w.nodes[0].startWith(five...)
 	w.run(time.Second)
 	refuses(w.nodes[0], "only just started")
-	w.run(meetWithin)
+	w.run(discoveryTime)
 	w.nodes[0].do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, false, "link down") })
 	refuses(w.nodes[0], "not eligible")
 	if err := w.nodes[1].m.RunAlone(); err != nil {
@@ -61,7 +61,7 @@ func TestASurvivorKeepsAVIPThatTheReturningMemberLacks(t *testing.T) {
 	w := newWorld(1, 3, []string{vip, second}, Profiles["default"])
 	survivor, back := w.nodes[0], w.nodes[1]
 	survivor.startWith(three...)
-	w.run(2 * meetWithin)
+	w.run(2 * discoveryTime)
 	if err := survivor.m.RunAlone(); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func digest(voters []string) uint32 {
 
 // change returns the value of Message.Change for this member's messages. It is zero unless Config.PreviousVoters is set.
 func (m *Machine) change() Change {
-	if len(m.cfg.Previous) == 0 {
+	if len(m.cfg.PreviousVoters) == 0 {
 		return Change{}
 	}
 	return m.members.lists
@@ -41,17 +41,17 @@ func (m *Machine) Involves(c Change) bool {
 }
 
 // voterCountFits reports whether the sender's number of voters fits this member's.
-func (m *Machine) agrees(msg Message) bool {
+func (m *Machine) voterCountFits(msg Message) bool {
 	if msg.Change != (Change{}) {
 		return m.Involves(msg.Change)
 	}
-	return msg.Replicas == m.cfg.Replicas || (len(m.cfg.Previous) > 0 && msg.Replicas == len(m.cfg.Previous))
+	return msg.Replicas == m.cfg.Replicas || (len(m.cfg.PreviousVoters) > 0 && msg.Replicas == len(m.cfg.PreviousVoters))
 }
 
 // exchangesVotesWith reports whether this member may exchange votes with id: id is a voter, or takes part in the change of the
 // voters.
-func (m *Machine) peer(id string) bool {
-	if m.seated(id) {
+func (m *Machine) exchangesVotesWith(id string) bool {
+	if m.isVoter(id) {
 		return true
 	}
 	p := m.members.known[id]
@@ -59,14 +59,14 @@ func (m *Machine) peer(id string) bool {
 }
 
 // isOutgoingVoter reports whether the member is only one of the previous voters.
-func (m *Machine) outgoing(id string) bool {
-	return len(m.cfg.Previous) > 0 && !slices.Contains(m.cfg.Voters, id)
+func (m *Machine) isOutgoingVoter(id string) bool {
+	return len(m.cfg.PreviousVoters) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
 // noteChange records from a message whether its sender runs with the previous list of voters or with the new one.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.change = msg.Change
-	if len(m.cfg.Previous) == 0 {
+	if len(m.cfg.PreviousVoters) == 0 {
 		return
 	}
 	list := msg.Change.To
@@ -74,11 +74,11 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 		list = digest(msg.Voters)
 	}
 	switch {
-	case msg.Leaving && len(m.cfg.Previous) == 1:
+	case msg.Leaving && len(m.cfg.PreviousVoters) == 1:
 		// A sole voter has no majority while it restarts. It has released its VIPs, and is expected back with the new list.
 		p.changedAt = now
 	case list == 0: // only the periodic hello message has the list
-	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.Previous):
+	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
 		// It has the new number of voters, but no names for them. So it has not gone back to the previous voters.
 	case list != m.members.lists.To:
 		p.changedAt = 0
@@ -88,14 +88,14 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 }
 
 // mayUseOldVoters reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
-func (m *Machine) unchanged(id string) bool {
+func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
 		return p.changedAt == 0 || m.last < p.changedAt
 	}
-	return id != m.cfg.ID && m.cfg.Earlier.Changed != m.change()
+	return id != m.cfg.ID && m.cfg.PreviousRun.Changed != m.change()
 }
 
 // UnchangedVoters returns the previous voters that the first rollout of a change has not reached, as far as this member knows.
-func (m *Machine) Unchanged() []string {
-	return slices.DeleteFunc(slices.Clone(m.cfg.Previous), func(id string) bool { return !m.unchanged(id) })
+func (m *Machine) UnchangedVoters() []string {
+	return slices.DeleteFunc(slices.Clone(m.cfg.PreviousVoters), func(id string) bool { return !m.mayUseOldVoters(id) })
 }

@@ -14,7 +14,7 @@ func voting(voters, previous []string) func(*Config) {
 	return func(c *Config) {
 		c.Replicas = len(voters)
 		c.Voters = voters
-		c.Previous = previous
+		c.PreviousVoters = previous
 	}
 }
 
@@ -95,7 +95,7 @@ func TestAPreviousVoterThatNeverAnswersIsAProblem(t *testing.T) {
 		voting([]string{"n1", "n2", "n4"}, three)(&w.nodes[j].cfg)
 		w.nodes[j].start()
 	}
-	w.run(2 * meetWithin)
+	w.run(2 * discoveryTime)
 	if got := w.nodes[0].m.Problems(); len(got) != 1 || !strings.Contains(got[0], "n3: is in --previous-members and does not answer") {
 		t.Errorf("the problems are %q", got)
 	}
@@ -109,7 +109,7 @@ func TestAVoterThatDropsItsListOfVotersUndoesNoChange(t *testing.T) {
 	}
 	n := w.nodes[0]
 	w.roll(n, nil)
-	n.cfg.Voters, n.cfg.Previous = nil, nil
+	n.cfg.Voters, n.cfg.PreviousVoters = nil, nil
 	n.start()
 	if w.run(time.Second); len(w.holders(vip)) != 1 {
 		t.Errorf("the VIP has no holder\n%s", w.report())

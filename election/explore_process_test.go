@@ -80,9 +80,9 @@ func (x *explorer) machine(p *process) *Machine {
 	cfg.ID = five[p.boot.node]
 	cfg.Incarnation = uint64(p.boot.life)
 	cfg.VIPs = []string{vip}
-	cfg.Earlier = *p.boot.earlier
+	cfg.PreviousRun = *p.boot.earlier
 	if x.forgets {
-		cfg.Earlier = Memory{}
+		cfg.PreviousRun = Memory{}
 	}
 	m, err := New(cfg, timeOf(p.boot.tick))
 	if err != nil {
@@ -152,7 +152,7 @@ func appendValue(b []byte, v reflect.Value) []byte {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			switch f := v.Field(i); f.Type() {
-			case reflect.TypeFor[*Machine](), reflect.TypeFor[Config](), reflect.TypeFor[rules](), reflect.TypeFor[unrest](), reflect.TypeFor[seniors]():
+			case reflect.TypeFor[*Machine](), reflect.TypeFor[Config](), reflect.TypeFor[rules](), reflect.TypeFor[disruptions](), reflect.TypeFor[seniors]():
 			default:
 				b = appendValue(b, f)
 			}

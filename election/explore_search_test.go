@@ -232,7 +232,7 @@ func (x *explorer) searchFaults(s state, faults int8) (found bool) {
 			try(func(s *state) { s.sever(n, other) }, "the link between n%d and n%d is cut", other+1, n+1)
 		}
 		for _, flags := range x.nodes[n] {
-			if len(x.flags[s.process[n].boot.flags].Previous) > 0 && flags == 0 {
+			if len(x.flags[s.process[n].boot.flags].PreviousVoters) > 0 && flags == 0 {
 				continue // a change of the voters is undone by its reversal, not by the flags before it
 			}
 			try(func(s *state) { x.start(s, n, flags) }, "n%d restarts with flags %d", n+1, flags)

@@ -18,7 +18,7 @@ var (
 	offer    = &command{"offers the VIP", func(m *Machine, now time.Duration) Ready { return m.Offer(now, vip) }}
 	leave    = &command{"leaves", func(m *Machine, now time.Duration) Ready { return m.ResignAll(now, "stopped") }}
 	runAlone = &command{"is told to run alone", func(m *Machine, now time.Duration) Ready {
-		m.started = -meetWithin
+		m.started = -discoveryTime
 		_ = m.RunAlone()
 		return m.Tick(now)
 	}}
@@ -46,11 +46,11 @@ func onOneVote(x *explorer, s *state) {
 // twoTimings has leases of eight ticks and of three.
 var twoTimings = []Config{
 	{Replicas: 3, Voters: three, Timing: Timing{Lease: 80 * time.Millisecond, Heartbeat: 20 * time.Millisecond, Spread: coarse.Spread}},
-	{Replicas: 3, Voters: three, Timing: coarse, Slowest: 80 * time.Millisecond},
+	{Replicas: 3, Voters: three, Timing: coarse, SlowestLease: 80 * time.Millisecond},
 }
 
 // adapting has a lease of three to eight ticks, and a fixed one.
-var adapting = []Config{{Replicas: 3, Voters: three, Timing: coarse, Longest: 80 * time.Millisecond}, named(three...)}
+var adapting = []Config{{Replicas: 3, Voters: three, Timing: coarse, LongestLease: 80 * time.Millisecond}, named(three...)}
 
 // n1Is restarts n1 with other flags, after the election.
 func n1Is(flags int8) func(*explorer, *state) {
@@ -64,8 +64,8 @@ func n1Is(flags int8) func(*explorer, *state) {
 // changing has the flags before a change of the voters, during it, after it, and during its reversal.
 func changing(from, to []string) []Config {
 	flags := []Config{named(from...), named(to...), named(to...), named(from...)}
-	flags[1].Previous = from
-	flags[3].Previous = to
+	flags[1].PreviousVoters = from
+	flags[3].PreviousVoters = to
 	return flags
 }
 
@@ -142,12 +142,12 @@ func TestEachSafeguardHasACounterexample(t *testing.T) {
 		{"the quorum", "steady", func(m *Machine) { m.rules.quorum-- }},
 		{"the promise", "one vote", func(m *Machine) { m.rules.promise = 0 }},
 		{"the end of the lease", "steady", func(m *Machine) { m.rules.span = func(t Timing) time.Duration { return t.Lease + t.Heartbeat } }},
-		{"the wait after a start", "one vote", func(m *Machine) { m.voteFrom = 0 }},
-		{"the stored promise", "to a shorter timing", func(m *Machine) { m.voteFrom = m.started + m.rules.wait }},
-		{"the wait for unheard voters", "to a shorter timing, without memory", func(m *Machine) { m.cfg.Slowest = 0 }},
+		{"the wait after a start", "one vote", func(m *Machine) { m.abstainEnds = 0 }},
+		{"the stored promise", "to a shorter timing", func(m *Machine) { m.abstainEnds = m.started + m.rules.wait }},
+		{"the wait for unheard voters", "to a shorter timing, without memory", func(m *Machine) { m.cfg.SlowestLease = 0 }},
 		{"the voter's own lease", "to a longer timing", func(m *Machine) { m.rules.span = func(Timing) time.Duration { return m.cfg.Timing.Span() } }},
-		{"the previous voters", "1 to 3", func(m *Machine) { m.cfg.Previous = nil }},
-		{"the long wait after a start", "auto, as the lease shrinks", func(m *Machine) { m.voteFrom = m.started + coarse.Lease }},
+		{"the previous voters", "1 to 3", func(m *Machine) { m.cfg.PreviousVoters = nil }},
+		{"the long wait after a start", "auto, as the lease shrinks", func(m *Machine) { m.abstainEnds = m.started + coarse.Lease }},
 	} {
 		t.Run(without.safeguard, func(t *testing.T) {
 			sc := scenarios[without.scenario]

@@ -34,7 +34,7 @@ func TestValidateNamesEverythingWrong(t *testing.T) {
 			t.Errorf("profile %s: %v", name, err)
 		}
 	}
-	_, err := New(Config{Replicas: 99, VIPs: []string{"", "a", "a"}, Forget: -1, Timing: Timing{Lease: time.Hour, Margin: -1, Drift: 1}}, 0)
+	_, err := New(Config{Replicas: 99, VIPs: []string{"", "a", "a"}, ForgetAfter: -1, Timing: Timing{Lease: time.Hour, Margin: -1, Drift: 1}}, 0)
 	for _, want := range []string{"id \"\"", "incarnation", "replicas 99", "forget", "vip \"\"", "vip \"a\": is given twice", "lease 1h", "heartbeat 0s", "margin -1ns", "spread 0s", "drift 1"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not name %q", err, want)
@@ -166,7 +166,7 @@ func TestManyVIPsTravelTogether(t *testing.T) {
 			t.Fatalf("it alone does not hold: %+v", m.Status())
 		}
 	}
-	now = max(m.beatAt, now+1)
+	now = max(m.heartbeatAt, now+1)
 	r := m.Tick(now)
 	var sizes []int
 	for _, out := range r.Send {

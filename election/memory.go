@@ -26,19 +26,19 @@ type Memory struct {
 func (m *Machine) Memory() (memory Memory) {
 	memory.Reach = map[string]Reach{}
 	for _, c := range m.vipStates {
-		if c.reach != Withheld {
+		if c.reach != Unannounced {
 			memory.Reach[c.vip] = c.reach
 		}
 		if c.distrusted {
 			memory.Distrusted = append(memory.Distrusted, c.vip)
 		}
 	}
-	if len(m.Unchanged()) == 0 {
+	if len(m.UnchangedVoters()) == 0 {
 		memory.Changed = m.change()
 	}
-	if !m.unsure() {
+	if !m.mayHaveUnknownPromise() {
 		memory.Promise = m.rules.wait
-		if m.last < m.voteFrom {
+		if m.last < m.abstainEnds {
 			memory.Promise = max(memory.Promise, m.earlierPromise)
 		}
 	}
@@ -47,8 +47,8 @@ func (m *Machine) Memory() (memory Memory) {
 
 // mayHaveUnknownPromise reports whether this member's previous run may have made a promise of unknown length that still binds
 // it. No holder relies on a promise for longer than its own lease, so the doubt ends once the timings of all voters are known.
-func (m *Machine) unsure() bool {
-	if m.sure || m.cfg.Earlier.Promise != 0 || m.last >= m.started+m.cfg.Slowest {
+func (m *Machine) mayHaveUnknownPromise() bool {
+	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.SlowestLease {
 		return false
 	}
 	return len(m.members.seats) < m.cfg.Replicas || slices.ContainsFunc(m.members.seats, func(id string) bool {
@@ -58,8 +58,8 @@ func (m *Machine) unsure() bool {
 }
 
 // waitOutPromise makes a member that has not voted yet wait until a promise of its previous run has ended.
-func (m *Machine) outwait(promise time.Duration) {
-	if promise > m.earlierPromise && (m.last < m.voteFrom || m.unsure()) {
+func (m *Machine) waitOutPromise(promise time.Duration) {
+	if promise > m.earlierPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
 		m.earlierPromise = min(promise, maxLease)
 		m.abstainUntil(m.started + m.earlierPromise)
 	}

@@ -10,14 +10,14 @@ import (
 
 // addressReport is a list of VIP addresses that are configured on another member's host. That member is their "occupant". It
 // repeats the list with each periodic hello message, and sends nothing if the list is empty.
-type report struct {
+type addressReport struct {
 	addrs []string
 	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
 }
 
 // update stores the list from a message, and reports whether it has changed. Most messages have no list, so an empty one clears
 // the report only after expiry.
-func (r *report) hear(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
+func (r *addressReport) update(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
 	if len(addrs) > 0 {
 		r.heard = now
 	} else if now-r.heard <= expiry {
@@ -39,16 +39,16 @@ func (m *Machine) SetAddresses(own, floating []string) {
 // Occupants returns the other members whose hosts have addr configured, or "". On own it is the host's own address. On
 // floating, other software has added it. The caller decides whether a floating address makes the gateways ineligible for a VIP.
 func (m *Machine) Occupants(addr string) (own, floating string) {
-	return m.owner(addr), m.occupant(addr, func(p *member) report { return p.floating })
+	return m.owner(addr), m.occupant(addr, func(p *member) addressReport { return p.floating })
 }
 
 // owner returns the member whose host has the VIP as its own address, or "" if there is none.
 func (m *Machine) owner(vip string) string {
-	return m.occupant(vip, func(p *member) report { return p.own })
+	return m.occupant(vip, func(p *member) addressReport { return p.own })
 }
 
 // occupant returns the first member that reports the address. A silent member counts, because its host may still be up.
-func (m *Machine) occupant(addr string, of func(*member) report) (first string) {
+func (m *Machine) occupant(addr string, of func(*member) addressReport) (first string) {
 	if !m.members.anyReport {
 		return ""
 	}

@@ -14,11 +14,11 @@ func (m *Machine) abstainReason() string {
 	switch {
 	case m.leaving:
 		return "it has resigned"
-	case m.last < m.voteFrom || m.unsure():
+	case m.last < m.abstainEnds || m.mayHaveUnknownPromise():
 		return "it waits for any votes that it cast before to expire"
-	case ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout(), m.last < m.namelessUntil:
+	case ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout(), m.last < m.nameTakenUntil:
 		return "another member has its name"
-	case !m.seated(m.cfg.ID):
+	case !m.isVoter(m.cfg.ID):
 		return "there are more gateways than --replicas"
 	case m.outnumbered():
 		return "its --replicas or --timing differs from the majority's"
@@ -28,9 +28,9 @@ func (m *Machine) abstainReason() string {
 
 // hasConfigMismatch reports whether p is alive and contradicts this member's configuration. The timeout allows for p's own
 // timing, which may be slower.
-func (m *Machine) dissents(p *member) bool {
+func (m *Machine) hasConfigMismatch(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
-	return p.dissent != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
+	return p.mismatch != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
 }
 
 // outnumbered reports whether more members contradict this member's configuration than share it. That keeps a member
@@ -38,9 +38,9 @@ func (m *Machine) dissents(p *member) bool {
 func (m *Machine) outnumbered() bool {
 	against, with := 0, 1
 	for id, p := range m.members.known {
-		if m.fresh(id) {
+		if m.isLive(id) {
 			with++
-		} else if m.dissents(p) {
+		} else if m.hasConfigMismatch(p) {
 			against++
 		}
 	}
@@ -55,36 +55,36 @@ func (m *Machine) Problems() []string {
 	var surplus []string
 	for _, id := range slices.Sorted(maps.Keys(ms.known)) {
 		p := ms.known[id]
-		if m.dissents(p) && p.change != (Change{}) {
+		if m.hasConfigMismatch(p) && p.change != (Change{}) {
 			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag", id, m.cfg.ID)
-		} else if m.dissents(p) && p.dissent.replicas != m.cfg.Replicas {
-			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.dissent.replicas, m.cfg.ID, m.cfg.Replicas)
+		} else if m.hasConfigMismatch(p) && p.mismatch.replicas != m.cfg.Replicas {
+			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
 		}
-		if (m.fresh(id) || m.dissents(p)) && p.timing != m.cfg.Timing {
+		if (m.isLive(id) || m.hasConfigMismatch(p)) && p.timing != m.cfg.Timing {
 			add("member %s: has timing (%v), %s has (%v): a failover takes the longer lease; give every member the same --timing", id, p.timing, m.cfg.ID, m.cfg.Timing)
 		}
-		if own := m.vips(); m.fresh(id) && p.vipsComplete() && !slices.Equal(p.vips, own) {
+		if own := m.vips(); m.isLive(id) && p.vipsComplete() && !slices.Equal(p.vips, own) {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",
 				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
-		if ms.settled && m.fresh(id) && !m.peer(id) {
+		if ms.settled && m.isLive(id) && !m.exchangesVotesWith(id) {
 			surplus = append(surplus, id)
 		}
 	}
-	if ms.settled && !m.leaving && !m.seated(m.cfg.ID) {
+	if ms.settled && !m.leaving && !m.isVoter(m.cfg.ID) {
 		surplus = append(surplus, m.cfg.ID)
 		slices.Sort(surplus)
 	}
 	if len(surplus) > 0 {
 		add("member %s: more than the %d replicas (%s) are known, so it neither votes nor holds; raise --replicas on every member, "+
 			"or stop the extra gateway; if it replaces a dead voter, that voter is forgotten after %v",
-			strings.Join(surplus, ", "), m.cfg.Replicas, strings.Join(ms.seats, ", "), m.cfg.Forget)
+			strings.Join(surplus, ", "), m.cfg.Replicas, strings.Join(ms.seats, ", "), m.cfg.ForgetAfter)
 	}
 	if ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout() {
 		add("member %s: another member has the same name: both abstain; give every node its own --node-name", m.cfg.ID)
 	}
-	for _, id := range m.Unchanged() {
-		if !m.fresh(id) && m.last-m.started > meetWithin {
+	for _, id := range m.UnchangedVoters() {
+		if !m.isLive(id) && m.last-m.started > discoveryTime {
 			add("member %s: is in --previous-members and does not answer, so a holder still needs a majority of the previous voters: "+
 				"start it with the new flags; if it can never start again, finish the rollout and then remove --previous-members", id)
 		}
@@ -96,7 +96,7 @@ func (m *Machine) Problems() []string {
 		add("member %s: its --replicas or --timing differs from the majority's, so it abstains; correct its configuration", m.cfg.ID)
 	}
 	for _, c := range m.vipStates {
-		if m.last < c.takenUntil() {
+		if m.last < c.foreignHolderUntil() {
 			add("VIP %s: is held by member %s, which counts other voters than %s: give every member the same --replicas, --members and --join", c.vip, c.rival.id, m.cfg.ID)
 		}
 		if owner := m.owner(c.vip); owner != "" {

@@ -34,7 +34,7 @@ func (m *Machine) firstChoice(vip string) string {
 	for _, c := range m.vipStates {
 		choice = ""
 		for _, id := range m.members.seats {
-			if m.fresh(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
+			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
 				choice = id
 			}
 		}

@@ -8,7 +8,7 @@ type Reach uint8
 const (
 	// Unannounced means that no holder has announced the VIP yet, or that another host has its address. A holder must probe
 	// first.
-	Withheld Reach = iota
+	Unannounced Reach = iota
 	// Announced means that a successor announces the VIP without a probe.
 	Announced
 	// Answered means Announced, and that a router has replied to pings from the VIP. Missing replies then indicate a fault.
@@ -17,7 +17,7 @@ const (
 
 // reachTexts encode a Reach in Entry.Successor of a heartbeat, because version 0.7.0 rejects a message with a new field. That
 // version leaves the field empty, which means Announced.
-var reachTexts = [...]string{Withheld: "-", Announced: "", Answered: "+"}
+var reachTexts = [...]string{Unannounced: "-", Announced: "", Answered: "+"}
 
 // SetReach sets the VIP's Reach. Call it on the holder, whose heartbeats overwrite the value on the other members.
 func (m *Machine) SetReach(vip string, reach Reach) {
@@ -29,7 +29,7 @@ func (m *Machine) SetReach(vip string, reach Reach) {
 func (c *vipState) learnReach(heartbeat Entry) {
 	for reach, text := range reachTexts {
 		if text == heartbeat.Successor && c.reach != Reach(reach) {
-			c.reach, c.m.out.occupants = Reach(reach), true
+			c.reach, c.m.out.addressesChanged = Reach(reach), true
 		}
 	}
 }

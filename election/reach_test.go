@@ -5,7 +5,7 @@ import "testing"
 func TestAllMembersKnowTheHoldersReach(t *testing.T) {
 	w := newWorld(1, 3, []string{vip}, Profiles["default"])
 	holder := w.elect(three...)
-	for _, reach := range []Reach{Withheld, Announced, Withheld, Answered} {
+	for _, reach := range []Reach{Unannounced, Announced, Unannounced, Answered} {
 		holder.m.SetReach(vip, reach)
 		w.run(w.timing.Lease)
 		for _, n := range w.nodes {
@@ -15,7 +15,7 @@ func TestAllMembersKnowTheHoldersReach(t *testing.T) {
 		}
 	}
 	cfg := holder.cfg
-	cfg.Incarnation, cfg.Earlier = 9, holder.m.Memory()
+	cfg.Incarnation, cfg.PreviousRun = 9, holder.m.Memory()
 	if m, err := New(cfg, 0); err != nil || m.StatusOf(vip).Reach != Answered {
 		t.Errorf("a restart forgets the reach: %v", err)
 	}

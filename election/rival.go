@@ -26,7 +26,7 @@ type rival struct {
 }
 
 // StepNonVoter processes a message of a gateway that has no vote here, and does what has become due.
-func (m *Machine) Overhear(now time.Duration, msg Message) Ready {
+func (m *Machine) StepNonVoter(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
 	m.watchRivals(now, msg, true)
@@ -36,19 +36,19 @@ func (m *Machine) Overhear(now time.Duration, msg Message) Ready {
 
 // NameTaken makes this member abstain for a lease, starting with the next Tick or Step, because an older member has the same
 // name. The others ignore such a member, but as a sole voter it would still elect itself.
-func (m *Machine) NameTaken() { m.namelessUntil = m.last + m.cfg.Timing.Lease }
+func (m *Machine) NameTaken() { m.nameTakenUntil = m.last + m.cfg.Timing.Lease }
 
 // hasOtherVoters reports whether a known member has a different set of voters than this one.
-func (m *Machine) countsOthers(id string) bool {
+func (m *Machine) hasOtherVoters(id string) bool {
 	ms := &m.members
 	p := ms.known[id]
 	switch {
 	case m.Involves(p.change):
 		return false
-	case !m.seated(id):
+	case !m.isVoter(id):
 		return ms.settled
 	}
-	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.Previous) == 0 && !slices.Equal(p.voters, ms.seats)
+	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
 // watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. foreign is true if
@@ -85,7 +85,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 	}
 	if now >= r.until {
 		r.since = now
-		c.beatDue = c.stage == holding // gives the rival something to object to
+		c.heartbeatDue = c.stage == holding // gives the rival something to object to
 	}
 	lease := min(msg.Timing.Lease, maxLease)
 	*r = rival{leadership: other, foreign: foreign, sent: e.Sent, since: r.since, until: now + lease}
@@ -100,7 +100,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 }
 
 // foreignHolderUntil returns until when a member with other voters is known to hold the VIP.
-func (c *vipState) takenUntil() time.Duration {
+func (c *vipState) foreignHolderUntil() time.Duration {
 	if c.rival.foreign {
 		return c.rival.until
 	}
@@ -108,7 +108,7 @@ func (c *vipState) takenUntil() time.Duration {
 }
 
 // announceAfterRival adds a held VIP to Ready.Announce when a rival has gone, because neighbours may have learnt the rival's MAC.
-func (c *vipState) outliveRival(now time.Duration) {
+func (c *vipState) announceAfterRival(now time.Duration) {
 	if c.rival.until == 0 || now < c.rival.until {
 		return
 	}

@@ -19,13 +19,13 @@ func (m *Machine) Select(s Selection) {
 	m.selection = s
 	for _, c := range m.vipStates {
 		if c.stage != holding && !s.Admits(c.vip, m.cfg.ID) {
-			c.filled = false
+			c.hasConntrack = false
 		}
 	}
 }
 
 // allAdmittedLive reports whether all members that may hold the VIP are among the live voters.
-func (m *Machine) whole(vip string, voters []string) bool {
+func (m *Machine) allAdmittedLive(vip string, voters []string) bool {
 	members, restricted := m.selection[vip]
 	if !restricted {
 		return len(voters) >= m.cfg.Replicas

@@ -63,7 +63,7 @@ func (w *grouped) poll(n *node) {
 		n.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, move.VIP) })
 		w.after(20*time.Millisecond, func() {
 			n.do(func(m *Machine, now time.Duration) Ready {
-				if !m.Welcomes(move, 0) {
+				if !m.SuccessorIsHealthy(move, 0) {
 					return m.Tick(now)
 				}
 				w.moves++
@@ -85,8 +85,8 @@ func TestAStandbyDoesNotWaitForExcludedMembers(t *testing.T) {
 	for seed := range uint64(5) {
 		w := newGrouped(seed, "cloud")
 		for _, n := range []*node{w.nodes[4], w.nodes[3]} { // one of the two ranks behind an excluded member
-			n.m.Filled(n.clock(), tenantVIP)
-			if wait := n.m.vipState(tenantVIP).stagger(); wait > w.timing.Spread/2 {
+			n.m.ConntrackSynced(n.clock(), tenantVIP)
+			if wait := n.m.vipState(tenantVIP).campaignDelay(); wait > w.timing.Spread/2 {
 				t.Fatalf("seed %d: %s waits %v, although it is the only standby", seed, n.cfg.ID, wait)
 			}
 			w.linkDown["n4"] = true
@@ -171,7 +171,7 @@ func TestSpreadingCountsOnlyTheMembersOfTheVIP(t *testing.T) {
 	w.nodes[3].kill(true)
 	w.run(time.Minute)
 	m := w.nodes[0].m
-	if voters := m.voters(); !m.whole(sharedVIP, voters) || m.whole(tenantVIP, voters) || m.whole("without node=", voters) {
+	if voters := m.voters(); !m.allAdmittedLive(sharedVIP, voters) || m.allAdmittedLive(tenantVIP, voters) || m.allAdmittedLive("without node=", voters) {
 		t.Errorf("with the voters %v, only the shared VIP has all its members", voters)
 	}
 	layout := Layout{Holders: map[string]string{"a": "n4", "b": "n4"}, Pools: [][]string{{"a", "b"}}, Selection: Selection{"a": {"n4", "n5"}, "b": {"n4"}}}

@@ -174,7 +174,7 @@ func (n *node) start() {
 	}
 	n.w.rules(&m.rules)
 	if m.rules.wait == 0 {
-		m.voteFrom = n.clock()
+		m.abstainEnds = n.clock()
 	}
 	n.m, n.paused, n.stuck, n.backlog = m, false, nil, nil
 	n.w.logf("%s: starts", n.cfg.ID)
@@ -188,7 +188,7 @@ func (n *node) start() {
 func (n *node) kill(power bool) {
 	n.w.logf("%s: killed, power cut %v", n.cfg.ID, power)
 	if n.m != nil {
-		n.cfg.Earlier = n.m.Memory()
+		n.cfg.PreviousRun = n.m.Memory()
 	}
 	n.m, n.life = nil, n.life+1
 	if power {
@@ -327,8 +327,8 @@ func (n *node) receive(msg Message) {
 
 // deliver passes a message to a machine as a gateway does.
 func deliver(m *Machine, now time.Duration, msg Message) Ready {
-	if m.members.named && !m.seated(msg.From) && !m.Involves(msg.Change) {
-		return m.Overhear(now, msg)
+	if m.members.named && !m.isVoter(msg.From) && !m.Involves(msg.Change) {
+		return m.StepNonVoter(now, msg)
 	}
 	return m.Step(now, msg)
 }

@@ -54,7 +54,7 @@ func (w *spreading) poll(n *node) {
 	}
 	w.after(20*time.Millisecond, func() {
 		n.do(func(m *Machine, now time.Duration) Ready {
-			i := slices.IndexFunc(moves, func(move Move) bool { return m.Welcomes(move, 0) })
+			i := slices.IndexFunc(moves, func(move Move) bool { return m.SuccessorIsHealthy(move, 0) })
 			if i < 0 {
 				return m.Tick(now)
 			}

@@ -6,13 +6,13 @@ import "time"
 // So it becomes a candidate later than the members that have the entries. This plays no part in votes and promises.
 
 // unsyncedWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
-const emptyWait = 500 * time.Millisecond
+const unsyncedWait = 500 * time.Millisecond
 
 // ConntrackSynced tells the machine that this member has received the VIP's conntrack entries.
-func (m *Machine) Filled(now time.Duration, vip string) Ready {
+func (m *Machine) ConntrackSynced(now time.Duration, vip string) Ready {
 	now = m.advance(now)
 	if c := m.vipState(vip); c != nil {
-		c.filled = true
+		c.hasConntrack = true
 	}
 	m.run(now)
 	return m.flush()
@@ -20,9 +20,9 @@ func (m *Machine) Filled(now time.Duration, vip string) Ready {
 
 // unsyncedDelay returns the extra delay of this member's candidacy while it lacks the VIP's conntrack entries. Call it only if
 // the VIP has had a holder, or an election that this member missed. Otherwise no member is known to have entries.
-func (c *vipState) waitForFilled() time.Duration {
-	if !c.m.cfg.Replicates || c.filled {
+func (c *vipState) unsyncedDelay() time.Duration {
+	if !c.m.cfg.Replicates || c.hasConntrack {
 		return 0
 	}
-	return emptyWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread
+	return unsyncedWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread
 }

@@ -20,7 +20,7 @@ func TestAMemberWithoutTheConnectionsStandsLast(t *testing.T) {
 		for _, n := range w.standbys(holder) {
 			n.restartEmpty()
 		}
-		filled.do(func(m *Machine, now time.Duration) Ready { return m.Filled(now, vip) })
+		filled.do(func(m *Machine, now time.Duration) Ready { return m.ConntrackSynced(now, vip) })
 		w.run(w.timing.Lease)
 		holder.kill(true)
 		w.run(2 * w.timing.Lease)
@@ -28,7 +28,7 @@ func TestAMemberWithoutTheConnectionsStandsLast(t *testing.T) {
 
 		holder.restartEmpty()
 		filled.kill(true)
-		if w.run(4*w.timing.Lease + emptyWait); len(w.holders(vip)) != 1 {
+		if w.run(4*w.timing.Lease + unsyncedWait); len(w.holders(vip)) != 1 {
 			t.Fatalf("seed %d: no member without the connections has taken the VIP\n%s", seed, w.report())
 		}
 	}
@@ -59,7 +59,7 @@ func TestAMemberThatRestoresTheQuorumStandsLast(t *testing.T) {
 			n.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, false, "no carrier") })
 		}
 		returning.restartEmpty()
-		w.run(emptyWait)
+		w.run(unsyncedWait)
 		w.heldBy(t, returning, "while the others may not stand")
 	}
 }

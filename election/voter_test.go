@@ -104,7 +104,7 @@ func TestVoterDoesNotStandWhileBound(t *testing.T) {
 	b := newBench(t)
 	b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 1})
 	b.pass(95 * time.Millisecond)
-	b.m.vipState(vip).boundUntil = b.now // its promise ends a moment before it misses the holder
+	b.m.vipState(vip).ownPromiseEnds = b.now // its promise ends a moment before it misses the holder
 	b.want("vote for the next", b.say("n3", 1, Entry{Kind: Vote, Term: 4, Sent: 1}), "n3 grant 4")
 	b.say("n2", 1, Entry{Kind: Release, Term: 3})
 	for range 9 {
@@ -121,8 +121,8 @@ func TestOldHeartbeatDoesNotProlongPromise(t *testing.T) {
 	b.want("doubled", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 20}), "")
 	b.want("overtaken", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 19}), "")
 	b.pass(10 * time.Millisecond)
-	if c := b.m.vipState(vip); b.now < c.boundUntil {
-		t.Errorf("a lease after the heartbeat it is still bound for %v", c.boundUntil-b.now)
+	if c := b.m.vipState(vip); b.now < c.ownPromiseEnds {
+		t.Errorf("a lease after the heartbeat it is still bound for %v", c.ownPromiseEnds-b.now)
 	}
 }
 
@@ -136,7 +136,7 @@ func (b *bench) elect() uint64 {
 		}
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
-		b.say("n2", 1, Entry{Kind: Grant, Term: c.bid, Sent: b.now, For: 1})
+		b.say("n2", 1, Entry{Kind: Grant, Term: c.voteTerm, Sent: b.now, For: 1})
 	}
 	b.t.Fatalf("not elected: %+v", b.m.Status())
 	return 0
@@ -180,7 +180,7 @@ func TestBidStartsWithoutOldPromises(t *testing.T) {
 	b.elect()
 	b.m.Resign(b.now, vip, "asked to")
 	c := b.m.vipState(vip)
-	for c.stage != bidding {
+	for c.stage != requestingVotes {
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
 	}
@@ -221,8 +221,8 @@ func TestDuplicatesAbstain(t *testing.T) {
 func TestRestartWaitsOutLongerLeaseOfOthers(t *testing.T) {
 	m := machine(t, config("n1", 3))
 	m.Step(time.Millisecond, Message{From: "n2", Incarnation: 1, Replicas: 3, Timing: Profiles["wan"]})
-	if m.Next(); m.voteFrom != Profiles["wan"].Lease {
-		t.Errorf("it votes from %v, although a member has leases of %v", m.voteFrom, Profiles["wan"].Lease)
+	if m.Next(); m.abstainEnds != Profiles["wan"].Lease {
+		t.Errorf("it votes from %v, although a member has leases of %v", m.abstainEnds, Profiles["wan"].Lease)
 	}
 }
 
@@ -230,11 +230,11 @@ func TestRestartWaitsOutLongerLeaseOfOthers(t *testing.T) {
 func TestFailedCandidateReleasesItsVoters(t *testing.T) {
 	b := newBench(t)
 	c := b.m.vipState(vip)
-	for c.stage != bidding {
+	for c.stage != requestingVotes {
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: PreVoteGranted, Term: c.term + 1, For: 1})
 	}
-	bid := c.bid
+	bid := c.voteTerm
 	b.want("refusal by a newer term", b.say("n3", 1, Entry{Kind: Refuse, Term: bid + 3, For: 1}), fmt.Sprintf("release %d", bid))
 	b.want("vote for another", b.say("n3", 1, Entry{Kind: Vote, Term: bid + 4, Sent: 1}), fmt.Sprintf("n3 grant %d", bid+4))
 }
@@ -244,7 +244,7 @@ func TestMembersThatAreLongGoneMakeRoom(t *testing.T) {
 	for i := range maxKnown {
 		b.say(fmt.Sprint("gone-", i), 1)
 	}
-	b.pass(2 * b.m.cfg.Forget)
+	b.pass(2 * b.m.cfg.ForgetAfter)
 	b.say("new", 1)
 	b.pass(time.Millisecond)
 	if got := b.m.Status()[0].Voters; !slices.Equal(got, []string{"n1", "new"}) {

@@ -52,23 +52,23 @@ type Gateway struct {
 	cfg Config
 	// configured are the VIPs as the flags give them. cfg.VIPs also has each cloud VIP's uplink and anchor: the private address
 	// of this host that the cloud maps the VIP to.
-	configured []vip.VIP
-	log        *slog.Logger
-	metrics    *server.Metrics
-	applied    *apply.Applied // the result of the last apply
-	started    time.Time
-	priority   string      // describes the scheduling priority in effect
-	raised     bool        // false if the kernel refused the higher priority
-	locked     uint64      // how much of the executable is locked in memory
-	notLocked  string      // why locking failed, or ""
-	wasReady   atomic.Bool // Ready has succeeded at least once
+	configured      []vip.VIP
+	log             *slog.Logger
+	metrics         *server.Metrics
+	applied         *apply.Applied // the result of the last apply
+	started         time.Time
+	priority        string      // describes the scheduling priority in effect
+	priorityRaised  bool        // false if the kernel refused the higher priority
+	lockedBytes     uint64      // how much of the executable is locked in memory
+	notLockedReason string      // why locking failed, or ""
+	wasReady        atomic.Bool // Ready has succeeded at least once
 
-	view     *view.View       // the cached cluster state
-	pods     *podstore.Roster // the cluster's pods; the view has only those that concern a gateway
-	loop     *reconcile.Loop  // applies the view; see applier
-	tunnel   *vxlan.Applier   // maintains the VXLAN device, ip rules and kernel routes
-	filter   *apply.Filter    // maintains the gateway's nftables tables
-	conflict *check.Conflicts // finds other software that uses our fwmarks or conntrack zone
+	view          *view.View       // the cached cluster state
+	pods          *podstore.Store  // the cluster's pods; the view has only those that concern a gateway
+	loop          *reconcile.Loop  // applies the view; see applier
+	tunnel        *vxlan.Applier   // maintains the VXLAN device, ip rules and kernel routes
+	filter        *apply.Filter    // maintains the gateway's nftables tables
+	markConflicts *check.Conflicts // finds other software that uses our fwmarks or conntrack zone
 
 	gossip   *gossip.Gossip    // membership of the gateways, and transport for the election
 	host     *layer2.Host      // this host's interfaces and addresses
@@ -87,14 +87,14 @@ type Gateway struct {
 	// outageSearch finds the routes whose traffic cannot pass at all. It runs only with a Reporter.
 	outageSearch *reconcile.Loop
 
-	mu       sync.Mutex         // guards the fields from plan to desired
-	plan     cluster.Plan       // built from the view by the last apply
-	problems []cluster.Problem  // found in the view by the last apply
-	outcome  outcome            // of the last apply, for the Reporter
-	watched  []cluster.Problem  // found by the last run of the health checks
-	outages  []cluster.Outage   // found by the last run of outageSearch
-	episodes conditions.Outages // how long each VIP's traffic has been failing
-	wanted   *wanted            // the desired kernel state; nil before the first view
+	mu             sync.Mutex         // guards the fields from plan to desired
+	plan           cluster.Plan       // built from the view by the last apply
+	problems       []cluster.Problem  // found in the view by the last apply
+	outcome        outcome            // of the last apply, for the Reporter
+	healthProblems []cluster.Problem  // found by the last run of the health checks
+	outages        []cluster.Outage   // found by the last run of outageSearch
+	outageHistory  conditions.Outages // how long each VIP's traffic has been failing
+	desired        *desiredState      // the desired kernel state; nil before the first view
 
 	page     *statuspage.Page    // the HTML status page
 	mirror   *replication.Mirror // replicates conntrack entries between the gateways
@@ -103,11 +103,11 @@ type Gateway struct {
 	env   part.Env    // what the parts may use of the gateway
 	parts []part.Part // the gateway's features; see addParts
 	// These parts also have a step in an apply, or in another sequence whose order matters.
-	agents  *agents.Probe         // checks and notifies the nodes' agents
-	allowed *allowlistserver.List // serves the egress IPs that partners must allow
-	blocks  *blocks.Watch         // checks that routers deliver the blocks of egress IPs
-	egress  *egress.Routes        // routes each VIP's packets out of the VIP's interface
-	fast    *offload.Path         // the BPF fast path
+	agents    *agents.Probe         // checks and notifies the nodes' agents
+	allowlist *allowlistserver.List // serves the egress IPs that partners must allow
+	blocks    *blocks.Watch         // checks that routers deliver the blocks of egress IPs
+	egress    *egress.Routes        // routes each VIP's packets out of the VIP's interface
+	fastPath  *offload.Path         // the BPF fast path
 
 	board    *news.Board              // advertises key fingerprints and failing partners by gossip
 	partners partners.Watch           // finds partners that have stopped answering
@@ -147,30 +147,30 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		return nil, err
 	}
 	r.cfg = cfg
-	a := &applier{Gateway: r, translates: map[bool]bool{}, called: map[netip.Addr]map[netip.Addr]netip.Addr{}}
+	a := &applier{Gateway: r, familyHasRules: map[bool]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
 	r.loop = reconcile.New("gateway", log, a.reconcile)
-	r.loop.Paced = true
+	r.loop.RateLimited = true
 	cfg.Gossip.PeerAdded = r.loop.Kick // for snat.Config.Relays; the periodic apply removes former gateways
-	cfg.Gossip.Advert = cfg.blocks().Advert()
+	cfg.Gossip.Advert = cfg.blocks().Encode()
 	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }
 	if r.gossip, err = gossip.New(cfg.Gossip); err != nil {
 		return nil, err
 	}
 	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
-	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.Downward(netip.Addr{}, nil)}
-	r.conflict = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
+	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.GatewayPlan(netip.Addr{}, nil)}
+	r.markConflicts = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
 	r.page = statuspage.New(r.pageView)
-	r.assess = reconcile.New("assess", log, r.assessAgain)
+	r.assess = reconcile.New("assess", log, r.assessAndReschedule)
 	r.outageSearch = reconcile.New("outages", log, r.findOutages)
 	r.outageSearch.Resync = time.Second
 	r.view = view.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
 	r.view.AddOutside(cfg.Outside)
 	r.pods = podstore.New(cfg.NodeName)
-	r.view.Narrow(r.pods)
+	r.view.UseRoster(r.pods)
 	saved, _ := r.view.Saved()
 	r.arrivals = arrivals.New(r.loop.Hurry)
-	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Hurry, Log: log})
+	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), OnGateway: true, Changed: r.loop.Hurry, Log: log})
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
@@ -179,35 +179,35 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	if r.mirror, err = replication.New(replication.Config{
 		Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
 		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
-		Holds: r, Members: r.gossip.Members, Lag: metrics.Replicates(), Recorder: cfg.Audit, Unplanned: r.keepPod,
+		Election: r, Members: r.gossip.Members, Lag: metrics.ReplicationObserver(), Recorder: cfg.Audit, Unplanned: r.keepPod,
 		Answered: r.partners.Answered, Replicated: r.partners.Replicated,
-		OwnEnd: func(v6 bool) netip.Addr { return r.env.End(v6) },
+		OwnEnd: func(v6 bool) netip.Addr { return r.env.TunnelEndpoint(v6) },
 	}, log); err != nil {
 		return nil, err
 	}
 	if r.owner, err = holder.New(holder.Config{
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
-		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), Slowest: election.Slowest(cfg.Timing),
+		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), Slowest: election.SlowestLease(cfg.Timing),
 		HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay, StateDir: cfg.StateDir,
-		PreviousMembers: cfg.PreviousMembers, Longest: election.Longest(cfg.Timing),
+		PreviousMembers: cfg.PreviousMembers, Longest: election.LongestLease(cfg.Timing),
 		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
-		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.examine, Reassess: r.assess.Kick, Reapply: r.loop.Kick,
+		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.recheckHealth, Reassess: r.assess.Kick, Reapply: r.loop.Kick,
 	}, log); err != nil {
 		return nil, err
 	}
 	r.nextHops = nexthop.New(nexthop.Config{
-		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.Open, Changed: r.assess.Kick, Log: log,
+		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.IsOpen, Changed: r.assess.Kick, Log: log,
 	})
 	if err := r.addAnnouncers(); err != nil {
 		return nil, err
 	}
 	r.addParts(a)
-	if r.locked, err = priority.LockProgram(); err != nil {
-		r.notLocked = err.Error()
-		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLocked)
+	if r.lockedBytes, err = priority.LockProgram(); err != nil {
+		r.notLockedReason = err.Error()
+		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLockedReason)
 	}
 	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP)
-	if r.priority, r.raised = priority.Raise(cfg.Priority); r.raised {
+	if r.priority, r.priorityRaised = priority.Raise(cfg.Priority); r.priorityRaised {
 		log.Info("priority", "in_force", r.priority)
 	} else {
 		log.Warn("cannot raise the scheduling priority: a busy host may cause needless failovers", "in_force", r.priority)

@@ -72,10 +72,10 @@ func (r *Gateway) Changed() <-chan struct{} { return r.owner.Changed() }
 
 // ExcludedByNodeSelector implements replication.Election. It reports whether the VIP's option node= keeps this gateway from
 // holding it. sure is false if that may only be because the labels of this gateway's Node are not known yet.
-func (r *Gateway) Excluded(addr netip.Addr) (excluded, sure bool) {
-	labelled := r.owner.KnowsLabels() // first, because the labels may arrive in between
-	excluded = r.owner.Excluded(addr)
-	return excluded, labelled || !excluded
+func (r *Gateway) ExcludedByNodeSelector(addr netip.Addr) (excluded, sure bool) {
+	knowsLabels := r.owner.KnowsLabels() // first, because the labels may arrive in between
+	excluded = r.owner.ExcludedByNodeSelector(addr)
+	return excluded, knowsLabels || !excluded
 }
 
 // TookOver implements replication.Election. It reports whether this gateway holds the VIP because its last holder failed.
@@ -86,7 +86,7 @@ func (r *Gateway) TookOver(addr netip.Addr) bool {
 
 // MarkSynced implements replication.Election. It tells the election that this standby has the VIP's conntrack entries, so that
 // it no longer delays its candidacy.
-func (r *Gateway) Filled(addr netip.Addr) { r.owner.Filled(addr) }
+func (r *Gateway) MarkSynced(addr netip.Addr) { r.owner.MarkSynced(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
 func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
@@ -100,7 +100,7 @@ func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (sta
 func (r *Gateway) RunAlone(confirmed bool) (status.Alone, error) { return r.owner.RunAlone(confirmed) }
 
 // Handlers returns the HTTP handlers that a gateway serves in addition to those that an agent has too.
-func (r *Gateway) Handlers() map[string]http.Handler { return r.allowed.Handlers() }
+func (r *Gateway) Handlers() map[string]http.Handler { return r.allowlist.Handlers() }
 
 // Healthy implements server.Program. It returns an error if the election, the reconcile loop or nftables hangs.
 func (r *Gateway) Healthy() error {
@@ -129,8 +129,8 @@ func (r *Gateway) planAndLatestView() (cluster.Plan, cluster.Snapshot) {
 func (r *Gateway) planAndView() (cluster.Plan, cluster.Snapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.wanted == nil {
+	if r.desired == nil {
 		return cluster.Plan{}, cluster.Snapshot{}
 	}
-	return r.plan, r.wanted.view
+	return r.plan, r.desired.view
 }

@@ -32,7 +32,7 @@ func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
-		v = statuspage.See(s, statuspage.Site{Periods: r.owner.Periods, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
+		v = statuspage.BuildView(s, statuspage.Site{Periods: r.owner.Periods, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
 	})
 	return v
 }

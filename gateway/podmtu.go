@@ -21,12 +21,12 @@ func (a *applier) podMTU(plan cluster.Plan, end netip.Addr) int {
 		if err != nil || device == 0 {
 			break
 		}
-		if a.narrowMTU = 0; mtu < device {
-			a.narrowMTU = mtu
+		if a.lowerPodMTU = 0; mtu < device {
+			a.lowerPodMTU = mtu
 		}
 		break
 	}
-	return a.narrowMTU
+	return a.lowerPodMTU
 }
 
 // tunnelMTU returns 0 while the tunnel has no device.

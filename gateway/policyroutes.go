@@ -43,8 +43,8 @@ func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
 	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
-		c.policyRoutes, err = cfg.PolicyRoutes(remotes(c.VIPs))
-		return cfg.Downward(c.NodeIP, nil, c.policyRoutes...), err
+		c.policyRoutes, err = cfg.PolicyRoutes(tunnelRemotes(c.VIPs))
+		return cfg.GatewayPlan(c.NodeIP, nil, c.policyRoutes...), err
 	})
 	if err != nil {
 		return fmt.Errorf("assign fwmarks to the VIPs: %w", err)
@@ -56,12 +56,12 @@ func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 }
 
 // tunnelRemotes pairs each VIP with the address that nodes tunnel its traffic to.
-func remotes(vips []vip.VIP) []tunnel.Remote {
-	remotes := make([]tunnel.Remote, 0, len(vips))
+func tunnelRemotes(vips []vip.VIP) []tunnel.Remote {
+	tunnelRemotes := make([]tunnel.Remote, 0, len(vips))
 	for _, v := range vips {
-		remotes = append(remotes, tunnel.Remote{VIP: v.Addr, Inside: v.Inside()})
+		tunnelRemotes = append(tunnelRemotes, tunnel.Remote{VIP: v.Addr, Inside: v.Inside()})
 	}
-	return remotes
+	return tunnelRemotes
 }
 
 // blocks returns the block of each VIP that has one: a CIDR of further egress IPs that moves with the VIP.

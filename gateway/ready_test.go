@@ -124,7 +124,7 @@ func TestOneVIPWithoutAHolderMakesAtMostOneGatewayUnready(t *testing.T) {
 			test.states[i].Recent = test.voters
 			test.states[i].Quorum = 2
 		}
-		if got := fmt.Sprint(awaitedHolder(test.states, test.wasReady)); !strings.Contains(got, test.want) {
+		if got := fmt.Sprint(missingHolderError(test.states, test.wasReady)); !strings.Contains(got, test.want) {
 			t.Errorf("%s: readiness is %s, want %s", name, got, test.want)
 		}
 	}
@@ -150,7 +150,7 @@ func TestAMistypedNodeStopsOnlyItsOwnRollout(t *testing.T) {
 		"a label that was lost": {[]election.Status{held, {VIP: tenant}}, nil, false},
 		"another VIP's change":  {[]election.Status{held, {VIP: tenant}}, []string{shared}, false},
 	} {
-		if err := mistypedNodes(test.states, election.Comparison{Unlike: test.unlike}, mistyped); (err != nil) != test.stops {
+		if err := checkNodeSelectors(test.states, election.Comparison{Unlike: test.unlike}, mistyped); (err != nil) != test.stops {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -168,8 +168,8 @@ func TestAnExcludedGatewayOwesAVIPOnlyItsVote(t *testing.T) {
 		"without a vote":   {election.Abstaining, []string{"a", "b"}, false},
 	} {
 		states := []election.Status{{VIP: tenant, Role: test.role, Recent: test.recent, Quorum: 2}}
-		states, seniors := withoutOthersVIPs(states, election.Comparison{Unlike: []string{tenant}}, func(netip.Addr) bool { return true })
-		if err := errors.Join(canTakeOver(states, seniors, nil, false), awaitedHolder(states, false)); (err == nil) != test.ready {
+		states, seniors := withoutExcludedVIPs(states, election.Comparison{Unlike: []string{tenant}}, func(netip.Addr) bool { return true })
+		if err := errors.Join(canTakeOver(states, seniors, nil, false), missingHolderError(states, false)); (err == nil) != test.ready {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10")}
-	r := &Gateway{wanted: &wanted{}, mirror: &replication.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
+	r := &Gateway{desired: &desiredState{}, mirror: &replication.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
 	r.parts = []part.Part{r.replicationPart()}
 	state := conditions.ReplicaState{Applied: true, Plan: r.plan, VIPs: []status.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
 	changes := conditions.Changes(state, []conditions.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))
@@ -35,7 +35,7 @@ func TestAFaultDropsTrafficOnlyOnTheHolder(t *testing.T) {
 		Problems: []cluster.Problem{{Harm: cluster.Routing.Of(held)}, {Harm: cluster.Routing.Of(other)}, {Harm: cluster.Mover.Of(held)}, {Effect: cluster.Bypass}},
 		Notes:    []cluster.Problem{{Reason: cluster.Misconfigured}},
 	}
-	stateEffects(&s)
+	fillEffects(&s)
 	for i, want := range []cluster.Effect{cluster.Drop, cluster.NoEffect, cluster.NoEffect, cluster.Bypass} {
 		if got := s.Problems[i].Effect; got != want {
 			t.Errorf("problem %d has the effect %q, want %q", i, got, want)

@@ -14,7 +14,7 @@ import (
 )
 
 // splitFailureEffect tells the user what missing tc filters cause.
-const unsplit = "relayed uploads lose the packets that GRO has merged"
+const splitFailureEffect = "relayed uploads lose the packets that GRO has merged"
 
 // splitter maintains the tc filters that split GRO-merged packets. The relays between gateways, for handovers and for routed
 // VIPs, need them.
@@ -26,16 +26,16 @@ type splitter struct {
 func newSplitter(log *slog.Logger) *splitter {
 	s := &splitter{}
 	s.loop = reconcile.New("split", log, func(context.Context) error { return s.Apply() })
-	s.loop.Settle = 50 * time.Millisecond // bounds the cost of a fight with other software
+	s.loop.Debounce = 50 * time.Millisecond // bounds the cost of a fight with other software
 	s.loop.MaxRetry = 5 * time.Minute
-	s.loop.Failure = unsplit
+	s.loop.Failure = splitFailureEffect
 	s.loop.FailureLevel = slog.LevelWarn
 	return s
 }
 
 // maintainSplitFilters installs the filters, and checks them again when the host's network settings change, until the context
 // ends.
-func (r *Gateway) keepSplitting(ctx context.Context) error {
+func (r *Gateway) maintainSplitFilters(ctx context.Context) error {
 	return r.splitter.loop.RunOn(ctx, r.host.Changes(ctx, layer2.Settings))
 }
 
@@ -45,5 +45,5 @@ func (r *Gateway) splitProblems() []cluster.Problem {
 	if err == nil || !slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
 		return nil
 	}
-	return []cluster.Problem{{Object: cluster.KindGateway.Named(r.cfg.NodeName), Reason: cluster.Misconfigured, Message: unsplit + ": " + err.Error()}}
+	return []cluster.Problem{{Object: cluster.KindGateway.Named(r.cfg.NodeName), Reason: cluster.Misconfigured, Message: splitFailureEffect + ": " + err.Error()}}
 }

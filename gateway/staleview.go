@@ -17,13 +17,13 @@ const (
 
 // staleView tracks whether the gateway's problems include the fault StaleView, and when they first and last did.
 type staleView struct {
-	is          bool
+	present     bool
 	first, last time.Time
 }
 
-func (s *staleView) note(now time.Time, problems []cluster.Problem) {
-	was := s.is
-	if s.is = slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault&cluster.StaleView != 0 }); !s.is {
+func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
+	was := s.present
+	if s.present = slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault&cluster.StaleView != 0 }); !s.present {
 		return
 	}
 	if s.last = now; !was {
@@ -33,7 +33,7 @@ func (s *staleView) note(now time.Time, problems []cluster.Problem) {
 
 // fault returns StaleView if a holder, or a standby if holds is false, should report that fault now.
 func (s *staleView) fault(now time.Time, holds bool) cluster.Faults {
-	if holds && s.is && now.Sub(s.first) >= noticedWithin || !holds && now.Sub(s.last) < reconnectsWithin {
+	if holds && s.present && now.Sub(s.first) >= noticedWithin || !holds && now.Sub(s.last) < reconnectsWithin {
 		return cluster.StaleView
 	}
 	return 0

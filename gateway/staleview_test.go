@@ -19,7 +19,7 @@ func TestAHolderIsStaleOnlyWhileEachStandbyWithTheSameOutageIs(t *testing.T) {
 				if from <= second && second < from+120 {
 					problems = []cluster.Problem{{Harm: cluster.StaleView.OfAll()}}
 				}
-				s.note(now, problems)
+				s.observe(now, problems)
 			}
 			if holder.fault(now, true) == 0 {
 				continue

@@ -36,11 +36,11 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 	if r.mirror, err = replication.New(replication.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, PolicyRoutes: routes}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.followsHolders(machine.Status(), false); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
+	if err := r.checkFollowsHolders(machine.Status(), false); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
 		t.Errorf("without the connections: %v", err)
 	}
-	r.started = time.Now().Add(-followTimeout)
-	if err := r.followsHolders(machine.Status(), false); err != nil {
+	r.started = time.Now().Add(-replicationWait)
+	if err := r.checkFollowsHolders(machine.Status(), false); err != nil {
 		t.Errorf("long after the start: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ func TestOnlyPodsOfOtherNamespacesAreExcluded(t *testing.T) {
 			{Namespace: "shop", Node: "n1"}, {Namespace: "lab"}, {Namespace: "lab", Node: "n1", Ended: true},
 		},
 	}
-	if got, starting := excludedPods(view, cluster.Selector{MatchLabels: paying}); starting || !maps.Equal(got, map[netip.Addr]string{at(2)[0]: "lab"}) {
+	if got, starting := deniedPods(view, cluster.Selector{MatchLabels: paying}); starting || !maps.Equal(got, map[netip.Addr]string{at(2)[0]: "lab"}) {
 		t.Errorf("%v are excluded, and one is starting: %t", got, starting)
 	}
 }

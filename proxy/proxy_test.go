@@ -89,8 +89,8 @@ func TestAllowed(t *testing.T) {
 			{CIDR: netip.MustParsePrefix("198.51.100.7/32")},
 			{CIDR: netip.MustParsePrefix("198.51.100.8/32"), Ports: []cluster.Port{{Protocol: cluster.UDP, First: 443, Last: 443}}},
 		},
-		Hosts: []Host{{Name: "api.partner.example", Ports: https}, {Name: "*.pay.example"}},
-		Never: prefixes("10.244.0.0/16", "169.254.0.0/16"),
+		Hosts:     []Host{{Name: "api.partner.example", Ports: https}, {Name: "*.pay.example"}},
+		Forbidden: prefixes("10.244.0.0/16", "169.254.0.0/16"),
 	}
 	for _, c := range []struct {
 		target   string
@@ -124,7 +124,7 @@ func TestAllowed(t *testing.T) {
 		if target.Name == "" {
 			c.resolved = []netip.Addr{target.Addr}
 		}
-		got, refusal := a.Addrs(target, c.resolved)
+		got, refusal := a.FilterAddrs(target, c.resolved)
 		if !slices.Equal(got, c.want) || (refusal == nil) != (c.says == "") || refusal != nil && (!strings.Contains(refusal.Message, c.says) || refusal.Reason != NotAllowed) {
 			t.Errorf("%s at %v: %v, %v; want %v, %q", c.target, c.resolved, got, refusal, c.want, c.says)
 		}
@@ -162,20 +162,20 @@ func TestRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	byName := Allowed{Hosts: []Host{{Name: "rebound.example"}}, Never: allowed.Never}
+	byName := Allowed{Hosts: []Host{{Name: "rebound.example"}}, Forbidden: allowed.Forbidden}
 	for _, addr := range addrs("192.0.2.1", "2001:db8::1", "10.244.1.7", "10.96.0.1", "192.0.2.10", "192.0.2.11",
 		"127.0.0.1", "0.0.0.0", "0.1.2.3", "::", "::1", "::ffff:127.0.0.1", "::7f00:1",
 		"169.254.169.254", "fe80::1", "224.0.0.1", "ff02::1", "255.255.255.255", "100.100.100.200", "168.63.129.16", "192.0.0.192",
 		"fd00:ec2::254", "fd20:ce::254", "64:ff9b::169.254.169.254", "64:ff9b::7f00:1") {
-		if got, refusal := allowed.Addrs(Target{Addr: addr.Unmap(), Port: 443}, []netip.Addr{addr}); refusal == nil {
+		if got, refusal := allowed.FilterAddrs(Target{Addr: addr.Unmap(), Port: 443}, []netip.Addr{addr}); refusal == nil {
 			t.Errorf("%s is reached, as %v", addr, got)
 		}
-		if got, refusal := byName.Addrs(Target{Name: "rebound.example", Port: 443}, []netip.Addr{addr}); refusal == nil {
+		if got, refusal := byName.FilterAddrs(Target{Name: "rebound.example", Port: 443}, []netip.Addr{addr}); refusal == nil {
 			t.Errorf("%s is reached by a name, as %v", addr, got)
 		}
 	}
 	for _, addr := range addrs("203.0.113.5", "2001:db8:5::5", "10.245.0.1", "192.0.2.2") {
-		if _, refusal := allowed.Addrs(Target{Addr: addr, Port: 443}, []netip.Addr{addr}); refusal != nil {
+		if _, refusal := allowed.FilterAddrs(Target{Addr: addr, Port: 443}, []netip.Addr{addr}); refusal != nil {
 			t.Errorf("%s: %v", addr, refusal)
 		}
 	}
@@ -183,7 +183,7 @@ func TestRead(t *testing.T) {
 		netip.MustParseAddr("10.244.1.7"): true, netip.MustParseAddr("192.0.2.1"): true, // on its node's network
 		netip.MustParseAddr("10.245.0.1"): false, netip.MustParseAddr("2001:db8:244::7"): false,
 	} {
-		if err := allowed.Guards([]netip.Addr{netip.MustParseAddr("10.244.1.7"), pod}); (err == nil) != guarded {
+		if err := allowed.CheckPodCIDRs([]netip.Addr{netip.MustParseAddr("10.244.1.7"), pod}); (err == nil) != guarded {
 			t.Errorf("a pod that has %s: %v", pod, err)
 		}
 	}

@@ -20,20 +20,20 @@ type Reason string
 
 // Reasons.
 const (
-	Malformed   Reason = "malformed"   // no request that this proxy understands
-	Unsupported Reason = "unsupported" // a request that it does not serve
-	Unknown     Reason = "password"    // a wrong name or password
-	NotAllowed  Reason = "destination" // the route does not have the target
-	Excluded    Reason = "namespace"   // the route does not permit the client's namespace
-	NotReady    Reason = "route"       // the route is missing or cannot be used
-	Full        Reason = "full"        // too many tunnels are open
-	Unresolved  Reason = "name"        // the target's name does not resolve
-	Unanswered  Reason = "unanswered"  // nobody answers at the target
-	Declined    Reason = "declined"    // the target refuses the connection
+	Malformed         Reason = "malformed"   // no request that this proxy understands
+	Unsupported       Reason = "unsupported" // a request that it does not serve
+	BadCredentials    Reason = "password"    // a wrong name or password
+	NotAllowed        Reason = "destination" // the route does not have the target
+	NamespaceDenied   Reason = "namespace"   // the route does not permit the client's namespace
+	NotReady          Reason = "route"       // the route is missing or cannot be used
+	Full              Reason = "full"        // too many tunnels are open
+	Unresolved        Reason = "name"        // the target's name does not resolve
+	Unanswered        Reason = "unanswered"  // nobody answers at the target
+	ConnectionRefused Reason = "declined"    // the target refuses the connection
 )
 
 // Reasons lists every Reason.
-var Reasons = []Reason{Malformed, Unsupported, Unknown, NotAllowed, Excluded, NotReady, Full, Unresolved, Unanswered, Declined}
+var Reasons = []Reason{Malformed, Unsupported, BadCredentials, NotAllowed, NamespaceDenied, NotReady, Full, Unresolved, Unanswered, ConnectionRefused}
 
 // HTTP returns the status code for the reason (RFC 9110, 15).
 func (r Reason) HTTP() int {
@@ -42,7 +42,7 @@ func (r Reason) HTTP() int {
 		return 400
 	case Unsupported:
 		return 405
-	case Unknown:
+	case BadCredentials:
 		return 407
 	case NotAllowed:
 		return 403
@@ -59,7 +59,7 @@ func (r Reason) SOCKS() byte {
 		return 2
 	case Unresolved, Unanswered:
 		return 4
-	case Declined:
+	case ConnectionRefused:
 		return 5
 	case Unsupported:
 		return 7

@@ -42,14 +42,14 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	plan, _ := cluster.Build(cluster.Snapshot{
 		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, alwaysRefused),
 	}, nil)
-	allowed := &Allowed{Route: route, Never: plan.Excluded, Known: knownAddrs(view)}
-	allowed.Excluded, allowed.Starting = excludedPods(view, view.Routes[i].NamespaceSelector)
-	allowed.Unseen = map[string]bool{}
-	for _, name := range allowed.Excluded {
-		allowed.Unseen[name] = true
+	allowed := &Allowed{Route: route, Forbidden: plan.Excluded, KnownAddrs: knownAddrs(view)}
+	allowed.DeniedPods, allowed.DeniedPodStarting = deniedPods(view, view.Routes[i].NamespaceSelector)
+	allowed.UnknownNamespaces = map[string]bool{}
+	for _, name := range allowed.DeniedPods {
+		allowed.UnknownNamespaces[name] = true
 	}
 	for _, n := range view.Namespaces {
-		delete(allowed.Unseen, n.Name)
+		delete(allowed.UnknownNamespaces, n.Name)
 	}
 	for _, d := range view.Routes[i].Destinations {
 		if d.Host != "" {
@@ -67,7 +67,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 // deniedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended
 // and hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
 // reports whether an excluded pod is scheduled and has no address yet.
-func excludedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
+func deniedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
 	permitted := map[string]bool{}
 	for _, n := range view.Namespaces {
 		permitted[n.Name] = selector.Matches(n.Labels)
@@ -113,9 +113,9 @@ var ErrPodsUnknown = errors.New("clients could reach into the cluster: give all 
 // CheckPodCIDRs checks that the proxy knows the cluster's pod CIDRs. It returns an error unless Forbidden covers the addresses
 // of the proxy's own pod. If it does not, clients could reach other pods too: many CNIs do not allocate from the Nodes'
 // podCIDRs.
-func (a *Allowed) Guards(pod []netip.Addr) error {
+func (a *Allowed) CheckPodCIDRs(pod []netip.Addr) error {
 	for _, addr := range pod {
-		if !a.never(addr.Unmap()) {
+		if !a.isForbidden(addr.Unmap()) {
 			return fmt.Errorf("the proxy's pod has %s, which is in no Node's podCIDRs, and %w", addr, ErrPodsUnknown)
 		}
 	}

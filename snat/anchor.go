@@ -42,7 +42,7 @@ const dhcpServer, dhcpClient = 67, 68
 
 // dhcpRules returns the rule that lets DHCP replies to an anchor reach the host, so that it can renew the DHCP lease. All
 // other packets to an anchor are treated as packets to the VIP.
-func leaseRules(vips []tunnel.PolicyRoute) []nf.Rule {
+func dhcpRules(vips []tunnel.PolicyRoute) []nf.Rule {
 	if !slices.ContainsFunc(vips, func(w tunnel.PolicyRoute) bool { return w.Anchor.Is4() }) {
 		return nil
 	}

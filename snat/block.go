@@ -22,7 +22,7 @@ type blockRules struct {
 // egressMap returns the name of the nftables map from a route's ID, in the ct mark, to the route's egress IP.
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
-func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, down nf.Masked) (b blockRules) {
+func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, replyMark nf.Masked) (b blockRules) {
 	for _, w := range vips {
 		block, has := plan.Blocks[w.VIP]
 		if !has {
@@ -44,19 +44,19 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 			b.sets = append(b.sets, nf.Set{Name: replies.DstSet, Addrs: plan.InBlock(w.VIP)})
 		}
 		b.outer = append(b.outer, nf.Rule{Match: replies, Action: nf.Goto{Chain: "to-block"}})
-		b.unmatched = append(b.unmatched, nf.Rule{Match: nf.Match{DstNet: block, Mark: &down}, Action: nf.Goto{Chain: "block-unmatched"}})
+		b.unmatched = append(b.unmatched, nf.Rule{Match: nf.Match{DstNet: block, Mark: &replyMark}, Action: nf.Goto{Chain: "block-unmatched"}})
 	}
 	if b.maps == nil {
 		return b
 	}
-	var spared []nf.Rule
+	var clusterParts []nf.Rule
 	for _, p := range plan.NotInBlocks {
 		if p.Addr().Is6() == v6 {
-			spared = append(spared, nf.Rule{Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block"})
+			clusterParts = append(clusterParts, nf.Rule{Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block"})
 		}
 	}
 	b.chains = []nf.Chain{
-		{Name: "to-block", Rules: append(spared, nf.Rule{Action: nf.Goto{Chain: "reply"}})},
+		{Name: "to-block", Rules: append(clusterParts, nf.Rule{Action: nf.Goto{Chain: "reply"}})},
 		// The addresses are not local, so the host would send these packets back to the router.
 		{Name: "block-unmatched", Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
@@ -70,7 +70,7 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 // each route, so the number of rules does not depend on the addresses in use.
 func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
 	if _, has := plan.Blocks[w.VIP]; !has {
-		return slices.Concat(reserve, relieve(cfg, w.Source(), plan.Callbacks), translate(cfg, w.Source()))
+		return slices.Concat(reserve, lowerRangeRules(cfg, w.Source(), plan.Callbacks), snatRules(cfg, w.Source()))
 	}
 	var crowded []netip.Addr
 	for _, c := range cfg.Crowded {
@@ -78,14 +78,14 @@ func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []
 			crowded = append(crowded, c.VIP)
 		}
 	}
-	var relief []nf.Rule
+	var lowerRange []nf.Rule
 	for _, addr := range cluster.SortedAddrs(crowded) {
-		for _, rule := range relieve(cfg, addr, plan.Callbacks) {
+		for _, rule := range lowerRangeRules(cfg, addr, plan.Callbacks) {
 			rule.Match = fromSource(cfg, plan, rule.Match, addr, w.Mark)
-			relief = append(relief, rule)
+			lowerRange = append(lowerRange, rule)
 		}
 	}
-	rules := slices.Concat(reserve, relief, translate(cfg, w.VIP))
+	rules := slices.Concat(reserve, lowerRange, snatRules(cfg, w.VIP))
 	for i := range rules {
 		rules[i].Action = nf.SNAT{By: egressMap(w.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
 	}
@@ -116,7 +116,7 @@ func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse
 		if !block.Contains(key.vip) {
 			continue
 		}
-		if u, _ := c.Towards(key.vip, key.to); u.Range == c.pools[key.pool] {
+		if u, _ := c.Towards(key.vip, key.to); u.Range == c.portRanges[key.rangeIndex] {
 			u.Source = key.vip
 			uses = append(uses, u)
 		}

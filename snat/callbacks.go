@@ -15,10 +15,10 @@ import (
 const RefusedCaller = "refused_caller"
 
 const (
-	callers = "callers" // classifier: which callers may connect to which port
-	ports   = "ports"   // classifier: the callbacks' ports, for any caller
-	called  = "called"  // set of the endpoint pods, and the DNAT map to them
-	call    = "call"    // chain for new connections to one of those ports
+	callersClassifier = "callers" // classifier: which callers may connect to which port
+	portsClassifier   = "ports"   // classifier: the callbacks' ports, for any caller
+	endpointPods      = "called"  // set of the endpoint pods, and the DNAT map to them
+	callChain         = "call"    // chain for new connections to one of those ports
 
 	localPods = "local-pods" // set of this node's pods
 )
@@ -27,15 +27,15 @@ const (
 type callbacks struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
-	spreads     []nf.Spread
+	spreads     []nf.LoadBalancer
 	counters    []string
 	chains      []nf.Chain
 
-	down    []nf.Rule // exempt packets that the tunnel brings to an endpoint pod from the rules for egress traffic
-	arrives []nf.Rule // for packets that arrive at a VIP
-	out     []nf.Rule // for packets that leave into the tunnel
-	hairpin []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
-	keep    []nf.Rule // preserve the caller's source address
+	down       []nf.Rule // exempt packets that the tunnel brings to an endpoint pod from the rules for egress traffic
+	atVIP      []nf.Rule // for packets that arrive at a VIP
+	out        []nf.Rule // for packets that leave into the tunnel
+	hairpin    []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
+	keepSource []nf.Rule // preserve the caller's source address
 }
 
 // callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark; routes is the action that counts
@@ -46,16 +46,16 @@ type callbacks struct {
 // of outbound connections do, so that a connection survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, routes nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
-	none, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.Down()), Mask: mask}
+	noMark, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
 		return c
 	}
-	in := cluster.Callers(callers, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
-		return uint32(b.By(from))<<16 | marks[b.VIP]
+	in := cluster.CallerClassifier(callersClassifier, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
+		return uint32(b.RouteAllowing(from))<<16 | marks[b.VIP]
 	})
 	anyone := nf.Target{CIDR: netip.PrefixFrom(planned[0].VIP, 0).Masked(), Value: 1}
-	at := nf.Classifier{Name: ports, Inbound: true, Classes: [][]nf.Target{{anyone}}}
+	at := nf.Classifier{Name: portsClassifier, Inbound: true, Classes: [][]nf.Target{{anyone}}}
 	var pods []netip.Addr
 	admitted := map[uint32]string{}
 	for _, b := range planned {
@@ -69,8 +69,8 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 			pods = append(pods, p.Addr())
 		}
 	}
-	c.sets = []nf.Set{{Name: called, Addrs: cluster.SortedAddrs(pods)}}
-	c.classifiers, c.spreads, c.counters = []nf.Classifier{in, at}, []nf.Spread{cluster.Spread(called, planned)}, []string{RefusedCaller}
+	c.sets = []nf.Set{{Name: endpointPods, Addrs: cluster.SortedAddrs(pods)}}
+	c.classifiers, c.spreads, c.counters = []nf.Classifier{in, at}, []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}, []string{RefusedCaller}
 	if h := cfg.Hairpin; len(h.Callbacks) > 0 {
 		c.sets = append(c.sets, nf.Set{Name: localPods, Addrs: h.Pods})
 		c.hairpin = []nf.Rule{{Match: nf.Match{SrcSet: localPods}, Action: nf.Return{}, Why: "the agent DNATs callbacks from this node's pods"}}
@@ -79,29 +79,29 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		}
 	}
 	c.down = []nf.Rule{
-		{Match: nf.Match{In: device, NotMark: &none, DstSet: called}, Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic"},
-		{Match: nf.Match{In: device, NotMark: &none, Protocol: nf.ICMP(v6), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
+		{Match: nf.Match{In: device, NotMark: &noMark, DstSet: endpointPods}, Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic"},
+		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(v6), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
 	}
-	c.arrives = []nf.Rule{
-		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: ports, To: map[uint32]string{1: call}}},
+	c.atVIP = []nf.Rule{
+		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
 		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
-		{Match: nf.Match{Mark: &down, NotConnMark: &none}, Action: routes},
-		{Match: nf.Match{Mark: &down, NotConnMark: &none}, Action: nf.Return{}},
+		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: routes},
+		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: nf.Return{}},
 	}
-	c.out = []nf.Rule{{Match: nf.Match{NotMark: &none, DstSet: called}, Action: nf.Goto{Chain: "reply-out"}}}
-	c.keep = []nf.Rule{
-		{Match: nf.Match{Out: device, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
-		{Match: nf.Match{In: device, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}},
+	c.out = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
+	c.keepSource = []nf.Rule{
+		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
+		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},
 	}
-	first := nf.Match{NotIn: device, NotMark: &none, DstSet: vipSet}
+	first := nf.Match{NotIn: device, NotMark: &noMark, DstSet: vipSet}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-			{Match: first, Action: nf.DNAT{By: called}},
+			{Match: first, Action: nf.DNAT{By: endpointPods}},
 			{Match: first, Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
 		}},
-		nf.Chain{Name: call, Rules: []nf.Rule{
-			{Match: nf.Match{State: nf.Midway}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "unknown TCP connection: a pod would answer with a reset"},
-			{Action: nf.Classify{By: callers}},
+		nf.Chain{Name: callChain, Rules: []nf.Rule{
+			{Match: nf.Match{State: nf.MidStream}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "unknown TCP connection: a pod would answer with a reset"},
+			{Action: nf.Classify{By: callersClassifier}},
 			{Action: nf.GotoByConnMark{Mask: mask, To: admitted}},
 			{Count: RefusedCaller, Action: nf.Drop{}},
 		}},

@@ -19,10 +19,10 @@ type closedRules struct {
 }
 
 func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c closedRules) {
-	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
-	down := cfg.ReplyMark()
+	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	replyMark := cfg.ReplyMark()
 	rules := []nf.Rule{
-		{Action: nf.SetMark(none)},
+		{Action: nf.SetMark(noMark)},
 		{Match: nf.Match{Protocol: nf.ICMP(v6), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
 		{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Return{}},
 	}
@@ -34,10 +34,10 @@ func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.Pol
 		}}
 	}
 	restore := func(to nf.Match) {
-		to.NotMark = &down
+		to.NotMark = &replyMark
 		to.Zone = cfg.Zone
 		to.NotIn = cfg.Tunnel.Device
-		c.restore = append(c.restore, nf.Rule{Match: to, Action: nf.SetMark(down), Why: "the host has overwritten the fwmark"})
+		c.restore = append(c.restore, nf.Rule{Match: to, Action: nf.SetMark(replyMark), Why: "the host has overwritten the fwmark"})
 	}
 	restore(nf.Match{DstSet: vipSet})
 	for _, v := range vips {
@@ -45,7 +45,7 @@ func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.Pol
 			restore(nf.Match{DstNet: block})
 		}
 	}
-	c.inner = []nf.Rule{{Match: nf.Match{Mark: &down, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
+	c.inner = []nf.Rule{{Match: nf.Match{Mark: &replyMark, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
 	c.chains = []nf.Chain{{Name: unmatched, Rules: append(rules, nf.Rule{Count: RefusedUnmatched, Action: nf.Drop{}})}}
 	return c
 }

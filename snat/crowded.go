@@ -28,24 +28,24 @@ const crowdedFrom = 0.5
 
 // lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. both is false if
 // one is missing.
-func halves(pools []nf.Ports) (lower, upper int, both bool) {
-	lower, upper = len(pools)-2, len(pools)-1
-	return lower, upper, lower >= 0 && pools[lower].First >= 1024
+func lowerAndUpper(ranges []nf.Ports) (lower, upper int, both bool) {
+	lower, upper = len(ranges)-2, len(ranges)-1
+	return lower, upper, lower >= 0 && ranges[lower].First >= 1024
 }
 
 // Crowded returns the crowded destinations, sorted. New connections are divided so that both ranges are equally full.
 func (c *PortCount) Crowded() []Crowded {
-	lower, upper, both := halves(c.pools)
+	lower, upper, both := lowerAndUpper(c.portRanges)
 	var all []Crowded
 	for key, above := range c.used {
-		if !both || key.pool != upper {
+		if !both || key.rangeIndex != upper {
 			continue
 		}
-		below := cmp.Or(c.used[poolKey{key.vip, key.to, lower}], &tally{})
-		if float64(above.all+below.all) < crowdedFrom*float64(size(c.pools[upper])) {
+		below := cmp.Or(c.used[rangeKey{key.vip, key.to, lower}], &tally{})
+		if float64(above.all+below.all) < crowdedFrom*float64(size(c.portRanges[upper])) {
 			continue
 		}
-		toLower, toUpper := weight(reliefPorts(c.pools[lower], key.to, c.tunnelPort), *below), weight(c.pools[upper], *above)
+		toLower, toUpper := weight(usableLowerPorts(c.portRanges[lower], key.to, c.tunnelPort), *below), weight(c.portRanges[upper], *above)
 		percent := 100 * toLower / cmp.Or(toLower+toUpper, 1)
 		if percent > 99 { // the upper range is so full that the kernel would find no port there
 			percent = 100
@@ -64,22 +64,22 @@ const closedPerFree = 32
 
 // weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next
 // count, times the fraction that they are of the range. Without that factor, a range that is ahead would stay ahead.
-func weight(pool nf.Ports, t tally) float64 {
-	free := max(float64(size(pool)-t.lasting), float64(t.timeWait)/closedPerFree)
-	return free * free / float64(size(pool))
+func weight(portRange nf.Ports, t tally) float64 {
+	free := max(float64(size(portRange)-t.lasting), float64(t.timeWait)/closedPerFree)
+	return free * free / float64(size(portRange))
 }
 
 // lowerRangeRules returns the SNAT rules that move some connections to a VIP's crowded destinations into the lower range.
-func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule) {
-	pools := cfg.pools()
-	lower, upper, both := halves(pools)
+func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule) {
+	ranges := cfg.portRanges()
+	lower, upper, both := lowerAndUpper(ranges)
 	for _, c := range cfg.Crowded {
 		protocol := cluster.Protocol(c.To.Protocol)
-		if !both || c.VIP != vip || !mayRelieve(vip, protocol, callbacks) {
+		if !both || c.VIP != vip || !mayUseLowerRange(vip, protocol, callbacks) {
 			continue
 		}
-		from := nf.Ports{First: pools[lower].Last + 1, Last: pools[upper].Last} // a pod's port among the NodePorts gets the upper range too
-		ports := reliefPorts(pools[lower], c.To, cfg.Tunnel.Port)
+		from := nf.Ports{First: ranges[lower].Last + 1, Last: ranges[upper].Last} // a pod's port among the NodePorts gets the upper range too
+		ports := usableLowerPorts(ranges[lower], c.To, cfg.Tunnel.Port)
 		rules = append(rules, nf.Rule{
 			Match:  nf.Match{Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()}, SrcPorts: from, DstPort: c.To.Port, Percent: c.Percent % 100},
 			Action: nf.SNAT{To: vip, Ports: ports}, Why: "the destination is crowded",
@@ -91,12 +91,12 @@ func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (r
 // mayUseLowerRange reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP has
 // callbacks in that protocol. Their endpoints must keep their source ports, and other pods must not get those ports (see
 // reservePorts). A TCP client does not connect from its listening port.
-func mayRelieve(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
+func mayUseLowerRange(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
 	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol })
 }
 
 // usableLowerPorts returns the part of the lower range to which connections to the destination can be moved.
-func reliefPorts(lower nf.Ports, to Destination, tunnelPort uint16) nf.Ports {
+func usableLowerPorts(lower nf.Ports, to Destination, tunnelPort uint16) nf.Ports {
 	if cluster.Protocol(to.Protocol) == cluster.UDP {
 		_, lower = widestGap(lower, []uint16{tunnelPort}) // see portRangesOf
 	}

@@ -91,7 +91,7 @@ func TestTheRulesOfCrowdedDestinations(t *testing.T) {
 		"that of a second VIP": {called(other, cluster.UDP), []uint8{40, 50}},
 	} {
 		var got []uint8
-		for _, r := range relieve(cfg, countedVIP, c.callbacks) {
+		for _, r := range lowerRangeRules(cfg, countedVIP, c.callbacks) {
 			got = append(got, r.Match.Percent)
 			if r.Action != (nf.SNAT{To: countedVIP, Ports: below}) || r.Match.SrcPorts != (nf.Ports{First: 30000, Last: 65535}) || r.Match.Dst != bank.Addr {
 				t.Errorf("%s: %+v", what, r)

@@ -62,7 +62,7 @@ func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 
 
 // bandwidthChains returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
 // and VIP has its own chain, because a rule's token bucket is refilled when its chain is rewritten.
-func police(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains []nf.Chain) {
+func bandwidthChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains []nf.Chain) {
 	routes := nf.GotoByConnMark{Mask: RouteMask | cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
 	for _, r := range plan.Routes {
 		for _, vip := range r.VIPs {

@@ -20,13 +20,13 @@ func nameRulesOf(cfg Config, plan cluster.Plan) (t nameRules) {
 		return t
 	}
 	tcp, port := nf.Protocols{"tcp"}, cfg.NamesPort
-	asks := nf.Match{DstSet: ends, Protocol: tcp, DstPort: port}
+	toPort := nf.Match{DstSet: tunnelAddrSet, Protocol: tcp, DstPort: port}
 	// The port is also a source port of SNAT, so other packets to it may be a partner's replies.
-	fromNode := asks
+	fromNode := toPort
 	fromNode.SrcSet = peers
 	t.outer = []nf.Rule{{Match: fromNode, Action: nf.Goto{Chain: "names"}}}
-	t.input = []nf.Rule{{Match: fromNode, Action: nf.Return{}}, {Match: asks, Count: RefusedPeer, Action: nf.Drop{}}}
-	t.out = []nf.Rule{{Match: nf.Match{SrcSet: ends, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.NoTrack{}}}
+	t.input = []nf.Rule{{Match: fromNode, Action: nf.Return{}}, {Match: toPort, Count: RefusedPeer, Action: nf.Drop{}}}
+	t.out = []nf.Rule{{Match: nf.Match{SrcSet: tunnelAddrSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.NoTrack{}}}
 	t.chains = []nf.Chain{{Name: "names", Rules: []nf.Rule{{Action: nf.NoTrack{}}}}}
 	return t
 }

@@ -14,10 +14,10 @@ func OutsideChains(cfg Config, v6 bool) []nf.Chain {
 	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
 		return nil
 	}
-	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	return []nf.Chain{
 		{Name: "outside-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
-			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &none}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},
+			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},
 		}},
 		{Name: "outside-errors", Hook: nf.OutputRoute, Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone, DstSet: podSet}, Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel"},

@@ -9,18 +9,18 @@ import (
 // table on a gateway with several networks (tunnel.Config.OutwardTable). The packet has the fwmark only while it is routed,
 // because an agent on this host would take it for a steered packet.
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
-	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	// This fwmark bit tells the gateway's ICMP errors to a partner from an agent's, which enter the tunnel.
 	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
-	mark := nf.GotoByConnMark{Mask: none.Mask, To: map[uint32]string{}}
-	unmark := nf.GotoByMark{Mask: none.Mask, To: map[uint32]string{}}
+	mark := nf.GotoByConnMark{Mask: noMark.Mask, To: map[uint32]string{}}
+	unmark := nf.GotoByMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
 		only, has := cfg.Outward[v.VIP]
 		if !has {
 			continue
 		}
-		before := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: none.Mask}}}}
-		after := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(none)}}}
+		before := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: noMark.Mask}}}}
+		after := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(noMark)}}}
 		if only != "" {
 			after.Rules = append(after.Rules, nf.Rule{Match: nf.Match{NotOut: only}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: the VIP's route or ip rule is missing"})
 		}
@@ -34,7 +34,7 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 	toPartner := nf.Goto{Chain: "error-to-partner"}
 	return append(chains,
 		nf.Chain{Name: "outward", Hook: nf.BeforeRouting, Rules: []nf.Rule{
-			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &none, Zone: cfg.Zone}, Action: mark},
+			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark, Zone: cfg.Zone}, Action: mark},
 		}},
 		nf.Chain{Name: "routed", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{
 			{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: unmark},
@@ -49,9 +49,9 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 			{Match: nf.Match{Direction: nf.Original}, Action: toPartner, Why: "about a partner's reply"},
 		}},
 		nf.Chain{Name: toPartner.Chain, Rules: []nf.Rule{{Action: nf.SetMark(bit)}, {Action: mark}}},
-		nf.Chain{Name: "errors-routed", Hook: nf.OutputBehind, Rules: []nf.Rule{
+		nf.Chain{Name: "errors-routed", Hook: nf.OutputAfter, Rules: []nf.Rule{
 			{Match: nf.Match{Mark: &bit, Zone: cfg.Zone}, Action: nf.Goto{Chain: "error-routed"}},
 		}},
-		nf.Chain{Name: "error-routed", Rules: []nf.Rule{{Action: nf.SetMark(none)}, {Action: nf.SetMark{Mask: bit.Mask}}}},
+		nf.Chain{Name: "error-routed", Rules: []nf.Rule{{Action: nf.SetMark(noMark)}, {Action: nf.SetMark{Mask: bit.Mask}}}},
 	)
 }

@@ -23,7 +23,7 @@ func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (
 		if _, hasBlock := plan.Blocks[v.VIP]; hasBlock {
 			as.To[v.Mark] = "own-as-" + v.VIP.String()
 			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks)
-			chains = append(chains, nf.Chain{Name: as.To[v.Mark], Rules: slices.Concat(reserve, translate(cfg, v.Source()))})
+			chains = append(chains, nf.Chain{Name: as.To[v.Mark], Rules: slices.Concat(reserve, snatRules(cfg, v.Source()))})
 		}
 	}
 	output = []nf.Rule{{Match: nf.Match{Out: "lo", DstSet: vipSet, NotSrcSet: peers}, Action: nf.Goto{Chain: "own-reply"}}}

@@ -22,13 +22,13 @@ func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
 // outerPacket sorts arriving packets before conntrack: tunnel packets, packets for a VIP, and decapsulated packets.
 func (b *builder) outerPacket() nf.Chain {
 	return nf.Chain{Name: "outer", Hook: nf.PreroutingRaw, Early: true, Rules: slices.Concat(
-		leaseRules(b.vips), b.names.outer,
+		dhcpRules(b.vips), b.names.outer,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
 		),
-		b.blocks.outer, b.back.down,
-		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.none}, Action: nf.Goto{Chain: intoZone}}},
+		b.blocks.outer, b.callbackRules.down,
+		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}},
 	)}
 }
 
@@ -46,14 +46,14 @@ func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 func (b *builder) innerPacket() nf.Chain {
 	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
 		b.closed.restore,
-		[]nf.Rule{{Match: nf.Match{Mark: &b.none}, Action: nf.Return{}}},
-		b.back.down,
-		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.none.Mask, To: b.toAdmit}}),
-		[]nf.Rule{{Match: nf.Match{Mark: &b.down, Direction: nf.Reply, NotConnMark: &b.none}, Action: countRoute}},
-		b.blocks.unmatched, b.back.arrives, b.closed.inner,
+		[]nf.Rule{{Match: nf.Match{Mark: &b.noMark}, Action: nf.Return{}}},
+		b.callbackRules.down,
+		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.noMark.Mask, To: b.toAdmit}}),
+		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark, Direction: nf.Reply, NotConnMark: &b.noMark}, Action: countRoute}},
+		b.blocks.unmatched, b.callbackRules.atVIP, b.closed.inner,
 		[]nf.Rule{
-			{Match: nf.Match{Mark: &b.down}, Action: nf.SetMark(b.none)},
-			{Match: nf.Match{In: b.device}, Action: nf.SetMark(b.none)},
+			{Match: nf.Match{Mark: &b.replyMark}, Action: nf.SetMark(b.noMark)},
+			{Match: nf.Match{In: b.device}, Action: nf.SetMark(b.noMark)},
 		},
 	)}
 }
@@ -63,16 +63,16 @@ func (b *builder) innerPacket() nf.Chain {
 func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
 	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
-		{Action: nf.SetMark(b.none), Why: "clear the fwmark, which survives decapsulation on the same host"},
+		{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
 		{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
-		{Match: nf.Match{NotConnMark: &b.none, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
-		{Match: nf.Match{NotConnMark: &b.none}, Count: RefusedVIP, Action: nf.Drop{}},
+		{Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
+		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Action: nf.Classify{By: classifier}},
 	}, pooled, []nf.Rule{
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
-		{Match: nf.Match{NotConnMark: &b.none}, Count: RefusedVIP, Action: nf.Drop{}},
+		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
 		{Count: RefusedDestination, Action: nf.Drop{}},
 	})}
@@ -84,15 +84,15 @@ func (b *builder) chooseSource() nf.Chain {
 	if b.cfg.Occupied {
 		unmarked = RefusedVIP
 	}
-	byConnMark := nf.GotoByConnMark{Mask: b.none.Mask, To: b.toSNAT}
+	byConnMark := nf.GotoByConnMark{Mask: b.noMark.Mask, To: b.toSNAT}
 	return nf.Chain{Name: "source", Hook: nf.PostroutingNAT, Early: true, Rules: slices.Concat(
-		b.back.keep,
+		b.callbackRules.keepSource,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{Zone: b.cfg.Zone, NotOut: b.device}, Action: byConnMark},
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
 		),
 		[]nf.Rule{
-			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.none}, Count: unmarked, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
+			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarked, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
 			{Match: nf.Match{Zone: b.cfg.Zone, In: b.device, NotOut: b.device}, Count: RefusedUnmarked, Action: nf.Drop{}, Why: "fail closed: the host has overwritten the ct mark"},
 		},
 	)}
@@ -103,7 +103,7 @@ func (b *builder) replies() []nf.Chain {
 	return []nf.Chain{
 		{Name: "to-vip", Rules: slices.Concat(
 			[]nf.Rule{{Match: nf.Match{DstLocal: true, Ping: nf.Original}, Action: nf.Goto{Chain: "ping"}}},
-			b.back.hairpin,
+			b.callbackRules.hairpin,
 			[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "reply"}}},
 		)},
 		// A rule that sets the zone has a chain that never changes. Recent kernels empty all NFQUEUEs when such a rule is
@@ -114,12 +114,12 @@ func (b *builder) replies() []nf.Chain {
 		}},
 		{Name: "reply", Rules: []nf.Rule{
 			{Action: nf.Zone{ID: b.cfg.Zone}},
-			{Action: nf.SetMark(b.down), Why: "tentative: depends on the connection's ct mark"},
+			{Action: nf.SetMark(b.replyMark), Why: "tentative: depends on the connection's ct mark"},
 		}},
 		{Name: "reply-out", Rules: []nf.Rule{
 			{Match: nf.Match{NotOut: b.device}, Count: Strayed, Action: nf.Drop{}},
 			{Match: nf.Match{Protocol: b.tcp}, Action: nf.ClampMSS{}},
-			{Action: nf.SetMark(b.none), Why: "clear the fwmark, which would cost a route lookup per packet"},
+			{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which would cost a route lookup per packet"},
 		}},
 	}
 }
@@ -127,8 +127,8 @@ func (b *builder) replies() []nf.Chain {
 // forward sends routed replies to their last check, and has the rules of callbacks and blocks for forwarded packets.
 func (b *builder) forward() nf.Chain {
 	return nf.Chain{Name: "forward", Hook: nf.ForwardMangle, Rules: slices.Concat(
-		[]nf.Rule{{Match: nf.Match{Mark: &b.down}, Action: nf.Goto{Chain: "reply-out"}}},
-		b.back.out, b.closed.forward,
+		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark}, Action: nf.Goto{Chain: "reply-out"}}},
+		b.callbackRules.out, b.closed.forward,
 	)}
 }
 
@@ -136,9 +136,9 @@ func (b *builder) forward() nf.Chain {
 // It runs before the counters of the table sally_wall, which would take its drops for those of the host's firewall.
 func (b *builder) input(health []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "input", Hook: nf.InputBefore, Early: true, Rules: slices.Concat(
-		leaseRules(b.vips), health, b.names.input,
+		dhcpRules(b.vips), health, b.names.input,
 		b.withVIPs(
-			nf.Rule{Match: nf.Match{DstSet: ends, Protocol: b.udp, DstPort: b.port}, Count: Arrived, Action: nf.Return{}},
+			nf.Rule{Match: nf.Match{DstSet: tunnelAddrSet, Protocol: b.udp, DstPort: b.port}, Count: Arrived, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(b.v6)}, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{DstSet: vipSet}, Count: RefusedUnmatched, Action: nf.Drop{}},
 		),

@@ -16,37 +16,37 @@ import (
 // portRanges returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges are split at the
 // NodePorts and at 1024. A connection is SNATed within the range of its original port, because some servers demand a privileged
 // source port (RFC 1813, section 4.4).
-func (c Config) pools() []nf.Ports {
+func (c Config) portRanges() []nf.Ports {
 	if c.NodePorts == (nf.Ports{}) {
 		return nil
 	}
-	var pools []nf.Ports
+	var portRanges []nf.Ports
 	if c.NodePorts.First > 1023 {
-		pools = append(pools, nf.Ports{First: 1, Last: 1023})
+		portRanges = append(portRanges, nf.Ports{First: 1, Last: 1023})
 	}
 	if c.NodePorts.First > 1024 {
-		pools = append(pools, nf.Ports{First: 1024, Last: c.NodePorts.First - 1})
+		portRanges = append(portRanges, nf.Ports{First: 1024, Last: c.NodePorts.First - 1})
 	}
 	if c.NodePorts.Last < 65535 {
-		pools = append(pools, nf.Ports{First: max(1024, c.NodePorts.Last+1), Last: 65535})
+		portRanges = append(portRanges, nf.Ports{First: max(1024, c.NodePorts.Last+1), Last: 65535})
 	}
-	return pools
+	return portRanges
 }
 
 // kernelPortRanges approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
-var kernelPools = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
+var kernelPortRanges = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
 
 // portRangesOf is like portRanges, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port
 // would be taken for a forged tunnel packet. Any other socket of the host gets only packets that belong to no translated flow.
-func (c Config) poolsOf(protocol cluster.Protocol) (parts []nf.Ports) {
-	pools, port := c.pools(), c.Tunnel.Port
+func (c Config) portRangesOf(protocol cluster.Protocol) (parts []nf.Ports) {
+	portRanges, port := c.portRanges(), c.Tunnel.Port
 	if protocol != cluster.UDP {
-		return pools
+		return portRanges
 	}
-	if pools == nil {
-		pools = kernelPools
+	if portRanges == nil {
+		portRanges = kernelPortRanges
 	}
-	for _, p := range pools {
+	for _, p := range portRanges {
 		if p.First < port {
 			parts = append(parts, nf.Ports{First: p.First, Last: min(p.Last, port-1)})
 		}
@@ -93,9 +93,9 @@ func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 
 // PortCount counts the source ports that SNATed connections use, by VIP, destination and range.
 type PortCount struct {
-	pools      []nf.Ports
+	portRanges []nf.Ports
 	tunnelPort uint16
-	used       map[poolKey]*tally
+	used       map[rangeKey]*tally
 }
 
 // tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that are not Port.Expiring.
@@ -108,20 +108,20 @@ type Port struct {
 	Expiring bool // the entry expires before the next count, unless a packet renews it
 }
 
-type poolKey struct {
-	vip  netip.Addr
-	to   Destination
-	pool int
+type rangeKey struct {
+	vip        netip.Addr
+	to         Destination
+	rangeIndex int
 }
 
 // NewPortCount returns an empty count.
 func NewPortCount(c Config) *PortCount {
-	pools := c.pools()
-	if len(pools) == 0 {
+	portRanges := c.portRanges()
+	if len(portRanges) == 0 {
 		// The range from which the kernel picks a port by itself (net/netfilter/nf_nat_core.c).
-		pools = []nf.Ports{{First: 1024, Last: 65535}}
+		portRanges = []nf.Ports{{First: 1024, Last: 65535}}
 	}
-	return &PortCount{pools: pools, tunnelPort: c.Tunnel.Port, used: map[poolKey]*tally{}}
+	return &PortCount{portRanges: portRanges, tunnelPort: c.Tunnel.Port, used: map[rangeKey]*tally{}}
 }
 
 // Add counts one connection of the VIP with the given source port.
@@ -129,14 +129,14 @@ func (c *PortCount) Add(vip netip.Addr, to Destination, port Port) {
 	if !to.hasPorts() {
 		return
 	}
-	for i, p := range c.pools {
+	for i, p := range c.portRanges {
 		if port.Number < p.First || p.Last < port.Number {
 			continue
 		}
-		t := c.used[poolKey{vip, to, i}]
+		t := c.used[rangeKey{vip, to, i}]
 		if t == nil {
 			t = &tally{}
-			c.used[poolKey{vip, to, i}] = t
+			c.used[rangeKey{vip, to, i}] = t
 		}
 		t.all++
 		if port.TimeWait {
@@ -167,8 +167,8 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 
 // Towards returns the use of the VIP's ports for one destination, or false if no port is in use.
 func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
-	for i, p := range c.pools {
-		used := c.used[poolKey{vip, to, i}]
+	for i, p := range c.portRanges {
+		used := c.used[rangeKey{vip, to, i}]
 		if used == nil {
 			continue
 		}

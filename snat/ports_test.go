@@ -79,12 +79,12 @@ func TestCountedRangesAreThoseOfTheRules(t *testing.T) {
 	for _, nodePorts := range []nf.Ports{{First: 30000, Last: 32767}, {First: 1024, Last: 2000}, {First: 60000, Last: 65535}, {First: 1, Last: 500}} {
 		cfg := Config{NodePorts: nodePorts}
 		translated := map[nf.Ports]bool{}
-		for _, r := range translate(cfg, countedVIP) {
+		for _, r := range snatRules(cfg, countedVIP) {
 			if to := r.Action.(nf.SNAT); to.Ports != (nf.Ports{}) {
 				translated[to.Ports] = true
 			}
 		}
-		counted := NewPortCount(cfg).pools
+		counted := NewPortCount(cfg).portRanges
 		if len(counted) != len(translated) {
 			t.Errorf("NodePorts %s: %v are counted, %v translated to", nodePorts, counted, translated)
 		}

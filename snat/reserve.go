@@ -30,12 +30,12 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 		own.Name = ""
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP, cluster.SCTP} {
-		pools := cfg.poolsOf(protocol)
-		if pools == nil {
-			pools = kernelPools
+		ranges := cfg.portRangesOf(protocol)
+		if ranges == nil {
+			ranges = kernelPortRanges
 		}
-		for _, pool := range pools {
-			inside, gap := widestGap(pool, taken[protocol])
+		for _, portRange := range ranges {
+			inside, gap := widestGap(portRange, taken[protocol])
 			if len(inside) == 0 {
 				continue
 			}
@@ -44,7 +44,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
 			if gap == (nf.Ports{}) { // Services have the whole range
-				rule.Action = nf.SNAT{To: vip, Ports: pools[len(pools)-1]}
+				rule.Action = nf.SNAT{To: vip, Ports: ranges[len(ranges)-1]}
 			}
 			rules = append(rules, rule)
 		}
@@ -54,8 +54,8 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 
 // widestGap returns those of the sorted ports that lie in portRange, and its widest part without any of them. That part is zero
 // if there is none.
-func widestGap(pool nf.Ports, sorted []uint16) (inside []uint16, gap nf.Ports) {
-	first, widest := int(pool.First), 0
+func widestGap(portRange nf.Ports, sorted []uint16) (inside []uint16, gap nf.Ports) {
+	first, widest := int(portRange.First), 0
 	endAt := func(end int) {
 		if end-first > widest {
 			widest, gap = end-first, nf.Ports{First: uint16(first), Last: uint16(end - 1)}
@@ -63,11 +63,11 @@ func widestGap(pool nf.Ports, sorted []uint16) (inside []uint16, gap nf.Ports) {
 		first = end + 1
 	}
 	for _, port := range sorted {
-		if pool.First <= port && port <= pool.Last {
+		if portRange.First <= port && port <= portRange.Last {
 			inside = append(inside, port)
 			endAt(int(port))
 		}
 	}
-	endAt(int(pool.Last) + 1)
+	endAt(int(portRange.Last) + 1)
 	return inside, gap
 }

@@ -68,8 +68,8 @@ func (r Restriction) Problem() cluster.Problem {
 
 // restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They
 // then stay, because removing a base chain empties all NFQUEUEs, and with them the DNS responses that an agent holds.
-func restrict(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, none, down nf.Masked) ([]nf.Chain, []nf.Set) {
-	if !cfg.Restricts {
+func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, noMark, replyMark nf.Masked) ([]nf.Chain, []nf.Set) {
+	if !cfg.EverRestricted {
 		return nil, nil
 	}
 	rules, sets := restrictionRules(cfg, plan, marks)
@@ -85,15 +85,15 @@ func restrict(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, none, 
 			{Match: nf.Match{Zone: cfg.Zone, Unconfirmed: true, In: device}, Action: nf.Goto{Chain: "restrictions"}},
 		}},
 		{Name: "restrictions", Rules: append([]nf.Rule{
-			{Match: nf.Match{State: nf.Midway}, Action: nf.Return{}, Why: "an open connection that was not replicated"},
+			{Match: nf.Match{State: nf.MidStream}, Action: nf.Return{}, Why: "an open connection that was not replicated"},
 		}, rules...)},
 		{Name: "rejection", Rules: []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp"}}, Action: nf.Reset{}}, {Action: nf.Reject{}}}},
 		{Name: "rejection-back", Hook: nf.OutputRoute, Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(false), DstSet: own.Name}, Action: nf.Return{}, Why: "from the tunnel, this host's address would be a martian source"},
-			{Match: nf.Match{Zone: cfg.Zone, Direction: nf.Reply, Unconfirmed: true, DstSet: podSet}, Action: nf.SetMark(down), Why: "a rejection returns through the tunnel"},
+			{Match: nf.Match{Zone: cfg.Zone, Direction: nf.Reply, Unconfirmed: true, DstSet: podSet}, Action: nf.SetMark(replyMark), Why: "a rejection returns through the tunnel"},
 		}},
 		{Name: "rejection-out", Hook: nf.BeforeQueue, Rules: []nf.Rule{
-			{Match: nf.Match{Mark: &down, Zone: cfg.Zone, Out: device}, Action: nf.SetMark(none), Why: "clear the fwmark, which survives decapsulation on the same host"},
+			{Match: nf.Match{Mark: &replyMark, Zone: cfg.Zone, Out: device}, Action: nf.SetMark(noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
 		}},
 	}, append(sets, own)
 }

@@ -38,7 +38,7 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 		}
 	}
 	pods := make([]netip.Addr, 0, len(plan.Pods))
-	for _, p := range plan.Admitted().Pods {
+	for _, p := range plan.WithoutDisputed().Pods {
 		pods = append(pods, p.Addr)
 	}
 	for _, c := range plan.Callbacks {

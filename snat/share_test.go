@@ -124,7 +124,7 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 	plan := tenantsPlan()
 	plain := Table(cfg, false, plan, policyRoutes)
 	plan.Routes[0].Limits.Megabits = 30
-	cfg.Restricts = true
+	cfg.EverRestricted = true
 	cfg.Restrictions = []Restriction{
 		{Pod: podOf(&plan.Pods[2]), PerSecond: 4096},
 		{Pod: podOf(&plan.Pods[0]), Resource: Resource{VIP: sharedVIP, To: sharedAPI}},

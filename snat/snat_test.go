@@ -129,7 +129,7 @@ func TestNoUDPFlowGetsTheTunnelsPort(t *testing.T) {
 // either end of the ports.
 func TestTranslateUsesNoNodePort(t *testing.T) {
 	for _, barred := range []nf.Ports{{First: 30000, Last: 32767}, {First: 1, Last: 2000}, {First: 1024, Last: 5000}, {First: 60000, Last: 65535}} {
-		rules := translate(Config{NodePorts: barred}, netip.MustParseAddr("192.0.2.10"))
+		rules := snatRules(Config{NodePorts: barred}, netip.MustParseAddr("192.0.2.10"))
 		for port := range 65536 {
 			at := slices.IndexFunc(rules, func(r nf.Rule) bool {
 				ports := r.Match.SrcPorts

@@ -19,7 +19,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	var ofVIPs []nf.Chain
 	var sockets []nf.SocketSet
 	for _, v := range vips {
-		pooled, pools := admitPools(plan, v.VIP, b.mark(v.Mark), b.down, b.routes)
+		pooled, pools := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.routes)
 		reserve, reserved := reservePorts(cfg, v.Source(), plan.Callbacks)
 		ofVIPs = append(append(ofVIPs, pools...), b.checkSender(v), b.admit(v, pooled), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserve)})
 		sockets = append(sockets, reserved...)
@@ -27,26 +27,26 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	ownOut, ownChains := ownAddressRules(cfg, plan, vips)
 	healthIn, healthOut := healthRulesOf(cfg)
 	senderSets, pairs := sendersOf(cfg, plan)
-	restrictions, restricted := restrict(cfg, plan, b.marks, b.none, b.down)
+	restrictions, restricted := restrictionChains(cfg, plan, b.marks, b.noMark, b.replyMark)
 
 	return nf.Table{
-		Name: TableName, IPv6: v6, VIPs: b.insides,
+		Name: TableName, IPv6: v6, VIPs: b.tunnelAddrs,
 		Sets: append([]nf.Set{
-			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: ends, Addrs: cluster.SortedAddrs(b.insides)},
-		}, slices.Concat(senderSets, b.back.sets, b.blocks.sets, restricted)...),
-		SenderSets:  []nf.SenderSet{pairs},
-		Counters:    b.counters(),
-		Spreads:     b.back.spreads,
-		SocketSets:  sockets,
-		AddrMaps:    b.blocks.maps,
-		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.Admitted(), b.connMarkOf)}, b.back.classifiers...),
+			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs)},
+		}, slices.Concat(senderSets, b.callbackRules.sets, b.blocks.sets, restricted)...),
+		SenderSets:    []nf.SenderSet{pairs},
+		Counters:      b.counters(),
+		LoadBalancers: b.callbackRules.spreads,
+		SocketSets:    sockets,
+		AddrMaps:      b.blocks.maps,
+		Classifiers:   append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.WithoutDisputed(), b.connMarkOf)}, b.callbackRules.classifiers...),
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownOut), b.forward(), b.chooseSource()},
 			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.routes}}}},
 			b.replies(),
-			b.back.chains, b.names.chains, b.blocks.chains, ofVIPs, ownChains, b.closed.chains,
-			outwardChains(cfg, v6, vips), restrictions, police(cfg, plan, b.marks),
+			b.callbackRules.chains, b.names.chains, b.blocks.chains, ofVIPs, ownChains, b.closed.chains,
+			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
 		),
 	}
 }
@@ -61,29 +61,29 @@ type builder struct {
 	plan cluster.Plan
 	vips []tunnel.PolicyRoute
 
-	device         string    // the tunnel's
-	port           uint16    // the tunnel's UDP port
-	none, down     nf.Masked // no mark of Sallyport, and Config.ReplyMark
-	tcp, udp       nf.Protocols
-	marks          map[netip.Addr]uint32 // by VIP, and by its source address
-	addrs, insides []netip.Addr          // the VIPs with their source addresses, and their tunnel addresses
-	routes         nf.CountConnMark      // counts a packet for the route in its ct mark
+	device             string    // the tunnel's
+	port               uint16    // the tunnel's UDP port
+	noMark, replyMark  nf.Masked // no mark of Sallyport, and Config.ReplyMark
+	tcp, udp           nf.Protocols
+	marks              map[netip.Addr]uint32 // by VIP, and by its source address
+	addrs, tunnelAddrs []netip.Addr          // the VIPs with their source addresses, and their tunnel addresses
+	routes             nf.CountConnMark      // counts a packet for the route in its ct mark
 
 	// These lead to a VIP's chains: by a tunnel packet's destination, or by the VIP's mark.
 	toCheckSender   nf.GotoByDestination
 	toAdmit, toSNAT map[uint32]string
 
 	// These features have rules in several chains.
-	back   callbacks
-	names  nameRules
-	blocks blockRules
-	closed closedRules
+	callbackRules callbacks
+	names         nameRules
+	blocks        blockRules
+	closed        closedRules
 }
 
 func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) *builder {
 	b := &builder{
 		cfg: cfg, v6: v6, plan: plan, vips: vips, device: cfg.Tunnel.Device, port: cfg.Tunnel.Port,
-		none: nf.Masked{Mask: cfg.Tunnel.Marks.Mask}, down: cfg.ReplyMark(), tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"},
+		noMark: nf.Masked{Mask: cfg.Tunnel.Marks.Mask}, replyMark: cfg.ReplyMark(), tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"},
 		marks: map[netip.Addr]uint32{}, routes: nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}},
 		toCheckSender: nf.GotoByDestination{}, toAdmit: map[uint32]string{}, toSNAT: map[uint32]string{},
 	}
@@ -93,20 +93,20 @@ func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRout
 	for _, v := range vips {
 		vip := v.VIP.String()
 		b.marks[v.VIP], b.marks[v.Source()] = v.Mark, v.Mark
-		b.addrs, b.insides = append(b.addrs, v.VIP, v.Source()), append(b.insides, v.Inside)
+		b.addrs, b.tunnelAddrs = append(b.addrs, v.VIP, v.Source()), append(b.tunnelAddrs, v.Inside)
 		b.toCheckSender[v.Inside], b.toAdmit[v.Mark], b.toSNAT[v.Mark] = outerOf+vip, "from-"+vip, "as-"+vip
 	}
-	b.back, b.names = callbacksOf(cfg, v6, plan, b.marks, b.routes), nameRulesOf(cfg, plan)
-	b.blocks, b.closed = blockRulesOf(cfg, v6, plan, vips, b.down), closedRulesOf(cfg, v6, plan.Blocks, vips)
+	b.callbackRules, b.names = callbacksOf(cfg, v6, plan, b.marks, b.routes), nameRulesOf(cfg, plan)
+	b.blocks, b.closed = blockRulesOf(cfg, v6, plan, vips, b.replyMark), closedRulesOf(cfg, v6, plan.Blocks, vips)
 	return b
 }
 
-func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: b.none.Mask} }
+func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: b.noMark.Mask} }
 
 // connMarkOf returns the ct mark that the classifier gives to a route's new connections.
 func (b *builder) connMarkOf(r cluster.PlannedRoute) uint32 {
 	if len(r.VIPs) > 1 {
-		return ofPool(r, b.down)
+		return poolMark(r, b.replyMark)
 	}
 	return uint32(r.ID)<<16 | b.marks[r.VIP()]
 }
@@ -116,8 +116,8 @@ func (b *builder) counters() []string {
 	for _, r := range b.plan.Routes {
 		counters = append(counters, RouteCounter(r.ID))
 	}
-	if b.cfg.Restricts {
+	if b.cfg.EverRestricted {
 		counters = append(counters, RefusedShare, LimitConnections)
 	}
-	return append(counters, b.back.counters...)
+	return append(counters, b.callbackRules.counters...)
 }

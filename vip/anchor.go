@@ -13,7 +13,7 @@ import (
 // NoAnchor. An anchor is the private address that a cloud maps the VIP to. The node's own address is never an anchor: all of
 // its masqueraded traffic would use the VIP, and the VIP's traffic would leave with the node's public address while the VIP is
 // elsewhere.
-func ResolveAnchors(vips []VIP, nodeIP netip.Addr, seen []Interface) []VIP {
+func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 	vips = slices.Clone(vips)
 	for i, v := range vips {
 		if v.AnchorRanges == nil {
@@ -21,7 +21,7 @@ func ResolveAnchors(vips []VIP, nodeIP netip.Addr, seen []Interface) []VIP {
 		}
 		if j := slices.IndexFunc(vips, v.sharesAnchors); j >= 0 {
 			vips[i].NoAnchor = fmt.Sprintf("its anchor= overlaps that of %s, so packets could leave with the wrong VIP: give each VIP its own CIDRs in anchor=", vips[j].Addr)
-		} else if anchored, err := resolveAnchor(v, nodeIP, seen); err != nil {
+		} else if anchored, err := resolveAnchor(v, nodeIP, ifaces); err != nil {
 			vips[i].NoAnchor = err.Error()
 		} else {
 			vips[i] = anchored
@@ -36,13 +36,13 @@ func (v VIP) sharesAnchors(other VIP) bool {
 	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) })
 }
 
-func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {
+func resolveAnchor(v VIP, nodeIP netip.Addr, ifaces []Interface) (VIP, error) {
 	within := func(a netip.Addr) bool {
 		return cidrs.Contain(v.AnchorRanges, a)
 	}
 	var found []netip.Addr
 	var uplink Interface
-	for _, i := range seen {
+	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			if a := p.Addr(); within(a) && a != nodeIP && (v.Uplink == "" || v.Uplink == i.Name) && !slices.Contains(found, a) {
 				found, uplink = append(found, a), i
@@ -55,7 +55,7 @@ func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {
 	case len(found) == 0 && within(nodeIP):
 		return v, errors.New("this host's only address in anchor= is --node-ip, which other traffic uses too: add a second private address")
 	case len(found) == 0:
-		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink", describeInterfaces(seen))
+		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink", describeInterfaces(ifaces))
 	}
 	v.Anchor, v.Uplink = found[0], uplink.Name
 	if v.Gateway.IsValid() {

@@ -18,10 +18,10 @@ const (
 	// BlockHostBits limits a block to 4,096 addresses. The fast path has a map entry for each.
 	BlockHostBits = 12
 	// MaxBlocks is how many blocks fit into the datagram in which a gateway advertises them.
-	MostBlocks = 32
+	MaxBlocks = 32
 
 	defaultPace = 1000 // announcements per second
-	fastestPace = 100000
+	maxPace     = 100000
 )
 
 func (v *VIP) setBlock(value string) error {
@@ -51,8 +51,8 @@ func (v *VIP) setPace(value string) error {
 	switch {
 	case v.Pace != 0:
 		return errors.New("pace= is given twice: remove one of the two")
-	case err != nil || pace < 1 || pace > fastestPace:
-		return fmt.Errorf("pace=%q: give the announcements per second, from 1 to %d", value, fastestPace)
+	case err != nil || pace < 1 || pace > maxPace:
+		return fmt.Errorf("pace=%q: give the announcements per second, from 1 to %d", value, maxPace)
 	}
 	v.Pace = pace
 	return nil
@@ -98,23 +98,23 @@ func checkBlocks(vips []VIP) (errs []error) {
 			}
 		}
 	}
-	if n := len(Blocks(vips)); n > MostBlocks {
-		errs = append(errs, fmt.Errorf("--vip: %d blocks are more than %d: give fewer and larger ones", n, MostBlocks))
+	if n := len(Blocks(vips)); n > MaxBlocks {
+		errs = append(errs, fmt.Errorf("--vip: %d blocks are more than %d: give fewer and larger ones", n, MaxBlocks))
 	}
 	return errs
 }
 
 // CheckBlock returns an error if the block conflicts with the addresses or subnets of a host's interfaces. taken are the
 // host's node IP and its routers.
-func (v VIP) CheckBlock(seen []Interface, taken []netip.Addr) error {
-	placed, _ := Resolve(v, seen) // a VIP without an interface has its own problem
-	for _, i := range seen {
+func (v VIP) CheckBlock(ifaces []Interface, taken []netip.Addr) error {
+	placed, _ := Resolve(v, ifaces) // a VIP without an interface has its own problem
+	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			switch {
 			case p.IsSingleIP(): // may be a former VIP that a killed gateway has left
 			case v.Block.Contains(p.Addr()):
 				return fmt.Errorf("--vip %q: the block contains %s, this host's address on %s: choose unused addresses", v, p.Addr(), i.Name)
-			case v.Block.Overlaps(p) && placed.Interface != "" && !placed.BlockIsOnLink(seen):
+			case v.Block.Overlaps(p) && placed.Interface != "" && !placed.BlockIsOnLink(ifaces):
 				return fmt.Errorf("--vip %q: the block is in the subnet of %s (%s), but the VIP is not announced there: give the block to a VIP on %[2]s, or choose another block", v, i.Name, p)
 			}
 		}
@@ -126,17 +126,17 @@ func (v VIP) CheckBlock(seen []Interface, taken []netip.Addr) error {
 }
 
 // BlockIsOnLink reports whether neighbours look for the block's addresses by ARP or NDP. v.Interface must be set (see Resolve).
-func (v VIP) BlockIsOnLink(seen []Interface) bool {
-	return v.OnLink || slices.ContainsFunc(seen, func(i Interface) bool {
+func (v VIP) BlockIsOnLink(ifaces []Interface) bool {
+	return v.OnLink || slices.ContainsFunc(ifaces, func(i Interface) bool {
 		return i.Name == v.Interface && slices.ContainsFunc(i.Prefixes, v.Block.Overlaps)
 	})
 }
 
 // BlockLinks returns the interface of each VIP whose block is on the link.
-func BlockLinks(vips []VIP, seen []Interface) map[netip.Addr]string {
+func BlockLinks(vips []VIP, ifaces []Interface) map[netip.Addr]string {
 	links := map[netip.Addr]string{}
 	for _, v := range vips {
-		if placed, err := Resolve(v, seen); err == nil && placed.BlockIsOnLink(seen) {
+		if placed, err := Resolve(v, ifaces); err == nil && placed.BlockIsOnLink(ifaces) {
 			links[v.Addr] = placed.Interface
 		}
 	}
@@ -144,7 +144,7 @@ func BlockLinks(vips []VIP, seen []Interface) map[netip.Addr]string {
 }
 
 // AnnounceDuration returns how long the announcements of n addresses of an on-link block take.
-func (v VIP) AnnouncingTakes(n int) time.Duration {
+func (v VIP) AnnounceDuration(n int) time.Duration {
 	return time.Duration(n) * time.Second / time.Duration(cmp.Or(v.Pace, defaultPace))
 }
 

@@ -17,7 +17,7 @@ func TestBlocksAreReadOrRejectedWithTheReason(t *testing.T) {
 		{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/24")}},
 	}
 	var many string
-	for i := range vip.MostBlocks + 1 {
+	for i := range vip.MaxBlocks + 1 {
 		many += fmt.Sprintf(" 192.0.2.%d,block=198.19.%[1]d.0/24", 10+i)
 	}
 	for _, c := range [][2]string{
@@ -58,12 +58,12 @@ func TestAnAddressIsInUseWhileItIsNamedOrConnected(t *testing.T) {
 	a := netip.MustParseAddr("198.19.0.1")
 	all := []netip.Addr{a, a.Next(), a.Next().Next()}
 	var use vip.BlockUse
-	use.Name(all, time.Second)
-	use.Name(all[:1], time.Minute)
-	if use.Count(nil, time.Minute); !use.Has(all[1]) {
+	use.SetRouteAddrs(all, time.Second)
+	use.SetRouteAddrs(all[:1], time.Minute)
+	if use.RecordConnected(nil, time.Minute); !use.Has(all[1]) {
 		t.Error("an address is dropped before its connections were counted")
 	}
-	use.Count(all[2:], time.Hour)
+	use.RecordConnected(all[2:], time.Hour)
 	if got := fmt.Sprint(use.ByUrgency()); got != "[198.19.0.3 198.19.0.1]" || use.Has(all[1]) {
 		t.Errorf("in use: %s", got)
 	}

@@ -7,14 +7,14 @@ import "time"
 type CloudTimes struct {
 	// FirstPause is the first pause between two checks. The pause doubles up to Unsettled on a new holder. On a holder that the
 	// cloud reliably delivers to, it doubles up to Settled times the number of VIPs. Standby is the pause on other gateways.
-	Soonest, Unsettled, Settled, Standby time.Duration
+	FirstPause, Unsettled, Settled, Standby time.Duration
 	// Settle is how long the cloud must deliver to a holder before that counts as reliable. It outlasts a former holder's last
 	// call, and the time by which a cloud's packets lag behind its API.
 	Settle time.Duration
 	// GiveUpAfter is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
-	Patience time.Duration
+	GiveUpAfter time.Duration
 	// ReportFor is how long a failed move or a contested address is reported.
-	Memory time.Duration
+	ReportFor time.Duration
 	// CallCost is the least average time between two runs of the mover on one gateway, for all VIPs together. Three
 	// gateways with four requests in a run stay below Hetzner's 3,600 requests an hour, the lowest of the limits.
 	CallCost time.Duration
@@ -22,19 +22,19 @@ type CloudTimes struct {
 
 // DefaultCloudTimes suit clouds that move an address within seconds.
 var DefaultCloudTimes = CloudTimes{
-	Soonest: time.Second, Unsettled: 4 * time.Second, Settled: 30 * time.Second, Standby: 5 * time.Minute,
-	Settle: 10 * time.Second, Patience: 30 * time.Second, Memory: 10 * time.Minute, CallCost: 15 * time.Second,
+	FirstPause: time.Second, Unsettled: 4 * time.Second, Settled: 30 * time.Second, Standby: 5 * time.Minute,
+	Settle: 10 * time.Second, GiveUpAfter: 30 * time.Second, ReportFor: 10 * time.Minute, CallCost: 15 * time.Second,
 }
 
 // LabCloudTimes are for this project's tests, whose cloud is faster and has no rate limit.
 var LabCloudTimes = CloudTimes{
-	Soonest: 200 * time.Millisecond, Unsettled: 800 * time.Millisecond, Settled: 6 * time.Second, Standby: 10 * time.Second,
-	Settle: 2 * time.Second, Patience: 10 * time.Second, Memory: 2 * time.Minute, CallCost: 200 * time.Millisecond,
+	FirstPause: 200 * time.Millisecond, Unsettled: 800 * time.Millisecond, Settled: 6 * time.Second, Standby: 10 * time.Second,
+	Settle: 2 * time.Second, GiveUpAfter: 10 * time.Second, ReportFor: 2 * time.Minute, CallCost: 200 * time.Millisecond,
 }
 
 // A gateway's movers may make a burst of totalBurst calls beyond their average rate, which for three gateways also fits into
 // Hetzner's limit. Each VIP gets an equal part, between minBurst, which is enough for a few failovers, and maxBurst.
-const allBursts, leastBurst, mostBurst = 280, 20, 40
+const totalBurst, minBurst, maxBurst = 280, 20, 40
 
 // budget limits the rate of one VIP's calls, as a token bucket does.
 type budget struct {
@@ -45,11 +45,11 @@ type budget struct {
 
 func newBudget(now, cost time.Duration, vips int) budget {
 	cost *= time.Duration(vips)
-	return budget{cost: cost, burst: cost * time.Duration(min(max(allBursts/vips, leastBurst), mostBurst)-1), spent: now}
+	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), spent: now}
 }
 
 // earliestCall returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.
-func (b budget) allows(verb Verb) time.Duration {
+func (b budget) earliestCall(verb Verb) time.Duration {
 	if verb == Move {
 		return b.spent - b.burst
 	}

@@ -7,7 +7,7 @@ const (
 	DefendInterval = 10 * time.Second
 	// TakeoverGrace is how long after this host has added a VIP another host's announcement may still be the last holder's. A
 	// busy network or machine reorders frames.
-	Moving = time.Second
+	TakeoverGrace = time.Second
 	// ProbeAfter is how long after a claim the holder probes for another owner. Until then, a switch that suppresses ARP
 	// may still answer with the last holder's MAC.
 	ProbeAfter = 3 * time.Second
@@ -23,8 +23,8 @@ type Defence struct {
 
 // OnConflict judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became the
 // holder. It reports whether the packet is a real conflict, not a late one of the last holder, and whether to announce the VIP.
-func (d *Defence) Heard(now, since time.Duration) (foreign, announce bool) {
-	if now-since < Moving {
+func (d *Defence) OnConflict(now, since time.Duration) (foreign, announce bool) {
+	if now-since < TakeoverGrace {
 		return false, false
 	}
 	if d.announced && now-d.last < DefendInterval {

@@ -33,7 +33,7 @@ func TestDefence(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var d Defence
 			for i, w := range c.words {
-				if foreign, announce := d.Heard(w.at, w.since); foreign != w.foreign || announce != w.announce {
+				if foreign, announce := d.OnConflict(w.at, w.since); foreign != w.foreign || announce != w.announce {
 					t.Errorf("word %d: foreign %v, announce %v, want %v, %v", i, foreign, announce, w.foreign, w.announce)
 				}
 			}

@@ -46,28 +46,28 @@ type Delivery struct {
 	running Verb          // "": none
 
 	answer   Answer // of the last check; "": none since the start or the last change of lease
-	passed   bool   // a check has succeeded on this host, and no run has answered Unsafe since
+	eligible bool   // a check has succeeded on this host, and no run has answered Unsafe since
 	failures map[Verb]failure
 
-	lease    *tenure // nil on a standby
-	stopping bool    // Stop was called
+	lease    *leaseState // nil on a standby
+	stopping bool        // Stop was called
 	// drained is when a gateway that had the address may stop. It is unset until the cloud delivers elsewhere.
-	drained moment
-	retaken []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
+	drained   optionalTime
+	movedAway []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
 }
 
 // leaseState is what a holder has learnt about the cloud's delivery during one lease.
-type tenure struct {
-	began     time.Duration
-	checked   time.Duration // when the last check ended
-	confirmed bool          // a check has answered Yes
-	settled   bool          // the cloud has delivered here for CloudTimes.Settle
-	relayed   bool          // another gateway has relayed a packet since the last check
-	lastRelay moment        // of such a packet
-	here      moment        // since when all checks answer Yes and nothing is relayed
-	astray    moment        // since when the cloud is not known to deliver here
-	doubted   moment        // since when packets are relayed although the checks answer Yes
-	retry     moment        // when to repeat a handover that has failed
+type leaseState struct {
+	began             time.Duration
+	checked           time.Duration // when the last check ended
+	confirmed         bool          // a check has answered Yes
+	settled           bool          // the cloud has delivered here for CloudTimes.Settle
+	relayed           bool          // another gateway has relayed a packet since the last check
+	lastRelay         optionalTime  // of such a packet
+	hereSince         optionalTime  // since when all checks answer Yes and nothing is relayed
+	undeliveredSince  optionalTime  // since when the cloud is not known to deliver here
+	contradictedSince optionalTime  // since when packets are relayed although the checks answer Yes
+	retry             optionalTime  // when to repeat a handover that has failed
 }
 
 // failure is the latest of one verb's consecutive failed runs.
@@ -78,59 +78,61 @@ type failure struct {
 }
 
 // optionalTime is a time that may be unset.
-type moment struct {
+type optionalTime struct {
 	at  time.Duration
 	set bool
 }
 
 // setOnce sets the time to now, unless it is set already.
-func (m *moment) mark(now time.Duration) {
+func (m *optionalTime) setOnce(now time.Duration) {
 	if !m.set {
-		*m = moment{now, true}
+		*m = optionalTime{now, true}
 	}
 }
 
-func (m moment) older(now, age time.Duration) bool { return m.set && now-m.at >= age }
+func (m optionalTime) olderThan(now, age time.Duration) bool { return m.set && now-m.at >= age }
 
 // NewDelivery returns the schedule of a standby whose first check is due. The gateway has the given number of VIPs,
 // which share its budget of calls. eligible says that a check succeeded in an earlier run of the gateway.
-func NewDelivery(now time.Duration, times CloudTimes, vips int, passed bool) *Delivery {
+func NewDelivery(now time.Duration, times CloudTimes, vips int, eligible bool) *Delivery {
 	times.Settled *= time.Duration(vips)
 	times.Standby = max(times.Standby, times.Settled)
 	return &Delivery{
 		times: times, budget: newBudget(now, times.CallCost, vips),
-		next: Check, due: now, pause: times.Soonest, passed: passed, failures: map[Verb]failure{}, drained: moment{now, true},
+		next: Check, due: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drained: optionalTime{now, true},
 	}
 }
 
 // Hold records that this gateway has become the holder, and schedules a move. The caller must kill a running call, and must not
 // report its answer.
 func (d *Delivery) Hold(now time.Duration) {
-	d.lease = &tenure{began: now, astray: moment{now, true}}
+	d.lease = &leaseState{began: now, undeliveredSince: optionalTime{now, true}}
 	d.restart(Move, now)
 }
 
 // Release ends the lease. The caller must kill a running call, and must not report its answer.
 func (d *Delivery) Release(now time.Duration) {
 	d.lease = nil
-	d.restart(Check, now+d.times.Soonest)
+	d.restart(Check, now+d.times.FirstPause)
 }
 
 func (d *Delivery) restart(verb Verb, due time.Duration) {
-	d.next, d.due, d.pause, d.running = verb, due, d.times.Soonest, ""
-	d.answer, d.drained = "", moment{}
+	d.next, d.due, d.pause, d.running = verb, due, d.times.FirstPause, ""
+	d.answer, d.drained = "", optionalTime{}
 }
 
 // Stop says that the gateway is stopping, and waits for Drained.
 func (d *Delivery) Stop(now time.Duration) {
 	d.stopping = true
 	if !d.drained.set {
-		d.hurry(now + d.times.Soonest)
+		d.runNoLaterThan(now + d.times.FirstPause)
 	}
 }
 
 // runNoLaterThan brings the next call forward to due, and restarts the backoff between checks.
-func (d *Delivery) hurry(due time.Duration) { d.due, d.pause = min(d.due, due), d.times.Soonest }
+func (d *Delivery) runNoLaterThan(due time.Duration) {
+	d.due, d.pause = min(d.due, due), d.times.FirstPause
+}
 
 // Relayed says that another gateway has relayed packets from the cloud to this one. That proves that the cloud
 // delivered them elsewhere, whatever its API says.
@@ -140,21 +142,21 @@ func (d *Delivery) Relayed(now time.Duration) {
 		return
 	}
 	if l.settled {
-		d.hurry(now)
+		d.runNoLaterThan(now)
 	}
-	if l.lastRelay.older(now, d.times.Patience) {
-		l.doubted = moment{}
+	if l.lastRelay.olderThan(now, d.times.GiveUpAfter) {
+		l.contradictedSince = optionalTime{}
 	}
 	if d.answer == Yes {
-		l.doubted.mark(now)
+		l.contradictedSince.setOnce(now)
 	}
-	l.settled, l.relayed, l.lastRelay, l.here = false, true, moment{now, true}, moment{}
-	l.astray.mark(now)
+	l.settled, l.relayed, l.lastRelay, l.hereSince = false, true, optionalTime{now, true}, optionalTime{}
+	l.undeliveredSince.setOnce(now)
 }
 
 // Next returns when the next call is due. While a call runs, ok is false.
 func (d *Delivery) Next() (at time.Duration, ok bool) {
-	return max(d.due, d.budget.allows(d.next)), d.running == ""
+	return max(d.due, d.budget.earliestCall(d.next)), d.running == ""
 }
 
 // Start returns the verb to run now, or "". The caller reports the answer with Done.
@@ -179,7 +181,7 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	} else {
 		delete(d.failures, verb)
 	}
-	d.passed = answer != Unsafe && (d.passed || verb == Check && answer != Failed)
+	d.eligible = answer != Unsafe && (d.eligible || verb == Check && answer != Failed)
 	if verb == Check && d.checked(now, answer) {
 		d.next, d.due = Move, now
 		return
@@ -195,47 +197,47 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 	before, l := d.answer, d.lease
 	if d.answer = answer; before != "" && before != answer {
-		d.pause = d.times.Soonest
+		d.pause = d.times.FirstPause
 	}
 	if answer == Yes {
-		d.drained = moment{}
+		d.drained = optionalTime{}
 	}
 	if l == nil {
 		if answer == Elsewhere {
-			d.drained.mark(now + d.times.Settle)
+			d.drained.setOnce(now + d.times.Settle)
 		}
 		return false
 	}
 	switch answer {
 	case Yes:
 		delete(d.failures, Move)
-		l.here.mark(now)
-		l.confirmed, l.settled = true, l.here.older(now, d.times.Settle)
+		l.hereSince.setOnce(now)
+		l.confirmed, l.settled = true, l.hereSince.olderThan(now, d.times.Settle)
 		if !l.relayed {
-			l.astray = moment{}
+			l.undeliveredSince = optionalTime{}
 		}
 	case Elsewhere, Unsafe:
 		if l.confirmed && before != Elsewhere && answer == Elsewhere {
-			d.noteRetaken(now)
+			d.noteMovedAway(now)
 		}
-		l.settled, l.here, l.doubted = false, moment{}, moment{}
-		l.astray.mark(now)
+		l.settled, l.hereSince, l.contradictedSince = false, optionalTime{}, optionalTime{}
+		l.undeliveredSince.setOnce(now)
 	}
 	l.relayed, l.checked = false, now
 	// If the API does not answer, the address stays where it is. A move is then only worth a try if that is not here.
-	return answer == Elsewhere || answer == Failed && l.astray.set
+	return answer == Elsewhere || answer == Failed && l.undeliveredSince.set
 }
 
 // noteMovedAway records that the address was moved away from this holder. It ignores a report that closely follows a move,
 // because the API's reads may be stale for that long.
-func (d *Delivery) noteRetaken(now time.Duration) {
-	d.retaken = slices.DeleteFunc(d.retaken, func(at time.Duration) bool { return now-at > d.times.Memory })
+func (d *Delivery) noteMovedAway(now time.Duration) {
+	d.movedAway = slices.DeleteFunc(d.movedAway, func(at time.Duration) bool { return now-at > d.times.ReportFor })
 	last := d.lease.began
-	if n := len(d.retaken); n > 0 {
-		last = max(last, d.retaken[n-1])
+	if n := len(d.movedAway); n > 0 {
+		last = max(last, d.movedAway[n-1])
 	}
 	if now-last >= d.times.Settle {
-		d.retaken = append(d.retaken, now)
+		d.movedAway = append(d.movedAway, now)
 	}
 }
 
@@ -254,7 +256,7 @@ func (d *Delivery) Settled() bool { return d.lease != nil && d.lease.settled }
 
 // Eligible reports whether this gateway may hold the VIP. A check that merely fails does not end that, because an
 // outage of the API must not leave the VIP without a holder.
-func (d *Delivery) Eligible() bool { return d.passed }
+func (d *Delivery) Eligible() bool { return d.eligible }
 
 // GiveUp reports whether to hand the VIP over now, because the cloud does not follow this holder, or contradicts its
 // own API. The next holder's call is a real move. After true, the answer is false for a while.
@@ -264,12 +266,12 @@ func (d *Delivery) GiveUp(now time.Duration) bool {
 		return false
 	}
 	// Only answers count, not time: a holder that waits for its budget would otherwise use up that of the others.
-	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.astray.older(l.checked, d.times.Patience)
-	contradicted := d.answer == Yes && l.astray.set && l.doubted.older(min(l.lastRelay.at, l.checked), d.times.Patience)
+	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.undeliveredSince.olderThan(l.checked, d.times.GiveUpAfter)
+	contradicted := d.answer == Yes && l.undeliveredSince.set && l.contradictedSince.olderThan(min(l.lastRelay.at, l.checked), d.times.GiveUpAfter)
 	if !unconfirmed && !contradicted {
 		return false
 	}
-	l.retry = moment{now + d.times.Patience, true}
+	l.retry = optionalTime{now + d.times.GiveUpAfter, true}
 	return true
 }
 

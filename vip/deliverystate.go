@@ -42,15 +42,15 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 	r := DeliveryReport{State: d.state()}
 	for _, verb := range []Verb{Check, Move} {
 		// A standby runs no move that could succeed, so it forgets a failed one.
-		if f, failed := d.failures[verb]; failed && (verb == Check || now-f.at <= d.times.Memory) && !r.Failing {
-			r.Verb, r.Error, r.Failing = verb, f.output, f.count > 1 || !d.passed
+		if f, failed := d.failures[verb]; failed && (verb == Check || now-f.at <= d.times.ReportFor) && !r.Failing {
+			r.Verb, r.Error, r.Failing = verb, f.output, f.count > 1 || !d.eligible
 		}
 	}
-	if l := d.lease; l != nil && l.astray.older(now, d.times.Patience/2) {
-		r.Undelivered, r.Contradicted = now-l.astray.at, d.answer == Yes
+	if l := d.lease; l != nil && l.undeliveredSince.olderThan(now, d.times.GiveUpAfter/2) {
+		r.Undelivered, r.Contradicted = now-l.undeliveredSince.at, d.answer == Yes
 	}
-	for _, at := range d.retaken {
-		if now-at <= d.times.Memory {
+	for _, at := range d.movedAway {
+		if now-at <= d.times.ReportFor {
 			r.Contested++
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // as a switch with ARP inspection may.
 
 // ProbeTick is the interval of NextHopProber.Tick. A tick sends at most one request, however many VIPs and next hops there are.
-const AskEvery = 250 * time.Millisecond
+const ProbeTick = 250 * time.Millisecond
 
 // RefusalLasts is how long a gateway remembers that a next hop did not answer a VIP. Only the holder can ask from the
 // VIP, so a gateway that forgot this at once would get the VIP back.
@@ -21,8 +21,8 @@ const RefusalLasts = 5 * time.Minute
 // A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, so a stall does not count as missed
 // replies.
 const (
-	calmTicks    = 4 // between two requests that are answered
-	refusalTicks = int(RefusalLasts / AskEvery)
+	steadyTicks  = 4 // between two requests that are answered
+	refusalTicks = int(RefusalLasts / ProbeTick)
 	// A standby reports a silent next hop sooner than a holder, and for recoveryTicks longer. An outage that all gateways
 	// share therefore neither begins nor ends with a standby that seems better than the holder.
 	standbyMisses = 4
@@ -45,9 +45,9 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Heard   Verdict = iota // the next hop answers, or nothing is known yet
-	Silent                 // the next hop answers no address of this host
-	Refused                // the next hop answers other addresses of this host, but not the VIP
+	Answering Verdict = iota // the next hop answers, or nothing is known yet
+	Silent                   // the next hop answers no address of this host
+	Refused                  // the next hop answers other addresses of this host, but not the VIP
 )
 
 // NextHopProber decides which request to send on one interface, and what missing answers mean.
@@ -55,25 +55,25 @@ type NextHopProber struct {
 	holds   func(netip.Addr) bool
 	now     int // the current tick
 	hops    []*hop
-	pending *line           // asked at the last tick, and not answered yet
+	pending *probe          // asked at the last tick, and not answered yet
 	refused map[Request]int // the tick until which each counts as Refused
 }
 
 // hop is the state of one next hop, over all source addresses.
 type hop struct {
-	addr     netip.Addr
-	lines    []*line // the host's own address first
-	needed   bool    // the kernel must resolve it, from one address or another
-	heard    bool    // it has answered once
-	asked    int     // the tick of the last request
-	misses   int     // since the last answer to any address
-	missedAt int     // the tick of the last miss
-	doubted  int     // until this tick, a standby still reports the last silence
-	lossy    int     // until this tick, misses count as packet loss and not as strikes
+	addr            netip.Addr
+	probes          []*probe // the host's own address first
+	needed          bool     // the kernel must resolve it, from one address or another
+	heard           bool     // it has answered once
+	asked           int      // the tick of the last request
+	misses          int      // since the last answer to any address
+	missedAt        int      // the tick of the last miss
+	recoveringUntil int      // until this tick, a standby still reports the last silence
+	lossyUntil      int      // until this tick, misses count as packet loss and not as strikes
 }
 
 // probe is the state of one Request: one next hop, asked from one source address.
-type line struct {
+type probe struct {
 	Request
 	hop      *hop
 	expected bool // a missing answer is a fault
@@ -85,7 +85,7 @@ type line struct {
 
 // NewNextHopProber returns a NextHopProber without next hops. Holds reports whether this host may now send from a VIP's address.
 func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
-	return &NextHopProber{holds: holds, now: calmTicks, refused: map[Request]int{}}
+	return &NextHopProber{holds: holds, now: steadyTicks, refused: map[Request]int{}}
 }
 
 // Set replaces the requests, and keeps the state of those that stay. The value says whether a working next hop is certain
@@ -93,9 +93,9 @@ func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 // answer at least one address of a holder.
 func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
 	for _, o := range h.hops {
-		o.lines = slices.DeleteFunc(o.lines, func(l *line) bool { _, stays := requests[l.Request]; return !stays })
+		o.probes = slices.DeleteFunc(o.probes, func(l *probe) bool { _, stays := requests[l.Request]; return !stays })
 	}
-	h.hops = slices.DeleteFunc(h.hops, func(o *hop) bool { return len(o.lines) == 0 })
+	h.hops = slices.DeleteFunc(h.hops, func(o *hop) bool { return len(o.probes) == 0 })
 	for _, r := range slices.SortedFunc(maps.Keys(requests), compareRequests) {
 		o := h.hop(r.Hop)
 		if o == nil {
@@ -103,8 +103,8 @@ func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
 			h.hops = append(h.hops, o)
 		}
 		o.needed = slices.Contains(needed, r.Hop)
-		if h.line(r) == nil {
-			o.lines = append(o.lines, &line{Request: r, hop: o, expected: requests[r]})
+		if h.probe(r) == nil {
+			o.probes = append(o.probes, &probe{Request: r, hop: o, expected: requests[r]})
 		}
 	}
 }
@@ -123,10 +123,10 @@ func (h *NextHopProber) hop(addr netip.Addr) *hop {
 	return nil
 }
 
-func (h *NextHopProber) line(r Request) *line {
+func (h *NextHopProber) probe(r Request) *probe {
 	if o := h.hop(r.Hop); o != nil {
-		if i := slices.IndexFunc(o.lines, func(l *line) bool { return l.Request == r }); i >= 0 {
-			return o.lines[i]
+		if i := slices.IndexFunc(o.probes, func(l *probe) bool { return l.Request == r }); i >= 0 {
+			return o.probes[i]
 		}
 	}
 	return nil
@@ -135,52 +135,52 @@ func (h *NextHopProber) line(r Request) *line {
 // Claimed records that the caller has added a VIP and sent this request from it. If no reply comes, this request is repeated
 // first.
 func (h *NextHopProber) Claimed(r Request) {
-	if l := h.line(r); l != nil {
-		*l = line{Request: r, hop: l.hop, expected: l.expected}
+	if l := h.probe(r); l != nil {
+		*l = probe{Request: r, hop: l.hop, expected: l.expected}
 	}
 }
 
 // Answered notes the answer to a request, however late it is.
 func (h *NextHopProber) Answered(r Request) {
-	l := h.line(r)
+	l := h.probe(r)
 	if l == nil || !h.usable(l) {
 		return
 	}
 	o := l.hop
-	if o.misses < standbyMisses && slices.ContainsFunc(o.lines, func(own *line) bool { return !own.From.IsValid() && own.answered && own.missed }) {
-		o.lossy = h.now + lossyTicks
+	if o.misses < standbyMisses && slices.ContainsFunc(o.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
+		o.lossyUntil = h.now + lossyTicks
 	}
-	*l = line{Request: r, hop: o, expected: true, checked: h.now, answered: true}
+	*l = probe{Request: r, hop: o, expected: true, checked: h.now, answered: true}
 	o.heard = true
 	delete(h.refused, r)
 	if h.pending == l {
 		h.pending = nil
 	}
-	for _, other := range o.lines {
-		if other.missed && other.expected && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossy {
+	for _, other := range o.probes {
+		if other.missed && other.expected && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossyUntil {
 			h.strike(other)
 		}
 		other.missed = false
 	}
 	if h.silent(o, standbyMisses) {
-		o.doubted = h.now + recoveryTicks
+		o.recoveringUntil = h.now + recoveryTicks
 	}
 	o.misses = 0
 }
 
 // HasStrikes reports whether the request has gone unanswered while the next hop answered another.
-func (h *NextHopProber) Struck(r Request) bool {
-	l := h.line(r)
+func (h *NextHopProber) HasStrikes(r Request) bool {
+	l := h.probe(r)
 	return l != nil && l.strikes > 0
 }
 
 // strike counts a missing answer while the next hop answers other addresses.
-func (h *NextHopProber) strike(l *line) {
+func (h *NextHopProber) strike(l *probe) {
 	if l.strikes++; l.strikes < refusalStrikes {
 		return
 	}
 	// A switch port that drops one VIP may drop 30, and there is no time to test each as thoroughly.
-	for _, other := range l.hop.lines {
+	for _, other := range l.hop.probes {
 		if other == l || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
 			h.refused[other.Request] = h.now + refusalTicks
 		}
@@ -191,7 +191,7 @@ func (h *NextHopProber) strike(l *line) {
 func (h *NextHopProber) Tick() (r Request, due bool) {
 	h.now++
 	maps.DeleteFunc(h.refused, func(_ Request, until int) bool { return until <= h.now })
-	if l := h.pending; l != nil && h.counts(l) && h.usable(l) {
+	if l := h.pending; l != nil && h.missCounts(l) && h.usable(l) {
 		l.missed = true
 		l.hop.misses++
 		l.hop.missedAt = h.now
@@ -208,18 +208,18 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 // next returns the next request. Unanswered requests come first: a silent next hop is asked from another address, and
 // then a VIP without an answer is tried again. Otherwise the next hops take turns, and so do the addresses for each of
 // them.
-func (h *NextHopProber) next() *line {
-	inDoubt := func(l *line) bool { return l.hop.misses > 0 && l.hop.misses < holderMisses && h.counts(l) }
-	for _, wanted := range []func(*line) bool{
-		func(l *line) bool { return inDoubt(l) && !l.missed && !l.From.IsValid() },
-		func(l *line) bool { return inDoubt(l) && !l.missed },
+func (h *NextHopProber) next() *probe {
+	inDoubt := func(l *probe) bool { return l.hop.misses > 0 && l.hop.misses < holderMisses && h.missCounts(l) }
+	for _, wanted := range []func(*probe) bool{
+		func(l *probe) bool { return inDoubt(l) && !l.missed && !l.From.IsValid() },
+		func(l *probe) bool { return inDoubt(l) && !l.missed },
 		inDoubt,
-		func(l *line) bool { return l.strikes > 0 && l.strikes < refusalStrikes && h.now >= l.hop.lossy },
-		func(l *line) bool { return h.now-l.checked >= calmTicks },
+		func(l *probe) bool { return l.strikes > 0 && l.strikes < refusalStrikes && h.now >= l.hop.lossyUntil },
+		func(l *probe) bool { return h.now-l.checked >= steadyTicks },
 	} {
-		var best *line
+		var best *probe
 		for _, o := range h.hops {
-			for _, l := range o.lines {
+			for _, l := range o.probes {
 				if wanted(l) && h.usable(l) && (best == nil || o.asked < best.hop.asked || (o == best.hop && l.checked < best.checked)) {
 					best = l
 				}
@@ -233,13 +233,13 @@ func (h *NextHopProber) next() *line {
 }
 
 // missCounts reports whether a missing reply to the request counts against its next hop.
-func (h *NextHopProber) counts(l *line) bool {
-	isHeld := func(other *line) bool { return other.From.IsValid() && h.holds(other.From) }
-	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.lines, isHeld))
+func (h *NextHopProber) missCounts(l *probe) bool {
+	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
+	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.probes, isHeld))
 }
 
 // usable reports whether this host may send from the request's source address now.
-func (h *NextHopProber) usable(l *line) bool { return !l.From.IsValid() || h.holds(l.From) }
+func (h *NextHopProber) usable(l *probe) bool { return !l.From.IsValid() || h.holds(l.From) }
 
 // silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts, because
 // a host whose own address never gets a reply could not disprove them.
@@ -251,23 +251,23 @@ func (h *NextHopProber) silent(o *hop, misses int) bool {
 func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 	switch o := h.hop(r.Hop); {
 	case o == nil:
-		return Heard
-	case h.silent(o, holderMisses), !holder && (h.silent(o, standbyMisses) || h.now < o.doubted):
+		return Answering
+	case h.silent(o, holderMisses), !holder && (h.silent(o, standbyMisses) || h.now < o.recoveringUntil):
 		return Silent
 	case h.refused[r] > h.now:
 		return Refused
 	}
-	return Heard
+	return Answering
 }
 
 // InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Answering.
 func (h *NextHopProber) InDoubt(r Request) bool {
 	o := h.hop(r.Hop)
-	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.lines, func(l *line) bool { return l.strikes > 0 && h.usable(l) }))
+	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.probes, func(l *probe) bool { return l.strikes > 0 && h.usable(l) }))
 }
 
 // Undecided reports whether a next hop must answer this host's own address, and has neither done so nor long been Silent.
 func (h *NextHopProber) Undecided(addr netip.Addr) bool {
-	own := h.line(Request{Hop: addr})
+	own := h.probe(Request{Hop: addr})
 	return own != nil && own.expected && !own.answered && own.hop.misses < holderMisses
 }

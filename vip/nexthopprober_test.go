@@ -38,7 +38,7 @@ func dropsNothing(Request) bool { return false }
 func dropsAll(Request) bool     { return true }
 
 func (l *listener) run(d time.Duration) {
-	for range d / AskEvery {
+	for range d / ProbeTick {
 		if r, due := l.Tick(); due {
 			l.sent[r]++
 			if !l.drops(r) {
@@ -57,9 +57,9 @@ func (l *listener) claimAll() {
 	}
 }
 
-// worst returns the first verdict other than Heard for the VIP with that index.
+// worst returns the first verdict other than Answering for the VIP with that index.
 func (l *listener) worst(i int) Verdict {
-	if v := l.Verdict(Request{routerA, l.vips[i]}, l.held); v != Heard {
+	if v := l.Verdict(Request{routerA, l.vips[i]}, l.held); v != Answering {
 		return v
 	}
 	return l.Verdict(Request{routerB, l.vips[i]}, l.held)
@@ -73,7 +73,7 @@ func everyShape(test func(vips int, routers []netip.Addr, warmUp time.Duration))
 	for _, vips := range []int{1, 2, 30} {
 		for _, routers := range [][]netip.Addr{{routerA}, {routerA, routerB}} {
 			for phase := range 8 {
-				test(vips, routers, 10*time.Second+time.Duration(phase)*AskEvery)
+				test(vips, routers, 10*time.Second+time.Duration(phase)*ProbeTick)
 			}
 		}
 	}
@@ -96,25 +96,25 @@ func TestAHolderThatIsCutOffKnowsInTime(t *testing.T) {
 // The election moves a VIP if its holder has had a fault for 1.5 s, and a standby has none.
 func TestNoStandbySeemsBetterDuringASharedOutage(t *testing.T) {
 	everyShape(func(vips int, routers []netip.Addr, warmUp time.Duration) {
-		for outage := AskEvery; outage < 6*time.Second; outage += AskEvery {
+		for outage := ProbeTick; outage < 6*time.Second; outage += ProbeTick {
 			holder, standby := newListener(vips, true, routers...), newListener(vips, false, routers...)
 			holder.run(10 * time.Second)
 			standby.run(warmUp)
 			var impaired time.Duration
-			for at := time.Duration(0); at < outage+10*time.Second; at += AskEvery {
+			for at := time.Duration(0); at < outage+10*time.Second; at += ProbeTick {
 				for _, l := range []*listener{holder, standby} {
 					l.drops = func(Request) bool { return at < outage }
-					l.run(AskEvery)
+					l.run(ProbeTick)
 				}
-				if impaired += AskEvery; holder.worst(0) == Heard {
+				if impaired += ProbeTick; holder.worst(0) == Answering {
 					impaired = 0
 				}
-				if impaired > time.Second && standby.worst(0) == Heard {
+				if impaired > time.Second && standby.worst(0) == Answering {
 					t.Fatalf("%d VIPs, %d routers: %v after the start of an outage of %v, only the holder has a fault", vips, len(routers), at, outage)
 				}
 			}
 			for i := range vips {
-				if holder.worst(i) != Heard || standby.worst(i) != Heard {
+				if holder.worst(i) != Answering || standby.worst(i) != Answering {
 					t.Fatalf("%d VIPs, %d routers: an outage of %v is still reported 10 s later", vips, len(routers), outage)
 				}
 			}
@@ -128,7 +128,7 @@ func TestARefusedVIPIsRememberedAndSparesTheOthers(t *testing.T) {
 	l.drops = func(r Request) bool { return r.From == l.vips[29] }
 	l.claimAll()
 	l.run(detectWithin)
-	if l.worst(29) != Refused || l.worst(0) != Heard {
+	if l.worst(29) != Refused || l.worst(0) != Answering {
 		t.Fatalf("the verdicts are %d and %d, want Refused and Heard", l.worst(29), l.worst(0))
 	}
 	l.held = false
@@ -138,7 +138,7 @@ func TestARefusedVIPIsRememberedAndSparesTheOthers(t *testing.T) {
 		t.Error("the refusal is forgotten within 180 s, so the VIP would come back")
 	}
 	l.run(RefusalLasts)
-	if l.worst(29) != Heard || len(l.sent) != 1 {
+	if l.worst(29) != Answering || len(l.sent) != 1 {
 		t.Errorf("the verdict is %d, and a standby sent %v", l.worst(29), l.sent)
 	}
 }
@@ -160,9 +160,9 @@ func TestLostFramesAreNoFault(t *testing.T) {
 	for _, held := range []bool{false, true} {
 		l := newListener(30, held, routerA, routerB)
 		l.drops = func(Request) bool { return random.IntN(100) == 0 }
-		for range time.Hour / AskEvery {
-			l.run(AskEvery)
-			if len(l.refused) > 0 || l.worst(0) != Heard {
+		for range time.Hour / ProbeTick {
+			l.run(ProbeTick)
+			if len(l.refused) > 0 || l.worst(0) != Answering {
 				t.Fatalf("a loss of 1%% is a fault at tick %d", l.now)
 			}
 		}
@@ -178,9 +178,9 @@ func TestHeavyLossIsRarelyTakenForARefusal(t *testing.T) {
 	l := newListener(1, true, routerA)
 	l.drops = func(Request) bool { return random.IntN(100) < 40 }
 	var refused time.Duration
-	for range time.Hour / AskEvery {
-		if l.run(AskEvery); len(l.refused) > 0 {
-			refused += AskEvery
+	for range time.Hour / ProbeTick {
+		if l.run(ProbeTick); len(l.refused) > 0 {
+			refused += ProbeTick
 		}
 	}
 	if refused > 20*time.Second {

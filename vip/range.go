@@ -8,19 +8,19 @@ import (
 )
 
 // MaxRangeSize limits the addresses of one range. The default fwmark mask has room for far fewer.
-const MostInRange = 256
+const MaxRangeSize = 256
 
 // parseRange reads one value of --vip, whose address may be a range FIRST-LAST. The interface and the options apply to each
 // address of a range.
 func parseRange(s string) ([]VIP, error) {
 	end := strings.IndexAny(s+"@", "@,")
 	from, to, isRange := strings.Cut(s[:end], "-")
-	first, _, err := parseEnd(from)
+	first, _, err := parseAddrAndInterface(from)
 	if !isRange || err != nil { // such as a host name
 		v, err := Parse(s)
 		return []VIP{v}, err
 	}
-	last, _, err := parseEnd(to)
+	last, _, err := parseAddrAndInterface(to)
 	if err != nil {
 		return nil, fmt.Errorf("--vip %q: the range does not end with a whole address: give it as in 192.0.2.16-192.0.2.23", s)
 	}
@@ -48,8 +48,8 @@ func between(first, last netip.Addr) (addrs []netip.Addr, err error) {
 		return nil, fmt.Errorf("the range is reversed: write %s-%s", last, first)
 	}
 	for a := first; a.IsValid() && !last.Less(a); a = a.Next() {
-		if len(addrs) == MostInRange {
-			return nil, fmt.Errorf("the range has more than %d addresses: give a smaller one", MostInRange)
+		if len(addrs) == MaxRangeSize {
+			return nil, fmt.Errorf("the range has more than %d addresses: give a smaller one", MaxRangeSize)
 		}
 		addrs = append(addrs, a)
 	}

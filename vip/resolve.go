@@ -18,16 +18,16 @@ type Interface struct {
 // Resolve fills in the interfaces that v leaves open. It picks the interface whose subnet contains the address; as in
 // routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a
 // segment may carry a VIP although its hosts have no addresses in that subnet.
-func Resolve(v VIP, seen []Interface) (VIP, error) {
+func Resolve(v VIP, ifaces []Interface) (VIP, error) {
 	if v.Routed {
-		return v, checkRouted(v, seen)
+		return v, checkRouted(v, ifaces)
 	}
 	var err error
-	if v.Interface, err = resolve(v.Addr, v.Interface, seen); err != nil {
+	if v.Interface, err = interfaceFor(v.Addr, v.Interface, ifaces); err != nil {
 		return VIP{}, fmt.Errorf("--vip %q: %w", v, err)
 	}
 	if v.Via.IsValid() {
-		if v.ViaInterface, err = resolve(v.Via, v.ViaInterface, seen); err != nil {
+		if v.ViaInterface, err = interfaceFor(v.Via, v.ViaInterface, ifaces); err != nil {
 			return VIP{}, fmt.Errorf("--vip %q: via: %w", v, err)
 		}
 	}
@@ -35,8 +35,8 @@ func Resolve(v VIP, seen []Interface) (VIP, error) {
 }
 
 // LacksSubnet reports whether the VIP's named interface has subnets of its family, and none of them contains the VIP.
-func (v VIP) LacksSubnet(seen []Interface) (lacks bool) {
-	for _, i := range seen {
+func (v VIP) LacksSubnet(ifaces []Interface) (lacks bool) {
+	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			switch {
 			case v.Routed || i.Name != v.Interface || p.IsSingleIP() || !p.Addr().IsGlobalUnicast() || p.Addr().Is6() != v.Addr.Is6():
@@ -53,34 +53,34 @@ func (v VIP) LacksSubnet(seen []Interface) (lacks bool) {
 // MayBeElsewhere reports whether a VIP without node= seems to belong to a network that only other gateways are on. That is so
 // if this host is neither in the VIP's subnet nor in the subnet of some gateway. It proves nothing, because one layer 2 network
 // may carry several subnets.
-func (v VIP) MayBeElsewhere(seen []Interface, gateways []netip.Addr) bool {
+func (v VIP) MayBeElsewhere(ifaces []Interface, gateways []netip.Addr) bool {
 	offLink := func(addr netip.Addr) bool {
-		return !slices.ContainsFunc(seen, func(i Interface) bool {
+		return !slices.ContainsFunc(ifaces, func(i Interface) bool {
 			return cidrs.Contain(i.Prefixes, addr)
 		})
 	}
-	return v.Nodes == nil && v.LacksSubnet(seen) && slices.ContainsFunc(gateways, offLink)
+	return v.Nodes == nil && v.LacksSubnet(ifaces) && slices.ContainsFunc(gateways, offLink)
 }
 
 // OnInterfaces reports whether the host has the interfaces that the VIP names.
-func (v VIP) OnInterfaces(seen []Interface) bool {
-	return !lacks(seen, v.Outside()) && !lacks(seen, v.ViaInterface)
+func (v VIP) OnInterfaces(ifaces []Interface) bool {
+	return !lacks(ifaces, v.Outside()) && !lacks(ifaces, v.ViaInterface)
 }
 
 // lacks reports whether an interface is named, and the host has none of that name.
-func lacks(seen []Interface, name string) bool {
-	return name != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == name })
+func lacks(ifaces []Interface, name string) bool {
+	return name != "" && !slices.ContainsFunc(ifaces, func(i Interface) bool { return i.Name == name })
 }
 
 // checkRouted returns an error if a routed VIP's uplink or anchor is missing, or if neighbours would look for the VIP by ARP.
-func checkRouted(v VIP, seen []Interface) error {
+func checkRouted(v VIP, ifaces []Interface) error {
 	if v.NoAnchor != "" {
 		return fmt.Errorf("--vip %q: %s", v, v.NoAnchor)
 	}
-	if lacks(seen, v.Uplink) {
-		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(seen))
+	if lacks(ifaces, v.Uplink) {
+		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(ifaces))
 	}
-	for _, i := range seen {
+	for _, i := range ifaces {
 		// The cloud's API still says that it delivers here, so a mover cannot notice an expired DHCP lease.
 		if i.Name == v.Uplink && v.Anchor.IsValid() && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == v.Anchor }) {
 			return fmt.Errorf("--vip %q: %s no longer has the anchor %s: add the address again", v, v.Uplink, v.Anchor)
@@ -96,16 +96,16 @@ func checkRouted(v VIP, seen []Interface) error {
 
 // interfaceFor returns the interface for an address: name if that is given, or else the interface whose subnet contains the
 // address.
-func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
+func interfaceFor(addr netip.Addr, name string, ifaces []Interface) (string, error) {
 	var found []string
 	longest := -1
-	for _, i := range seen {
+	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			// A host prefix is no subnet, and may be the VIP itself, left by a holder that was killed.
 			if p.IsSingleIP() || !p.Contains(addr) {
 				continue
 			}
-			if why := reserved(addr, p); why != "" {
+			if why := reservedRole(addr, p); why != "" {
 				return "", fmt.Errorf("%s is %s on %s (%s): choose an unused address in that subnet", addr, why, i.Name, p)
 			}
 			if p.Bits() > longest {
@@ -117,13 +117,13 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 		}
 	}
 	switch {
-	case lacks(seen, name):
-		return "", fmt.Errorf("this host has no interface %s; it has %s", name, describeInterfaces(seen))
+	case lacks(ifaces, name):
+		return "", fmt.Errorf("this host has no interface %s; it has %s", name, describeInterfaces(ifaces))
 	case name != "":
 		return name, nil
 	case len(found) == 0:
 		return "", fmt.Errorf("%s is not in the subnet of any interface of this host (%s): correct the address, or name the interface as %s@INTERFACE, "+
-			"or add node= if only other gateways are on its network", addr, describeInterfaces(seen), addr)
+			"or add node= if only other gateways are on its network", addr, describeInterfaces(ifaces), addr)
 	case len(found) > 1:
 		return "", fmt.Errorf("%s is in the subnets of %s: name one, as in %s@%s", addr, strings.Join(found, " and "), addr, found[0])
 	}
@@ -132,7 +132,7 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 
 // CheckGateway returns an error if the VIP's gateway= is an address that the kernel refuses as a next hop. floating are the
 // VIPs' addresses.
-func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
+func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 	wrong := func(what string) error {
 		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
 	}
@@ -141,7 +141,7 @@ func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 	}
 	var links []string // whose subnets contain the address
 	var ownOn string   // the interface that has the address
-	for _, i := range seen {
+	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			if !p.Contains(v.Gateway) {
 				continue
@@ -151,7 +151,7 @@ func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 				ownOn = i.Name
 			}
 			// Another interface may be in a VRF, and some routers have the first address of a subnet.
-			if why := reserved(v.Gateway, p); why != "" && i.Name == v.Outside() && v.Gateway != p.Masked().Addr() {
+			if why := reservedRole(v.Gateway, p); why != "" && i.Name == v.Outside() && v.Gateway != p.Masked().Addr() {
 				return wrong(why)
 			}
 		}
@@ -166,7 +166,7 @@ func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 }
 
 // reservedRole returns the role that the address already has in the subnet, or "" if it has none.
-func reserved(addr netip.Addr, p netip.Prefix) string {
+func reservedRole(addr netip.Addr, p netip.Prefix) string {
 	switch {
 	case p.Addr() == addr:
 		return "this host's own address"
@@ -184,12 +184,12 @@ func reserved(addr netip.Addr, p netip.Prefix) string {
 	return ""
 }
 
-func describeInterfaces(seen []Interface) string {
-	if len(seen) == 0 {
+func describeInterfaces(ifaces []Interface) string {
+	if len(ifaces) == 0 {
 		return "none"
 	}
 	var names []string
-	for _, i := range seen {
+	for _, i := range ifaces {
 		var prefixes []string
 		for _, p := range i.Prefixes {
 			prefixes = append(prefixes, p.String())

@@ -80,7 +80,7 @@ func TestAdmit(t *testing.T) {
 		{"later, with no view saved", "0s", view + "-not", free, false},
 		{"a configuration of an older agent", "", "", free, false},
 	} {
-		err := Link{Mark: filepath.Join(dir, "none"), Wait: "0s", Patience: c.patience, View: c.view}.Admit(c.pod)
+		err := PluginConf{MarkerFile: filepath.Join(dir, "none"), Wait: "0s", AgentTimeout: c.patience, View: c.view}.Admit(c.pod)
 		if (err == nil) != c.admitted {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -91,7 +91,7 @@ func TestAdmit(t *testing.T) {
 func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 	c := host(t)
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
-	before, _ := linkIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
+	before, _ := pluginConfIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
 	if err := before.checkCurrent(); err != nil {
 		t.Errorf("the same list: %v", err)
 	}
@@ -130,11 +130,11 @@ func TestAPodThatNothingSteersGetsNoNetworkOfBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
-	if err := os.Remove(string(markIn(c.RunDir))); err != nil {
+	if err := os.Remove(string(markerFileIn(c.RunDir))); err != nil {
 		t.Fatal(err)
 	}
-	l, _ := linkIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
-	l.Wait, l.Patience = "0s", "0s"
+	l, _ := pluginConfIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
+	l.Wait, l.AgentTimeout = "0s", "0s"
 	free := StartingPod{"kube-system", "dns", "u1"}
 	if err := l.Admit(free); err != nil {
 		t.Errorf("the same network: %v", err)

@@ -12,10 +12,10 @@ const theirs = `{"cniVersion": "1.0.0", "future": {"b": 1, "a": 1e2}, "name": "c
   {"type": "portmap", "capabilities": {"portMappings": true}}], "disableCheck": true}
 `
 
-var link = Link{Mark: "/run/m", Wait: "1s", Source: "10-cluster.conflist"}
+var link = PluginConf{MarkerFile: "/run/m", Wait: "1s", Source: "10-cluster.conflist"}
 
 func TestAppendLinkKeepsEveryWordAndComesLast(t *testing.T) {
-	text, l, err := appendLink([]byte(theirs), link)
+	text, l, err := appendPlugin([]byte(theirs), link)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,10 +35,10 @@ func TestAppendLinkKeepsEveryWordAndComesLast(t *testing.T) {
 	if string(text) != want || len(l.Sum) != 64 {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
-	if in, found := linkIn(text); !found || in != l || in.Type != Plugin {
+	if in, found := pluginConfIn(text); !found || in != l || in.Type != Plugin {
 		t.Errorf("%+v is found in it: %t", in, found)
 	}
-	if in, found := linkIn([]byte(theirs)); found {
+	if in, found := pluginConfIn([]byte(theirs)); found {
 		t.Errorf("%+v is found in theirs", in)
 	}
 }
@@ -46,19 +46,19 @@ func TestAppendLinkKeepsEveryWordAndComesLast(t *testing.T) {
 // Another program that copies the first configuration copies ours into its own: the
 // two must come to rest.
 func TestAppendLinkOfACopyOfOursIsOurs(t *testing.T) {
-	first, l, err := appendLink([]byte(theirs), link)
+	first, l, err := appendPlugin([]byte(theirs), link)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, m, err := appendLink(first, link)
+	again, m, err := appendPlugin(first, link)
 	if err != nil || string(again) != string(first) || m != l {
 		t.Errorf("%v, %+v:\n%s", err, m, again)
 	}
 	moved := strings.Replace(string(first), `{"type": "bridge"`, strings.TrimSpace(`{"type":"sallyport-cni","wait":"9s"}, {"type": "bridge"`), 1)
-	if again, m, err = appendLink([]byte(moved), link); err != nil || string(again) != string(first) || m != l {
+	if again, m, err = appendPlugin([]byte(moved), link); err != nil || string(again) != string(first) || m != l {
 		t.Errorf("%v, %+v:\n%s", err, m, again)
 	}
-	if _, m, err = appendLink([]byte(strings.Replace(theirs, "portmap", "tuning", 1)), link); err != nil || m.Sum == l.Sum {
+	if _, m, err = appendPlugin([]byte(strings.Replace(theirs, "portmap", "tuning", 1)), link); err != nil || m.Sum == l.Sum {
 		t.Errorf("%v: a change is not seen", err)
 	}
 }
@@ -78,7 +78,7 @@ func TestAppendLinkRefuses(t *testing.T) {
 		`{"plugins": [1], "plugins": [{}]}`: "twice",
 		`{"plugins": [{"type": "sallyport-cni"}]}`: "no plugins except Sallyport's",
 	} {
-		if out, _, err := appendLink([]byte(text), link); err == nil || !strings.Contains(err.Error(), want) {
+		if out, _, err := appendPlugin([]byte(text), link); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q\n%s", text, err, want, out)
 		}
 	}
@@ -89,7 +89,7 @@ func FuzzAppendLink(f *testing.F) {
 	f.Add([]byte(theirs))
 	f.Add([]byte(`{"a\u0062":"\ud800","plugins":[{"type":"x"},{"type":"sallyport-cni","sum":1}]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		out, l, err := appendLink(text, link)
+		out, l, err := appendPlugin(text, link)
 		if err != nil {
 			return
 		}
@@ -114,7 +114,7 @@ func FuzzAppendLink(f *testing.F) {
 		if !reflect.DeepEqual(before, after) {
 			t.Fatalf("%v became %v", before, after)
 		}
-		if again, m, err := appendLink(out, link); err != nil || string(again) != string(out) || m != l {
+		if again, m, err := appendPlugin(out, link); err != nil || string(again) != string(out) || m != l {
 			t.Fatalf("%v: once more it is\n%s\nand was\n%s", err, again, out)
 		}
 	})

@@ -114,7 +114,7 @@ func TestAGateIsInstalledWhenItIsOpenAndFollowsTheCNI(t *testing.T) {
 		if info, err := os.Stat(filepath.Join(c.BinDir, Plugin)); err != nil || info.Mode() != 0o755 || read(t, filepath.Join(c.BinDir, Plugin)) != "one" {
 			t.Errorf("plugin: %v, %v", info, err)
 		}
-		if l, found := linkIn([]byte(read(t, ours))); !found || l.Mark != filepath.Join(c.RunDir, "steering") || l.Source != "10-cluster.conflist" || Mark(l.Mark).Check() != nil {
+		if l, found := pluginConfIn([]byte(read(t, ours))); !found || l.MarkerFile != filepath.Join(c.RunDir, "steering") || l.Source != "10-cluster.conflist" || MarkerFile(l.MarkerFile).Check() != nil {
 			t.Errorf("link %+v", l)
 		}
 
@@ -222,7 +222,7 @@ func TestAFolderWithoutTheCNIsPluginsIsNotTheRuntimes(t *testing.T) {
 		}
 	})
 	// After a boot they may have yet to be installed.
-	if err := os.Remove(string(markIn(c.RunDir))); err != nil {
+	if err := os.Remove(string(markerFileIn(c.RunDir))); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(filepath.Join(c.BinDir, "portmap")); err != nil {
@@ -242,14 +242,14 @@ func TestAfterABootItIsClosedUntilOpened(t *testing.T) {
 	if New(c, slog.Default()).Closed() {
 		t.Error("closed without a boot")
 	}
-	mark := string(markIn(c.RunDir))
+	mark := string(markerFileIn(c.RunDir))
 	for name, boot := range map[string]func(){
 		"a mark that is gone":            func() { os.Remove(mark) },
 		"a mark that outlived its boot":  func() { write(t, mark, "5b1e0f9e-0000-4000-8000-000000000000\n") },
 		"a mark that a power cut halved": func() { write(t, mark, "") },
 	} {
 		boot()
-		if err := markIn(c.RunDir).Await(0); err == nil {
+		if err := markerFileIn(c.RunDir).Await(0); err == nil {
 			t.Errorf("%s lets pods in", name)
 		}
 		write(t, c.Program, name)
@@ -258,7 +258,7 @@ func TestAfterABootItIsClosedUntilOpened(t *testing.T) {
 				t.Errorf("%s: not closed", name)
 			}
 			open(t, g)
-			if g.Closed() || markIn(c.RunDir).Check() != nil {
+			if g.Closed() || markerFileIn(c.RunDir).Check() != nil {
 				t.Errorf("%s: still closed", name)
 			}
 			if got := read(t, filepath.Join(c.BinDir, Plugin)); got != name {
@@ -271,7 +271,7 @@ func TestAfterABootItIsClosedUntilOpened(t *testing.T) {
 func TestOffRemovesWhatWasInstalledAndNothingElse(t *testing.T) {
 	c := host(t)
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
-	for _, file := range []string{filepath.Join(c.ConfDir, File), string(markIn(c.RunDir))} {
+	for _, file := range []string{filepath.Join(c.ConfDir, File), string(markerFileIn(c.RunDir))} {
 		if err := CheckAbsent(c.ConfDir, c.RunDir); err == nil || !strings.Contains(err.Error(), file) {
 			t.Errorf("with %s: %v", file, err)
 		}
@@ -362,7 +362,7 @@ func TestAClosedGateFollowsTheCNIAndOpensWithItsNewestList(t *testing.T) {
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
 	ours, source := filepath.Join(c.ConfDir, File), filepath.Join(c.ConfDir, "10-cluster.conflist")
 	reboot := func() {
-		if err := os.Remove(string(markIn(c.RunDir))); err != nil {
+		if err := os.Remove(string(markerFileIn(c.RunDir))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,15 +16,15 @@ import (
 // That file is Sallyport's, so their lists can contain our plugin. This file handles such copies.
 
 // listsIn yields the valid configuration lists of other software, also those that Cilium has renamed.
-func listsIn(dir string) iter.Seq2[string, chain] {
-	return func(yield func(string, chain) bool) {
+func listsIn(dir string) iter.Seq2[string, confList] {
+	return func(yield func(string, confList) bool) {
 		entries, _ := os.ReadDir(dir) // firstList reports an unreadable directory
 		for _, e := range entries {
 			name, path := strings.TrimSuffix(e.Name(), renamedSuffix), filepath.Join(dir, e.Name())
 			if slices.Contains(ourFiles, name) || filepath.Ext(name) != ".conflist" {
 				continue
 			}
-			text, _ := safefile.Read(path, mostList)
+			text, _ := safefile.Read(path, maxListSize)
 			if c, err := parse(text); err == nil && !yield(path, c) {
 				return
 			}
@@ -32,9 +32,9 @@ func listsIn(dir string) iter.Seq2[string, chain] {
 	}
 }
 
-func (c chain) hasOurs() bool { return len(c.withoutOurs().plugins) != len(c.plugins) }
+func (c confList) hasOurs() bool { return len(c.withoutOurs().plugins) != len(c.plugins) }
 
-func (c chain) name() string {
+func (c confList) name() string {
 	if i := slices.IndexFunc(c.fields, func(f field) bool { return f.key == "name" }); i >= 0 {
 		return string(c.fields[i].value)
 	}
@@ -45,7 +45,7 @@ func (c chain) name() string {
 // copy each other, and miss every change of the CNI's original. In that case readSource returns the original list with Cilium's
 // plugins appended.
 func readSource(dir, source string) ([]byte, error) {
-	text, err := safefile.Read(filepath.Join(dir, source), mostList)
+	text, err := safefile.Read(filepath.Join(dir, source), maxListSize)
 	if list, is := listOfThickMultus(text); is {
 		return list, err
 	}

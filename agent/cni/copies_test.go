@@ -23,7 +23,7 @@ func TestAChainedCiliumCopiesTheGate(t *testing.T) {
 		if !strings.Contains(ours, "1500") || strings.Count(ours, `"cilium-cni"`) != 1 || strings.Count(ours, `"`+Plugin+`"`) != 1 {
 			t.Errorf("after a change of the original:\n%s", ours)
 		}
-		if link, _ := linkIn([]byte(ours)); link.checkCurrent() != nil {
+		if link, _ := pluginConfIn([]byte(ours)); link.checkCurrent() != nil {
 			t.Errorf("the plugin says: %v", link.checkCurrent())
 		}
 	})

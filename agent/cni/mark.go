@@ -15,17 +15,17 @@ import (
 
 // MarkerFile is the path of the marker file. The agent writes it once the node's rules are in the kernel, and the CNI plugin
 // waits for it. It contains the boot ID, so it is valid for one boot.
-type Mark string
+type MarkerFile string
 
 // RunDir is the directory of the marker file. A boot usually empties it, and the boot ID in the file covers the other cases.
 const RunDir = "/run/sallyport"
 
-func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }
+func markerFileIn(dir string) MarkerFile { return MarkerFile(filepath.Join(dir, "steering")) }
 
 const bootID = "kernel/random/boot_id"
 
 // Set writes the marker file for this boot.
-func (m Mark) Set() error {
+func (m MarkerFile) Set() error {
 	boot, err := sysctl.Read(bootID)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(string(m)), 0o755)
@@ -40,7 +40,7 @@ func (m Mark) Set() error {
 }
 
 // Check returns nil if the marker file was written since the last boot.
-func (m Mark) Check() error {
+func (m MarkerFile) Check() error {
 	boot, err := sysctl.Read(bootID)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (m Mark) Check() error {
 const pollEvery = 100 * time.Millisecond
 
 // Await waits for the marker file. On a timeout it returns the error of the last check.
-func (m Mark) Await(wait time.Duration) error {
+func (m MarkerFile) Await(wait time.Duration) error {
 	for end := time.Now().Add(wait); ; time.Sleep(pollEvery) {
 		if err := m.Check(); err == nil || time.Now().After(end) {
 			return err
@@ -65,7 +65,7 @@ func (m Mark) Await(wait time.Duration) error {
 }
 
 // clear removes the marker file, and the agent's other files in its directory.
-func (m Mark) clear() error {
+func (m MarkerFile) clear() error {
 	err := os.Remove(string(m))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

@@ -228,7 +228,7 @@ func TestAGateAfterMultusIsNotClosed(t *testing.T) {
 	n.startAgent()
 	_, err := n.agent.reconcile(true)
 	n.must(err)
-	n.must(markIn(n.RunDir).clear())
+	n.must(markerFileIn(n.RunDir).clear())
 	before := New(n.Config, slog.Default()).Closed()
 	n.startMultus()
 	if after := New(n.Config, slog.Default()).Closed(); !before || after {

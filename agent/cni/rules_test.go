@@ -27,10 +27,10 @@ func TestWithoutTheAgentAPodStartsOnlyAtAnAddressThatIsHeld(t *testing.T) {
 		},
 	}
 	c := host(t)
-	link := Link{Mark: string(markIn(c.RunDir)), View: filepath.Join(t.TempDir(), "agent-view.json")}
+	link := PluginConf{MarkerFile: string(markerFileIn(c.RunDir)), View: filepath.Join(t.TempDir(), "agent-view.json")}
 	g := New(c, slog.Default())
 	plan, _ := cluster.Build(view, nil)
-	found := cluster.Found{Subnets: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/24")}, Unknown: at("10.99.0.1")}
+	found := cluster.OutlierAddrs{Subnets: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/24")}, Unknown: at("10.99.0.1")}
 	g.Publish(NewRules(plan, view.Pods, []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, found))
 	for _, err := range []error{savedview.Save(link.View, view), g.Open(true)} {
 		if err != nil {

@@ -63,7 +63,7 @@ func (c *Marks) PodOf(e *conntrack.Entry) netip.Addr {
 }
 
 // KnownMark is like Of, but also returns 0 for a value that the agent's rules do not use.
-func (c *Marks) Intact(e *conntrack.Entry) uint32 {
+func (c *Marks) KnownMark(e *conntrack.Entry) uint32 {
 	if mark := c.Of(e); slices.Contains(c.Get().Values, mark) {
 		return mark
 	}
@@ -81,7 +81,7 @@ func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan clu
 
 // HadCallbacks reports whether a route has had callbacks, so that a pod may have steered connections of which it is not the
 // source.
-func (c *Marks) Called() bool { return c.called }
+func (c *Marks) HadCallbacks() bool { return c.called }
 
 // View is a node's part of the cluster state, with its plan.
 type View struct {
@@ -107,7 +107,7 @@ func hasCallbacks(routes []cluster.Route) bool {
 }
 
 // Initialized reports whether Inherit or Follow has been called.
-func (c *Marks) Begun() bool { return c.marked.Load() != nil }
+func (c *Marks) Initialized() bool { return c.marked.Load() != nil }
 
 // Inherit initialises the Marks from the first view, and adds the connections that the previous agent has marked. inherited has
 // that agent's fwmark slots. No view says which pods were once selected, so Inherit looks for their conntrack entries: those

@@ -32,7 +32,7 @@ func TestACTMarkCountsOnlyWhereTheAgentCanHaveSetIt(t *testing.T) {
 		"a published port":         {entry(partner, partner, pod, vip, conntrack.DstNAT), 0, 0},
 		"to a container":           {entry(partner, partner, container, vip, 0), 0, 0},
 	} {
-		if of, intact := marks.Of(c.Entry), marks.Intact(c.Entry); of != c.of || intact != c.intact {
+		if of, intact := marks.Of(c.Entry), marks.KnownMark(c.Entry); of != c.of || intact != c.intact {
 			t.Errorf("%s: the mark is %#x, and %#x if intact; want %#x and %#x", name, of, intact, c.of, c.intact)
 		}
 	}

@@ -20,11 +20,11 @@ func (d *Plane) Problems() (problems []cluster.Problem) {
 		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: "Cilium"}, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
 	}
 	t := d.cfg.Tunnel
-	if d.cilium && t.RulePriority <= ciliumLocalRule {
+	if d.hasCilium && t.RulePriority <= ciliumLocalRule {
 		add("--rule-priority", "its ip rule for local addresses comes after priority %d, so callbacks do not reach the pods of this node: give all gateways and agents 105", t.RulePriority)
 	}
-	if d.cilium && !strings.HasPrefix(t.Device, tunnel.HiddenPrefix) {
-		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.HiddenPrefix)
+	if d.hasCilium && !strings.HasPrefix(t.Device, tunnel.CiliumIgnoredPrefix) {
+		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.CiliumIgnoredPrefix)
 	}
 	if d.Catch == nil && HasDevice(steer.Inlet) {
 		add("--bpf-dir", "an earlier agent's BPF programs are still attached, and can cut pods off from the routes' destinations: give the flag again, or reboot the node")

@@ -26,7 +26,7 @@ import (
 )
 
 // ciliumMarks are the fwmark bits that Cilium may write to any packet.
-const ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
+const ciliumMarks = 0xffff0000 | tunnel.CiliumMagicMask
 
 // Config has the agent's settings of the same names.
 type Config struct {
@@ -40,19 +40,19 @@ type Config struct {
 // Plane tracks whether one node's CNI bypasses netfilter, and manages the BPF programs or blocking routes that deal with that.
 type Plane struct {
 	cfg   Config
-	Catch *cilium.Catch // the BPF programs for Cilium; nil without --bpf-dir
+	Catch *cilium.Catcher // the BPF programs for Cilium; nil without --bpf-dir
 
 	// These belong to the apply that is running.
-	caught *steer.Caught // the packets that the BPF programs must return to netfilter
-	loaded bool          // the BPF programs are loaded
-	clear  bool          // the kernel is known to have no blocking routes
+	caught           *steer.Caught // the packets that the BPF programs must return to netfilter
+	loaded           bool          // the BPF programs are loaded
+	noBlockingRoutes bool          // the kernel is known to have no blocking routes
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
-	cilium    bool
+	hasCilium bool
 	ovnShared bool  // OVN-Kubernetes runs in shared gateway mode
 	failed    error // why the BPF programs could not be applied
-	blocks    bool  // prohibit routes block the packets that bypass netfilter
+	blocking  bool  // prohibit routes block the packets that bypass netfilter
 }
 
 // New returns a Plane. It loads no program yet.
@@ -73,20 +73,20 @@ func HasDevice(name string) bool {
 // AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. Cilium has no kernel route for each
 // pod that would show it. AddPodLinks reports whether one of those interfaces is gone. Such an interface is still added this one
 // time, in case cluster.OwnerTracker has not seen it yet.
-func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
+func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
 	}
-	for addr, index := range d.Catch.Homes() {
-		if _, shown := n.Behind[addr]; !shown {
-			n.Behind[addr] = cluster.Home{Interface: index, Learned: true}
+	for addr, index := range d.Catch.PodInterfaces() {
+		if _, shown := n.LinkOf[addr]; !shown {
+			n.LinkOf[addr] = cluster.PodLink{Interface: index, Learned: true}
 		}
 		if n.Interfaces[index] {
 			continue
 		}
 		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // newer than n
 			n.Interfaces[index] = true
-		} else if d.Catch.ForgetHome(addr) == nil {
+		} else if d.Catch.ForgetPodInterface(addr) == nil {
 			gone = true
 		}
 	}
@@ -99,7 +99,7 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 	d.caught, d.loaded = steer.NewCaught(), d.Catch != nil && d.Catch.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.routes, d.cilium = plan.Routes, HasDevice(tunnel.CiliumHost)
+	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
 	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.Node && n.OVNShared })
 	if d.marksClash() {
 		return nil
@@ -107,7 +107,9 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 	return policyRoutes
 }
 
-func (d *Plane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
+func (d *Plane) marksClash() bool {
+	return d.hasCilium && d.cfg.Tunnel.Marks.SlotBits()&ciliumMarks != 0
+}
 
 // Adapt adjusts one address family's finished nftables table for Cilium, and records which packets the BPF programs must return
 // to netfilter. The other arguments are those from which the table was built.
@@ -118,9 +120,9 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 		steer.AddInlets(t, d.cfg.Tunnel)
 	}
 	if d.marksClash() { // the steering rules would drop the packets of all pods
-		shut := steer.Fallback(*t, d.cfg.Tunnel.Device)
-		shut.Name, shut.VIPs = t.Name, t.VIPs
-		*t = shut
+		fallback := steer.Fallback(*t, d.cfg.Tunnel.Device)
+		fallback.Name, fallback.VIPs = t.Name, t.VIPs
+		*t = fallback
 	}
 }
 
@@ -141,15 +143,15 @@ func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster
 	if d.Catch != nil {
 		failed = d.Catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
-	blocks := d.cilium && (d.Catch == nil || failed != nil)
-	if !blocks {
+	blocking := d.hasCilium && (d.Catch == nil || failed != nil)
+	if !blocking {
 		families = apply.Families{}
 	}
 	err := d.block(ctx, routes, families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed, d.blocks = failed, blocks && err == nil
-	if d.blocks {
+	d.failed, d.blocking = failed, blocking && err == nil
+	if d.blocking {
 		return nil
 	}
 	return errors.Join(failed, err)
@@ -164,17 +166,17 @@ func (d *Plane) FailsOpen() bool {
 
 // linksNeedApply reports whether a change of the network devices needs an apply: Cilium has come or gone, or a device that was
 // set down may have lost the blocking routes.
-func (d *Plane) followsLinks() bool {
-	cilium := HasDevice(tunnel.CiliumHost)
+func (d *Plane) linksNeedApply() bool {
+	hasCilium := HasDevice(tunnel.CiliumHost)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.blocks || cilium != d.cilium
+	return d.blocking || hasCilium != d.hasCilium
 }
 
 // block installs the prohibit routes for the families' steered traffic. With empty families it removes them.
 func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
 	none := families == apply.Families{}
-	if none && d.clear {
+	if none && d.noBlockingRoutes {
 		return nil
 	}
 	var errs []error
@@ -190,27 +192,27 @@ func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply
 		errs = append(errs, err)
 	}
 	err := errors.Join(errs...)
-	d.clear = none && err == nil
+	d.noBlockingRoutes = none && err == nil
 	return err
 }
 
 // consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
 func (d *Plane) consequence() string {
-	if !d.blocks {
+	if !d.blocking {
 		return "selected pods may use the node's IP"
 	}
 	return "selected pods' traffic that bypasses netfilter is blocked"
 }
 
 // SteeringError returns why the node's pods cannot be steered although the rules are in place.
-func (d *Plane) Refusal() error {
+func (d *Plane) SteeringError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var causes []string
 	if d.ovnShared {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
-	if d.cilium && d.Catch == nil {
+	if d.hasCilium && d.Catch == nil {
 		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
 	}
 	if d.failed != nil {
@@ -226,8 +228,8 @@ func (d *Plane) Refusal() error {
 }
 
 // RouteProblems returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
-func (d *Plane) OfRoutes() (problems []cluster.Problem) {
-	why := d.Refusal()
+func (d *Plane) RouteProblems() (problems []cluster.Problem) {
+	why := d.SteeringError()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	effect := cluster.Drop
@@ -239,10 +241,10 @@ func (d *Plane) OfRoutes() (problems []cluster.Problem) {
 			continue
 		}
 		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.Node, why)
-		if (d.blocks || d.marksClash()) && len(r.Hosts) > 0 {
+		if (d.blocking || d.marksClash()) && len(r.Hosts) > 0 {
 			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
 		}
-		if d.blocks && r.Exclusive {
+		if d.blocking && r.Exclusive {
 			message += "; with eBPF host routing, exclusive is not enforced on that node"
 		}
 		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Effect: effect, Message: message})
@@ -251,8 +253,8 @@ func (d *Plane) OfRoutes() (problems []cluster.Problem) {
 }
 
 // VIPsWithProblems returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
-func (d *Plane) TroubledVIPs() (vips []netip.Addr) {
-	problems := d.OfRoutes()
+func (d *Plane) VIPsWithProblems() (vips []netip.Addr) {
+	problems := d.RouteProblems()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, r := range d.routes {
@@ -269,11 +271,11 @@ func (d *Plane) Run(ctx context.Context, h *layer2.Host, reapply func()) error {
 	defer programs.Wait()
 	if d.Catch != nil {
 		programs.Go(func() {
-			d.Catch.Run(ctx, h.Changes(ctx, layer2.Links|layer2.Addresses|layer2.Claims|layer2.Settings), reapply)
+			d.Catch.Run(ctx, h.Changes(ctx, layer2.Links|layer2.Addresses|layer2.VIPAddresses|layer2.Settings), reapply)
 		})
 	}
 	for range h.Changes(ctx, layer2.Links) {
-		if d.followsLinks() {
+		if d.linksNeedApply() {
 			reapply()
 		}
 	}

@@ -22,11 +22,11 @@ type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first such pod
 	markOf   ctmark.Reader
 
-	mu     sync.Mutex
-	inside func() func(netip.Addr) bool // returns the test for the cluster's own addresses
-	pods   []netip.Addr                 // the pods whose DNS responses are inspected, sorted
-	sender netip.Addr                   // one of them that has opened an unsteered external connection
-	hinted bool                         // such a connection was observed since the last scan
+	mu        sync.Mutex
+	inside    func() func(netip.Addr) bool // returns the test for the cluster's own addresses
+	pods      []netip.Addr                 // the pods whose DNS responses are inspected, sorted
+	sender    netip.Addr                   // one of them that has opened an unsteered external connection
+	rescanDue bool                         // such a connection was observed since the last scan
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
@@ -42,7 +42,7 @@ func knownBypass() string {
 	return ""
 }
 
-func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
+func (b *dnsBypass) setPods(view cluster.Snapshot, pods []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.pods) == 0 && len(pods) > 0 {
@@ -51,7 +51,7 @@ func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
 		default:
 		}
 	}
-	b.inside = sync.OnceValue(view.Inside)
+	b.inside = sync.OnceValue(view.IsInternalFunc)
 	b.pods = pods
 }
 
@@ -59,8 +59,8 @@ func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
 func (b *dnsBypass) observe(e *conntrack.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, inspected := slices.BinarySearchFunc(b.pods, e.Original.Src, netip.Addr.Compare); inspected && !b.hinted {
-		b.hinted = b.isUnsteered(e, b.inside())
+	if _, inspected := slices.BinarySearchFunc(b.pods, e.Original.Src, netip.Addr.Compare); inspected && !b.rescanDue {
+		b.rescanDue = b.isUnsteered(e, b.inside())
 	}
 }
 
@@ -90,8 +90,8 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 		b.mu.Lock()
 		inside := b.inside
 		pods := b.pods
-		due := !slices.Equal(pods, podsBefore) || (b.hinted && !slices.Contains(pods, b.sender))
-		b.hinted = false
+		due := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.sender))
+		b.rescanDue = false
 		b.mu.Unlock()
 		var next <-chan time.Time
 		if len(pods) > 0 {

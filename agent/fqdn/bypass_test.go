@@ -17,10 +17,10 @@ import (
 func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
 	o := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: netip.MustParseAddr("10.244.1.10"), Dst: netip.MustParseAddr("198.51.100.1"), DstPort: 443}
 	b := &dnsBypass{markOf: func(e *conntrack.Entry) uint32 { return e.Mark }}
-	b.learn(cluster.Snapshot{}, []netip.Addr{o.Src})
+	b.setPods(cluster.Snapshot{}, []netip.Addr{o.Src})
 	for _, mark := range []uint32{1, 0} {
-		if b.observe(&conntrack.Entry{Original: o, Reply: o.Inverse(), Mark: mark}); b.hinted != (mark == 0) {
-			t.Errorf("after a connection with the mark %#x, a scan is due: %t", mark, b.hinted)
+		if b.observe(&conntrack.Entry{Original: o, Reply: o.Inverse(), Mark: mark}); b.rescanDue != (mark == 0) {
+			t.Errorf("after a connection with the mark %#x, a scan is due: %t", mark, b.rescanDue)
 		}
 	}
 }
@@ -28,7 +28,7 @@ func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
 func TestADNSBypassIsAProblemUntilAResponseIsSeen(t *testing.T) {
 	s := New(Config{Node: "n1", Unsteered: func() []cluster.Problem { return nil }, Store: store.Config{File: filepath.Join(t.TempDir(), "names"), Log: slog.New(slog.DiscardHandler)}})
 	s.bypass.sender = netip.MustParseAddr("10.244.1.10")
-	s.bypass.learn(cluster.Snapshot{}, []netip.Addr{s.bypass.sender})
+	s.bypass.setPods(cluster.Snapshot{}, []netip.Addr{s.bypass.sender})
 	var status status.Status
 	if s.Describe(&status, cluster.Plan{}); len(status.Problems) != 1 || status.Problems[0].Effect != cluster.Bypass {
 		t.Errorf("the problems are %v", status.Problems)

@@ -76,7 +76,7 @@ func New(cfg Config) *Service {
 	s.restoreAliases()
 	s.listener = &nfqueue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
 	s.listening = reconcile.New("DNS queue", s.Log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
-	s.listening.Settle = 0
+	s.listening.Debounce = 0
 	s.listening.Retry = 50 * time.Millisecond
 	s.listening.MaxRetry = 10 * time.Second
 	s.listening.Failure = "DNS responses cannot be inspected"
@@ -85,13 +85,13 @@ func New(cfg Config) *Service {
 
 // AddToView adds the addresses of the routes' hostnames to a node's view, and keeps the destinations that new hostnames are
 // about to replace. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may call it.
-func (s *Service) Into(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
+func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLive {
 		s.Await(local.Routes)
 		s.hadLive = live
 	}
-	local.Routes = s.Want(local.Routes)
-	local.Names = s.Take()
+	local.Routes = s.SetRoutes(local.Routes)
+	local.Names = s.BeginApply()
 	return s.Missing()
 }
 
@@ -102,7 +102,7 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 		return r
 	}
 	servers, _ := s.cfg.Resolver.Addrs() // without any, the labels of the DNS pods still count
-	r.Pods, r.Aliases = cluster.Resolving(plan, local.Pods, servers), s.inspector.Aliases.List()
+	r.Pods, r.Aliases = cluster.DNSInspectedPods(plan, local.Pods, servers), s.inspector.Aliases.List()
 	return r
 }
 
@@ -117,7 +117,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	case <-s.needed:
 	default:
 		if hosts { // an inspector without routes would pass everything
-			s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
+			s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 			close(s.needed)
 		}
 	}
@@ -132,11 +132,11 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 }
 
 // AfterApply records that a plan is now in the kernel, with the hostnames' addresses that AddToView has supplied for it.
-func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
-	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
+func (s *Service) AfterApply(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
+	s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
 	s.saveAliases()
-	s.bypass.learn(local, inspected)
+	s.bypass.setPods(local, inspected)
 }
 
 // Serve follows the holders and inspects responses until the context ends. It calls repair when other software changes the
@@ -156,7 +156,7 @@ func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 
 // follow copies the hostnames' addresses from a VIP's holder until the context ends.
 func (s *Service) follow(ctx context.Context, vip netip.Addr) {
-	holder := s.holderOf(vip)
+	holder := s.holderClient(vip)
 	s.Follow(ctx, vip, holder)
 	holder.Close()
 	s.mu.Lock()
@@ -164,35 +164,35 @@ func (s *Service) follow(ctx context.Context, vip netip.Addr) {
 	delete(s.clients, vip)
 }
 
-func (s *Service) holderOf(vip netip.Addr) *holderapi.Client {
+func (s *Service) holderClient(vip netip.Addr) *holderapi.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
 		s.clients[vip] = s.cfg.Client(vip)
 		s.clients[vip].StandIns = func() (clients []*holderapi.Client) {
 			for _, other := range s.StandIns(vip) {
-				clients = append(clients, s.cfg.Client(other).For(vip))
+				clients = append(clients, s.cfg.Client(other).ForVIP(vip))
 			}
 			return clients
 		}
-		s.clients[vip].Problems = func() []cluster.Problem { return s.OfRoutes(vip) }
+		s.clients[vip].Problems = func() []cluster.Problem { return s.RouteProblems(vip) }
 	}
 	return s.clients[vip]
 }
 
 // Confirm implements inspector.Names.
 func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error {
-	return s.Store.Confirm(ctx, vip, claim, s.holderOf(vip))
+	return s.Store.Confirm(ctx, vip, claim, s.holderClient(vip))
 }
 
 // RouteProblems returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
 // destinations.
-func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
+func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
 	routes, broken := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
 	problems := s.inspector.Findings.Problems(s.cfg.Node, routes)
-	blind := sync.OnceValue(knownBypass)
+	bypassCause := sync.OnceValue(knownBypass)
 	for _, r := range routes {
 		add := func(effect cluster.Effect, format string, args ...any) {
 			problems = append(problems, cluster.Problem{
@@ -204,8 +204,8 @@ func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 		case broken != nil:
 			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
 				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, escape.Brief(broken.Error(), 300))
-		case blind() != "":
-			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, blind())
+		case bypassCause() != "":
+			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, bypassCause())
 		}
 	}
 	return slices.DeleteFunc(append(s.cfg.Unsteered(), problems...), func(p cluster.Problem) bool {
@@ -218,7 +218,7 @@ func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
 
 // Describe adds the names and their problems to a status.
 func (s *Service) Describe(status *status.Status, plan cluster.Plan) {
-	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.OfRoutes(netip.Addr{}), s.bypass.problems(s.cfg.Node, s.listener.Seen()))
+	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.RouteProblems(netip.Addr{}), s.bypass.problems(s.cfg.Node, s.listener.Seen()))
 	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes))
 	status.Names = s.Entries()
 }

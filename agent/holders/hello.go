@@ -20,7 +20,7 @@ const helloHeadStart = 100 * time.Millisecond
 // SendHellos periodically sends the holders a hello, which lists the VIPs and blocks in this node's rules, until the context
 // ends. The holders would otherwise find that out by pings, which the node's firewall may drop. A hello also reports the faults
 // for which the node drops its pods' traffic, because no holder can see those.
-func (r *Reporter) Greet(ctx context.Context) {
+func (r *Reporter) SendHellos(ctx context.Context) {
 	var mu sync.Mutex
 	due := map[netip.Addr]time.Time{}
 	var stopped map[netip.Addr]cluster.Faults
@@ -30,7 +30,7 @@ func (r *Reporter) Greet(ctx context.Context) {
 		plan := r.Plan()
 		now := time.Now()
 		hello := r.hello(plan)
-		vips := probingVIPs(plan)
+		vips := vipsNeedingHello(plan)
 		if len(stopped)+len(hello.Stopped) > 0 {
 			vips = cluster.SortedAddrs(append(vips, usedVIPs(plan)...))
 		}
@@ -50,7 +50,7 @@ func (r *Reporter) Greet(ctx context.Context) {
 			headStart, answered := context.WithTimeout(ctx, helloHeadStart)
 			greetings.Go(func() {
 				defer answered()
-				welcome, err := r.greet(ctx, vip, hello)
+				welcome, err := r.sendHello(ctx, vip, hello)
 				if err != nil {
 					r.Log.Debug("the holder has not answered a hello", "vip", vip, "error", err)
 					return
@@ -66,7 +66,7 @@ func (r *Reporter) Greet(ctx context.Context) {
 	})
 }
 
-func (r *Reporter) greet(ctx context.Context, vip netip.Addr, hello holderapi.Hello) (holderapi.Welcome, error) {
+func (r *Reporter) sendHello(ctx context.Context, vip netip.Addr, hello holderapi.Hello) (holderapi.Welcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, holderapi.HelloEvery)
 	defer cancel()
 	holder := r.Client(vip)
@@ -75,7 +75,7 @@ func (r *Reporter) greet(ctx context.Context, vip netip.Addr, hello holderapi.He
 }
 
 func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
-	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.Harm(vip.Is6()) != nil })
+	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.RulesError(vip.Is6()) != nil })
 	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
 }
 
@@ -88,7 +88,7 @@ func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults 
 	stopped := map[netip.Addr]cluster.Faults{}
 	for _, o := range r.Outages() {
 		for _, vip := range vips {
-			if o.Hits(vip) && !o.Stale {
+			if o.Affects(vip) && !o.Stale {
 				stopped[vip] |= o.Fault
 			}
 		}
@@ -108,7 +108,7 @@ func usedVIPs(plan cluster.Plan) (vips []netip.Addr) {
 
 // vipsNeedingHello returns the VIPs with blocks or callbacks. Their holders need to know whether an agent's rules are ready for
 // those.
-func probingVIPs(plan cluster.Plan) (vips []netip.Addr) {
+func vipsNeedingHello(plan cluster.Plan) (vips []netip.Addr) {
 	for _, r := range plan.Routes {
 		if r.Sources != nil && r.Pods > 0 {
 			vips = append(vips, r.VIPs...)

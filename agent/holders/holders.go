@@ -22,7 +22,7 @@ type Reporter struct {
 	// Plan returns the plan, or an empty one while the rules are not in the kernel.
 	Plan func() cluster.Plan
 	// RulesError returns why an address family's rules do not work, or nil.
-	Harm func(v6 bool) error
+	RulesError func(v6 bool) error
 	// Outages returns the node's faults that drop its pods' traffic.
 	Outages func() []cluster.Outage
 	Log     *slog.Logger
@@ -33,7 +33,7 @@ type Reporter struct {
 
 // StoreTicket stores the ticket that a VIP's holder has sent to this node's address. The agent presents it to prove that it owns
 // that address. A forged ticket only makes one request fail.
-func (r *Reporter) Ticketed(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
+func (r *Reporter) StoreTicket(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
 
 // clientWithTicket returns a new client that presents the ticket, and so may list and delete this node's connections at the
 // holder. Its first request may fail, if the ticket has not arrived yet.
@@ -56,7 +56,7 @@ func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() 
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)
 		r.each(vipsOf(plan(), pod), func(vip netip.Addr, holder *holderapi.Client) {
-			if err := holder.Report(round, pod); err != nil {
+			if err := holder.ReportPod(round, pod); err != nil {
 				r.Log.Debug("the holder has not confirmed a new pod", "vip", vip, "addresses", pod.Addrs, "error", err)
 			}
 		})
@@ -78,17 +78,17 @@ func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
 	return cluster.SortedAddrs(vips)
 }
 
-// reportProblemsEvery is how often the holders hear of the routes' problems, which they forget after holderapi.Silence.
-const tellEvery = holderapi.Silence / 10
+// reportProblemsEvery is how often the holders hear of the routes' problems, which they forget after holderapi.MaxPollGap.
+const reportProblemsEvery = holderapi.MaxPollGap / 10
 
 // ReportProblems periodically sends the problems of routes to the holders of the VIPs that problemVIPs returns, until the context
 // ends.
-func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
-	reconcile.Every(ctx, tellEvery, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, tellEvery)
+func (r *Reporter) ReportProblems(ctx context.Context, problemVIPs func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
+	reconcile.Every(ctx, reportProblemsEvery, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, reportProblemsEvery)
 		defer cancel()
-		r.each(troubled(), func(vip netip.Addr, holder *holderapi.Client) {
-			if err := holder.Tell(ctx, problems(vip)); err != nil {
+		r.each(problemVIPs(), func(vip netip.Addr, holder *holderapi.Client) {
+			if err := holder.ReportProblems(ctx, problems(vip)); err != nil {
 				r.Log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
 			}
 		})

@@ -15,8 +15,8 @@ const firstRetry = 100 * time.Millisecond
 
 // MissingAtHolder asks the VIP's holder which of this node's connections are missing from its conntrack table, and returns their
 // tuples. It returns none if the holder does not answer.
-func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
-	trying, cancel := context.WithTimeout(ctx, compareWithin)
+func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
+	trying, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	holder := r.clientWithTicket(vip)
 	defer holder.Close()
@@ -25,7 +25,7 @@ func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack
 		asked[i] = connectionOf(&open[i])
 	}
 	told, err := holder.Lacking(trying, asked)
-	for pause := firstRetry; err != nil && reconcile.Pause(trying, pause); pause = min(2*pause, roundsApart) {
+	for pause := firstRetry; err != nil && reconcile.Pause(trying, pause); pause = min(2*pause, roundInterval) {
 		told, err = holder.Lacking(trying, asked)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -27,9 +27,9 @@ import (
 
 const (
 	// compareTimeout is how long an agent tries to reach a holder, which lists for one node at a time.
-	compareWithin = 10 * time.Minute
+	compareTimeout = 10 * time.Minute
 	// roundInterval is the pause between two rounds, and the longest before another try.
-	roundsApart = 5 * time.Second
+	roundInterval = 5 * time.Second
 )
 
 // comparison is the state of the search for one VIP's lost connections.
@@ -49,35 +49,35 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 	began := time.Now()
 	compared := map[netip.Addr]bool{}
 	reconcile.Every(ctx, time.Second, func(ctx context.Context) {
-		until := time.Now().Add(compareWithin)
+		until := time.Now().Add(compareTimeout)
 		for vip := range r.failedOver.Range {
 			r.failedOver.Delete(vip)
 			due[vip.(netip.Addr)] = &comparison{until: until}
 		}
 		maps.DeleteFunc(due, func(_ netip.Addr, c *comparison) bool { return time.Now().After(c.until) })
-		booted = booted && time.Since(began) < compareWithin
+		booted = booted && time.Since(began) < compareTimeout
 		if !booted && len(due) == 0 {
 			return
 		}
 		plan := r.Plan()
 		for _, vip := range cluster.SortedAddrs(usedVIPs(plan)) {
 			if booted && !compared[vip] && due[vip] == nil {
-				due[vip] = &comparison{until: began.Add(compareWithin)}
+				due[vip] = &comparison{until: began.Add(compareTimeout)}
 			}
 			c := due[vip]
 			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
-			welcome, err := r.greet(ctx, vip, r.hello(plan))
+			welcome, err := r.sendHello(ctx, vip, r.hello(plan))
 			if err == nil {
 				err = r.compare(ctx, vip, c, prompt)
 			}
 			if err != nil {
 				r.Log.Debug("cannot compare this node's connections with the holder's", "vip", vip, "error", err)
-				c.next = time.Now().Add(rand.N(roundsApart)) // all nodes have heard of a failover at once
+				c.next = time.Now().Add(rand.N(roundInterval)) // all nodes have heard of a failover at once
 				continue
 			}
-			c.next = time.Now().Add(roundsApart)
+			c.next = time.Now().Add(roundInterval)
 			for _, held := range append(welcome.Held, vip) { // one listing covers all VIPs of a holder
 				switch other := due[held]; {
 				case other != nil && other.until.After(c.until): // a later failover needs its own rounds
@@ -97,28 +97,28 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, prompt func(context.Context, []conntrack.Entry) error) error {
 	holder := r.clientWithTicket(vip)
 	defer holder.Close()
-	theirs, err := holder.Connections(ctx)
+	atHolder, err := holder.Connections(ctx)
 	if err != nil {
 		return err
 	}
-	return c.round(theirs, func(lost []holderapi.Connection) error {
+	return c.round(atHolder, func(lost []holderapi.Connection) error {
 		r.Log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
 		if err := holder.Forget(ctx, lost); err != nil {
 			return err
 		}
-		_, reused, err := tracked(lost) // a pod may just have opened a connection with the same ports
+		_, reused, err := lookUpLocally(lost) // a pod may just have opened a connection with the same ports
 		return errors.Join(err, prompt(ctx, reused))
 	})
 }
 
 // round checks the holder's connections against this node's conntrack. The first round records the lost ones as suspects. The
 // second calls forget with the suspects that are still lost.
-func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderapi.Connection) error) error {
+func (c *comparison) round(atHolder []holderapi.Connection, forget func([]holderapi.Connection) error) error {
 	if c.suspects != nil {
-		listed := setOf(theirs)
-		theirs = slices.DeleteFunc(slices.Clone(c.suspects), func(s holderapi.Connection) bool { return !listed[s] })
+		listed := setOf(atHolder)
+		atHolder = slices.DeleteFunc(slices.Clone(c.suspects), func(s holderapi.Connection) bool { return !listed[s] })
 	}
-	lost, _, err := tracked(theirs)
+	lost, _, err := lookUpLocally(atHolder)
 	switch {
 	case err != nil:
 		return err
@@ -136,7 +136,7 @@ func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderap
 
 // lookUpLocally looks the connections up in this node's conntrack. lost are those that are closed or missing. open are the
 // entries of the others, if their pod may be made to send an ACK (conntrack.Entry.Promptable).
-func tracked(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
+func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil
 	}

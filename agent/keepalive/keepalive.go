@@ -33,18 +33,18 @@ const promptPause = 2 * time.Second
 type Prompter struct {
 	// Wanted returns the plan and the policy routes of the last apply.
 	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
-	// FailedOver is told of each VIP whose holder has failed. It must not block.
-	FailedOver func(vip netip.Addr)
-	// Ticketed gets the tickets with which holders authenticate this node. They arrive on the same ICMP socket as the failover
+	// OnFailover is told of each VIP whose holder has failed. It must not block.
+	OnFailover func(vip netip.Addr)
+	// OnTicket gets the tickets with which holders authenticate this node. They arrive on the same ICMP socket as the failover
 	// notices. It must not block.
-	Ticketed func(vip netip.Addr, ticket []byte)
+	OnTicket func(vip netip.Addr, ticket []byte)
 	// Applied is closed after the first apply.
 	Applied          <-chan struct{}
 	TimeoutRefresher *TimeoutRefresher
 	StateDir         string
 	Log              *slog.Logger
 
-	stale sync.Map // see FoundStale
+	stale sync.Map // see FoundStaleVIP
 }
 
 // Run listens for the holders' failover notices until ctx ends. After each, it prompts the connections that the new holder may
@@ -64,26 +64,26 @@ func (p *Prompter) Run(ctx context.Context) error {
 		return p.promptYoung(ctx, marks)
 	})
 	rounds.Failure = "cannot recover young connections after a failover"
-	heard := func(inside netip.Addr) { // the zero address stands for all VIPs
+	onNotice := func(inside netip.Addr) { // the zero address stands for all VIPs
 		_, policyRoutes := p.Wanted()
 		for _, policyRoute := range policyRoutes {
 			if policyRoute.Inside == inside || !inside.IsValid() {
 				failedOver.Store(policyRoute.Mark, true)
 				rounds.Kick()
-				p.FailedOver(policyRoute.VIP)
+				p.OnFailover(policyRoute.VIP)
 			}
 		}
 	}
 	ticketed := func(inside netip.Addr, ticket []byte) {
 		_, policyRoutes := p.Wanted()
 		if i := slices.IndexFunc(policyRoutes, func(policyRoute tunnel.PolicyRoute) bool { return policyRoute.Inside == inside }); i >= 0 {
-			p.Ticketed(policyRoutes[i].VIP, ticket)
+			p.OnTicket(policyRoutes[i].VIP, ticket)
 		}
 	}
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	for _, v6 := range []bool{false, true} {
-		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, heard, ticketed) })
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, onNotice, ticketed) })
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}
@@ -97,14 +97,14 @@ func (p *Prompter) Run(ctx context.Context) error {
 		if err != nil {
 			p.Log.Warn(rounds.Failure, "error", err)
 		}
-		if !reconcile.Pause(ctx, reapedWithin) {
+		if !reconcile.Pause(ctx, staleVIPRemovedWithin) {
 			return
 		}
 		for inside := range p.stale.Range {
 			missed = append(missed, inside.(netip.Addr))
 		}
 		for _, inside := range missed {
-			heard(inside)
+			onNotice(inside)
 		}
 		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
 		p.markAlive()

@@ -23,11 +23,11 @@ const aliveEvery = 10 * time.Second
 
 // staleVIPRemovedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs
 // would be delivered to that local address and be lost.
-const reapedWithin = 500 * time.Millisecond
+const staleVIPRemovedWithin = 500 * time.Millisecond
 
 // FoundStaleVIP records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
 // the kernel drops a packet whose source is one of its own addresses.
-func (p *Prompter) FoundStale(inside netip.Addr) { p.stale.Store(inside, true) }
+func (p *Prompter) FoundStaleVIP(inside netip.Addr) { p.stale.Store(inside, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
 

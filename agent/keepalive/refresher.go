@@ -17,7 +17,7 @@ import (
 
 // maxRefreshed is the maximum number of tracked connections, to limit memory and conntrack lookups. With more, each pass dumps
 // the table instead.
-const mostRefreshed = 32_768
+const maxRefreshed = 32_768
 
 // TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to
 // connections that have used the fast path, or whose pod was made to send an ACK after a failover.
@@ -58,7 +58,7 @@ func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.tuples) < mostRefreshed {
+	if len(t.tuples) < maxRefreshed {
 		t.tuples[tuple] = true
 	} else {
 		t.incomplete = true
@@ -79,12 +79,12 @@ func (t *TimeoutRefresher) Run(ctx context.Context) {
 	case <-t.swept:
 	}
 	for ctx.Err() == nil {
-		reconcile.Pause(ctx, t.Pass(false))
+		reconcile.Pause(ctx, t.RefreshOnce(false))
 	}
 }
 
 // RefreshOnce refreshes the entries once, and returns the time until the next pass.
-func (t *TimeoutRefresher) Pass(last bool) time.Duration {
+func (t *TimeoutRefresher) RefreshOnce(last bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
@@ -102,7 +102,7 @@ func (t *TimeoutRefresher) Pass(last bool) time.Duration {
 
 func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, last bool) (err error) {
 	t.mu.Lock()
-	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, Last: last}
+	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: last}
 	tuples := t.tuples
 	incomplete := t.incomplete
 	t.tuples = map[conntrack.Tuple]bool{}

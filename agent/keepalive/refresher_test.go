@@ -38,7 +38,7 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 			clear(timeoutRefresher.tuples)
 			must(conntrack.LookUp([]conntrack.Tuple{o}, timeoutRefresher.Observe))
 		}
-		timeoutRefresher.Pass(false)
+		timeoutRefresher.RefreshOnce(false)
 		var left time.Duration
 		must(conntrack.LookUp([]conntrack.Tuple{o}, func(e *conntrack.Entry) { left = e.Timeout }))
 		if left < time.Hour {
@@ -46,7 +46,7 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 		}
 	}
 	must(conntrack.Delete(e))
-	if timeoutRefresher.Pass(false); len(timeoutRefresher.tuples) > 0 {
+	if timeoutRefresher.RefreshOnce(false); len(timeoutRefresher.tuples) > 0 {
 		t.Error("a connection that is gone is still tended")
 	}
 }

@@ -13,8 +13,8 @@ import (
 // Config is what the agent knows when it starts.
 type Config struct {
 	// StartedWithoutRules means that the node had no rules: it is new, has rebooted, or has lost them while the agent was down.
-	Bare   bool
-	Booted time.Time
+	StartedWithoutRules bool
+	Booted              time.Time
 	// Saved is this node's part of the previous agent's view. It is empty if there was none.
 	Saved cluster.Snapshot
 	// Interrupted means that the previous agent has ended while MayHaveOlderConnections was true.
@@ -41,18 +41,18 @@ type Detector struct {
 	view View
 	next cluster.Plan // may be in the kernel already
 	// pods has every pod of the view, selected or not. Follow replaces the map, and never changes it.
-	pods map[netip.Addr]*history
+	pods map[netip.Addr]*podHistory
 	// lastUsed has the time at which each address was last seen with a pod, for closedFor.
 	lastUsed map[netip.Addr]time.Time
 	// resolvedBy is the time by which a node that started without rules should have the addresses of the routes' hostnames.
-	resolvedBy time.Time
-	hostnames  hostnames
-	unread     map[netip.Addr]int // pods whose destinations have changed since the last search, with the plan's number
+	resolvedBy   time.Time
+	hostnames    hostnameHistory
+	needFullScan map[netip.Addr]int // pods whose destinations have changed since the last search, with the plan's number
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
 	wasInside    func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
 	hadNetworks  []netip.Prefix                   // View.Networks at the last search
-	searchedPlan int                              // hostnames.plans at the last search
+	searchedPlan int                              // hostnameHistory.plans at the last search
 	known        map[uint64]verdict               // earlier searches' verdicts, by Connection.ID
 	graceEnds    time.Time                        // when the next Grace ends; zero if none is running
 	reports      map[podID]*Report
@@ -62,19 +62,19 @@ type Detector struct {
 type podID struct{ namespace, name, uid string }
 
 // podHistory is what the detector remembers about one address of one pod.
-type history struct {
+type podHistory struct {
 	pod podID
 	// searchedRoutes are the routes that the pod has had during a search.
-	had []string
+	searchedRoutes []string
 	// routesAppliedLate are the routes that applied to the pod before the agent knew it.
-	overdue []string
+	routesAppliedLate []string
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
 	searched  bool // a search has covered the address
 	// newHosts are the hostnames that were added to the pod's routes since the last search.
-	gained []string
+	newHosts []string
 	// openBeforeHost has, for each hostname, the connections that the pod already had when its routes gained that hostname.
-	earlier map[string]connections
+	openBeforeHost map[string]connections
 }
 
 // resolveWithin is how long a new agent may need to get the addresses of hostnames from the holders.
@@ -85,12 +85,12 @@ const closedFor = 2 * time.Minute
 
 // New returns a Detector without a view.
 func New(cfg Config) *Detector {
-	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, known: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInside: cfg.Saved.Inside()}
-	d.unread = map[netip.Addr]int{}
+	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, known: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInside: cfg.Saved.IsInternalFunc()}
+	d.needFullScan = map[netip.Addr]int{}
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
 	}
-	if !cfg.Bare && !cfg.Interrupted {
+	if !cfg.StartedWithoutRules && !cfg.Interrupted {
 		d.hostnames = inheritedHostnames(cfg.Saved.Routes)
 	}
 	return d
@@ -107,7 +107,7 @@ func (d *Detector) Expect(plan cluster.Plan) {
 func (d *Detector) Follow(v View, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	startsBare := d.cfg.Bare && !d.view.Live
+	startsBare := d.cfg.StartedWithoutRules && !d.view.Live
 	switch {
 	case startsBare:
 		d.pods = nil
@@ -125,15 +125,15 @@ func (d *Detector) Follow(v View, now time.Time) {
 	}
 	// A pod that is younger than its routes has had no DNS response that the agent has not seen.
 	young := map[netip.Addr]bool{}
-	d.pods = histories(v.Pods, d.pods, func(h *history, pod *cluster.Pod, addr netip.Addr) {
+	d.pods = histories(v.Pods, d.pods, func(h *podHistory, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
 			route := v.Plan.Routes[r].Name
 			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (startsBare && d.precedesRules(route, created[route])) {
-				h.overdue = append(h.overdue, route)
+				h.routesAppliedLate = append(h.routesAppliedLate, route)
 			}
 		}
-		young[addr] = !startsBare && len(h.overdue) > 0
+		young[addr] = !startsBare && len(h.routesAppliedLate) > 0
 	})
 	before := d.view.Plan
 	if startsBare {
@@ -141,10 +141,10 @@ func (d *Detector) Follow(v View, now time.Time) {
 	}
 	inherited := d.hostnames.inheritedHosts()
 	d.hostnames = d.hostnames.follow(v.Plan, now)
-	for _, addr := range withNewClaims(before, v.Plan) {
-		d.unread[addr] = d.hostnames.plans
+	for _, addr := range podsWithNewDestinations(before, v.Plan) {
+		d.needFullScan[addr] = d.hostnames.plans
 		if h := d.pods[addr]; h != nil && !young[addr] {
-			h.gained = append(h.gained, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
+			h.newHosts = append(h.newHosts, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
 		}
 	}
 	d.view = v
@@ -155,8 +155,8 @@ func (d *Detector) Follow(v View, now time.Time) {
 func (d *Detector) Due(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for addr := range d.unread {
-		if h := d.pods[addr]; h != nil && len(h.gained) > 0 {
+	for addr := range d.needFullScan {
+		if h := d.pods[addr]; h != nil && len(h.newHosts) > 0 {
 			return true
 		}
 	}
@@ -173,8 +173,8 @@ func (d *Detector) precedesRules(route string, created time.Time) bool {
 func precedes(a, b time.Time) bool { return !a.IsZero() && !b.Before(a) }
 
 // histories returns the history of each address. It continues those of before, and calls begin, if any, for the others.
-func histories(pods []cluster.Pod, before map[netip.Addr]*history, begin func(*history, *cluster.Pod, netip.Addr)) map[netip.Addr]*history {
-	all := make(map[netip.Addr]*history, len(before))
+func histories(pods []cluster.Pod, before map[netip.Addr]*podHistory, begin func(*podHistory, *cluster.Pod, netip.Addr)) map[netip.Addr]*podHistory {
+	all := make(map[netip.Addr]*podHistory, len(before))
 	for i := range pods {
 		pod := &pods[i]
 		for _, addr := range pod.Addrs {
@@ -184,7 +184,7 @@ func histories(pods []cluster.Pod, before map[netip.Addr]*history, begin func(*h
 			id := podID{pod.Namespace, pod.Name, pod.UID}
 			h := before[addr]
 			if h == nil || h.pod != id {
-				h = &history{pod: id}
+				h = &podHistory{pod: id}
 				if begin != nil {
 					begin(h, pod, addr)
 				}

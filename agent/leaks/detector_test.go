@@ -40,7 +40,7 @@ func to(cidr string) []cluster.Destination {
 
 func newNode() *node {
 	return &node{
-		Config: Config{Bare: true, Booted: booted}, now: booted.Add(2 * time.Hour),
+		Config: Config{StartedWithoutRules: true, Booted: booted}, now: booted.Add(2 * time.Hour),
 		route: cluster.Route{Name: "payments", Created: booted.Add(time.Hour), VIPs: []netip.Addr{vip}, Destinations: to("203.0.113.0/24")},
 		pod:   cluster.Pod{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{podAddr}, Annotation: "payments", Annotated: true},
 		conn:  Connection{ID: 1, Pod: podAddr, Protocol: cluster.TCP, Dialled: partner, To: partner, Source: nodeIP, Open: true, Answered: true},
@@ -64,11 +64,11 @@ func (n *node) search(conns ...Connection) bool {
 	n.Follow(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
 	s := n.Begin()
 	for _, c := range conns {
-		if slices.Contains(s.Unread(), c.Pod) {
-			s.Read(c)
+		if slices.Contains(s.PodsToScan(), c.Pod) {
+			s.RecordExisting(c)
 		}
 	}
-	conns = slices.DeleteFunc(conns, func(c Connection) bool { return !s.Suspects(c) })
+	conns = slices.DeleteFunc(conns, func(c Connection) bool { return !s.ShouldBeSteered(c) })
 	return len(s.Judge(conns, n.isLocal, n.now)) > 0
 }
 
@@ -91,7 +91,7 @@ func while(change step) step {
 
 func steered(n *node)    { n.search() }
 func connected(n *node)  { n.search(n.conn) }
-func withRules(n *node)  { n.Bare = false }
+func withRules(n *node)  { n.StartedWithoutRules = false }
 func saved(n *node)      { n.Saved = n.snapshot() }
 func oldRoute(n *node)   { n.route.Created = booted.Add(-time.Hour) }
 func youngPod(n *node)   { n.pod.Created = n.route.Created }
@@ -238,7 +238,7 @@ func TestARouteThatGoesDuringASearchCausesNoAlarm(t *testing.T) {
 	n.search()
 	s := n.Begin()
 	n.Expect(cluster.Plan{})
-	if end := s.Judge([]Connection{n.conn}, n.isLocal, n.now); len(end)+len(n.News()) > 0 {
+	if end := s.Judge([]Connection{n.conn}, n.isLocal, n.now); len(end)+len(n.NewReports()) > 0 {
 		t.Error("a connection that began after the route counts as a leak")
 	}
 }
@@ -261,7 +261,7 @@ func TestHowLongAReportLasts(t *testing.T) {
 	expect := func(when string, reports, news int) {
 		t.Helper()
 		all, _ := n.Reports()
-		if fresh := n.News(); len(all) != reports || len(fresh) != news {
+		if fresh := n.NewReports(); len(all) != reports || len(fresh) != news {
 			t.Errorf("%s: %d reports, %d of them new", when, len(all), len(fresh))
 		}
 	}

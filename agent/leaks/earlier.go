@@ -37,47 +37,47 @@ func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
 
 // RecordExisting records a connection if its pod has just gained a hostname. Call it for every unsteered connection of the pods
 // that PodsToScan returns, even if no route matches the connection yet.
-func (s *Search) Read(c Connection) {
+func (s *Search) RecordExisting(c Connection) {
 	if g, gains := s.gains[c.Pod]; gains {
 		g.had[c.ID] = true
 	}
 }
 
 // addedHosts has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
-type gain struct {
+type addedHosts struct {
 	hosts []string
 	had   connections
 }
 
 // addedHostsOf returns an empty addedHosts for each of the addresses whose pod has new hostnames that no search has handled yet.
-func gainsOf(pods map[netip.Addr]*history, unread []netip.Addr) map[netip.Addr]gain {
-	gains := map[netip.Addr]gain{}
+func addedHostsOf(pods map[netip.Addr]*podHistory, unread []netip.Addr) map[netip.Addr]addedHosts {
+	gains := map[netip.Addr]addedHosts{}
 	for _, addr := range unread {
-		if h := pods[addr]; h != nil && len(h.gained) > 0 {
-			gains[addr] = gain{hosts: h.gained, had: connections{}}
+		if h := pods[addr]; h != nil && len(h.newHosts) > 0 {
+			gains[addr] = addedHosts{hosts: h.newHosts, had: connections{}}
 		}
 	}
 	return gains
 }
 
 // recordAddedHosts stores the connections that RecordExisting has collected in each pod's history, under each new hostname.
-func (s *Search) recordGains() {
+func (s *Search) recordAddedHosts() {
 	for addr, g := range s.gains {
-		h := s.past[addr]
-		if h.earlier == nil {
-			h.earlier = map[string]connections{}
+		h := s.podsAtStart[addr]
+		if h.openBeforeHost == nil {
+			h.openBeforeHost = map[string]connections{}
 		}
 		for _, host := range g.hosts {
-			h.earlier[host] = g.had
+			h.openBeforeHost[host] = g.had
 		}
-		h.gained = h.gained[len(g.hosts):] // Follow may have added others
+		h.newHosts = h.newHosts[len(g.hosts):] // Follow may have added others
 	}
 }
 
 // MayHaveOlderConnections reports whether a connection that is older than a route's hostname may still be open: a Grace is
 // running, or a hostname still lacks its first addresses. If the agent restarts in that state, the next one must check the
 // connections to all addresses of the hostnames. Otherwise it would assume that they go to other sites, and spare them.
-func (d *Detector) Unsettled(now time.Time) bool {
+func (d *Detector) MayHaveOlderConnections(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.resolvedBy)), now.Before)

@@ -13,7 +13,7 @@ const answersWithin = 5 * time.Second
 // hostnameHistory distinguishes a hostname's initial addresses from those that it gets later. The agent delays a DNS response
 // until its addresses are steered. A connection that predates a later address therefore went to another site, as on a CDN, and
 // is not a leak.
-type hostnames struct {
+type hostnameHistory struct {
 	// resolvedBy is when each hostname has its initial addresses, which pods may have got before the route.
 	resolvedBy map[routeHost]time.Time
 	// learned has, for each current address, the number of the plan in which it was new, or 0 for an initial address.
@@ -30,8 +30,8 @@ type hostAddr struct {
 
 // inheritedHostnames returns the state for the previous agent's routes. All their addresses count as later ones, because any of
 // them may have been so for that agent.
-func inheritedHostnames(routes []cluster.Route) hostnames {
-	h := hostnames{resolvedBy: map[routeHost]time.Time{}}
+func inheritedHostnames(routes []cluster.Route) hostnameHistory {
+	h := hostnameHistory{resolvedBy: map[routeHost]time.Time{}}
 	for _, r := range routes {
 		for _, d := range r.Destinations {
 			h.resolvedBy[routeHost{r.Name, d.Host}] = time.Time{}
@@ -41,7 +41,7 @@ func inheritedHostnames(routes []cluster.Route) hostnames {
 }
 
 // inheritedHosts returns the hostnames of the previous agent. After the first plan it returns nil.
-func (h hostnames) inheritedHosts() map[string]bool {
+func (h hostnameHistory) inheritedHosts() map[string]bool {
 	if h.plans > 0 {
 		return nil
 	}
@@ -53,8 +53,8 @@ func (h hostnames) inheritedHosts() map[string]bool {
 }
 
 // follow returns the state after the next plan.
-func (h hostnames) follow(plan cluster.Plan, now time.Time) hostnames {
-	next := hostnames{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
+func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistory {
+	next := hostnameHistory{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
 	for _, r := range plan.Routes {
 		for _, host := range r.Hosts {
 			by, had := h.resolvedBy[routeHost{r.Name, host}]
@@ -82,6 +82,6 @@ func (h hostnames) follow(plan cluster.Plan, now time.Time) hostnames {
 }
 
 // newSince reports whether a route's destination is an address that was new after the plan with that number.
-func (h hostnames) newSince(plan int, route string, d *cluster.Destination) bool {
+func (h hostnameHistory) newSince(plan int, route string, d *cluster.Destination) bool {
 	return h.learned[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
 }

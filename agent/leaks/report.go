@@ -29,7 +29,7 @@ type Report struct {
 	advice     string
 	seen       time.Time // when a search last found the connection
 	until      time.Time // when the report expires
-	told       bool      // NewReports has returned it
+	announced  bool      // NewReports has returned it
 }
 
 // Problem returns the report as a problem of its pod.
@@ -42,7 +42,7 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	if !v.counted {
 		d.total++
 	}
-	advice := adviceFor(v.cause, ends, route.FailOpen)
+	advice := describeCause(v.cause, ends, route.FailOpen)
 	r := d.reports[pod]
 	if r == nil && len(d.reports) >= mostReports {
 		return
@@ -60,7 +60,7 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 		r.seen = v.last
 	}
 	until := v.last.Add(reportLasts)
-	if v.cause == older && !ends {
+	if v.cause == predatesRoute && !ends {
 		until = v.last // the report ends with the connection
 	}
 	if until.After(r.until) {
@@ -68,11 +68,11 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	}
 }
 
-func adviceFor(c cause, ends, failOpen bool) string {
+func describeCause(c cause, ends, failOpen bool) string {
 	switch {
 	case ends:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
-	case c == gap || (c == older && !failOpen):
+	case c == beganInGap || (c == predatesRoute && !failOpen):
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:
 		return "connections through an IPVS Service are not steered: connect to the partner's own address"
@@ -99,12 +99,12 @@ func (d *Detector) Reports() (all []Report, total uint64) {
 }
 
 // NewReports returns the reports that it has not returned before.
-func (d *Detector) News() (news []Report) {
+func (d *Detector) NewReports() (news []Report) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, r := range d.reports {
-		if !r.told {
-			r.told = true
+		if !r.announced {
+			r.announced = true
 			news = append(news, *r)
 		}
 	}

@@ -22,21 +22,21 @@ func Selected(plan cluster.Plan) []netip.Addr {
 }
 
 // Selected returns the addresses of the selected pods.
-func (s *Search) Selected() []netip.Addr { return Selected(s.began.Plan) }
+func (s *Search) Selected() []netip.Addr { return Selected(s.viewAtStart.Plan) }
 
 // PodsToScan returns the addresses whose connections must all be read. Of other pods, the search needs only the new
 // connections and those for which MaySuspect was true.
-func (s *Search) Unread() []netip.Addr { return s.toRead }
+func (s *Search) PodsToScan() []netip.Addr { return s.podsToScan }
 
 // MaySuspect reports whether Judge needs the connection now, or once it is answered.
 func (s *Search) MaySuspect(c Connection) bool {
 	c.Answered = true
-	return s.Suspects(c)
+	return s.ShouldBeSteered(c)
 }
 
 // podsWithNewDestinations returns the pod addresses whose routes may match connections in the plan now that they did not match
 // before.
-func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
+func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)
 	}
@@ -47,7 +47,7 @@ func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 	unchanged := map[int]int{} // each route's index in before
 	for i := range now.Routes {
 		r := &now.Routes[i]
-		if was, had := earlier[r.Name]; had && r.Pods > 0 && sameClaims(r, &before.Routes[was]) {
+		if was, had := earlier[r.Name]; had && r.Pods > 0 && sameDestinations(r, &before.Routes[was]) {
 			unchanged[i] = was
 		}
 	}
@@ -63,7 +63,7 @@ func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 	return addrs
 }
 
-func sameClaims(a, b *cluster.PlannedRoute) bool {
+func sameDestinations(a, b *cluster.PlannedRoute) bool {
 	return slices.Equal(a.Hosts, b.Hosts) && slices.EqualFunc(a.Destinations, b.Destinations, sameDestination)
 }
 

@@ -49,37 +49,37 @@ type Remover struct {
 	Tunnel tunnel.Config
 	Log    *slog.Logger
 
-	abandoned time.Time // when the leftovers were first seen without a gateway; zero if there are none
-	rulesGone bool      // the first stage is done
-	relay     relayUse
+	abandonedSince time.Time // when the leftovers were first seen without a gateway; zero if there are none
+	rulesGone      bool      // the first stage is done
+	relay          relayUse
 }
 
 // Check removes the leftovers that are due. Call it every few seconds.
 func (r *Remover) Check(ctx context.Context, now time.Time) error {
-	if found, err := r.found(); err != nil || !found {
-		r.abandoned = time.Time{}
+	if hasLeftovers, err := r.hasLeftovers(); err != nil || !hasLeftovers {
+		r.abandonedSince = time.Time{}
 		return err
 	}
 	tables, err := r.Fence.Tables(snat.TableName)
 	if err != nil {
 		return err
 	}
-	if ranBetweenChecks := r.rulesGone && len(tables) > 0; ranBetweenChecks || r.abandoned.IsZero() {
-		r.abandoned = now
+	if ranBetweenChecks := r.rulesGone && len(tables) > 0; ranBetweenChecks || r.abandonedSince.IsZero() {
+		r.abandonedSince = now
 		r.rulesGone = false
 		r.relay = relayUse{last: now}
 	}
-	if now.Sub(r.abandoned) < Grace {
+	if now.Sub(r.abandonedSince) < Grace {
 		return nil
 	}
-	if err := r.remove(ctx, now); !errors.Is(err, fence.ErrNeeded) {
+	if err := r.remove(ctx, now); !errors.Is(err, fence.ErrStillNeeded) {
 		return err
 	}
 	return nil
 }
 
 // hasLeftovers reports whether the host has a gateway's state, but neither its process nor a lease.
-func (r *Remover) found() (bool, error) {
+func (r *Remover) hasLeftovers() (bool, error) {
 	if exists, err := r.Fence.GatewayExists(); err != nil || exists {
 		return false, err
 	}
@@ -99,9 +99,9 @@ func (r *Remover) found() (bool, error) {
 
 // emptyPlans returns the plans that remove a gateway's routing tables and their ip rules.
 func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
-	down := r.Tunnel.Downward(netip.Addr{}, nil)
+	down := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
 	for _, v6 := range []bool{false, true} {
-		if r.Tunnel.OutwardRoom() == nil {
+		if r.Tunnel.CheckOutwardRoom() == nil {
 			plans = append(plans, r.Tunnel.Outward(v6, nil))
 		}
 		plans = append(plans,
@@ -132,7 +132,7 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 	); err != nil {
 		return err
 	}
-	r.abandoned = time.Time{}
+	r.abandonedSince = time.Time{}
 	r.Log.Info("removed the fence and the relays of a former gateway")
 	return nil
 }
@@ -153,7 +153,7 @@ func (r *Remover) removeRules(ctx context.Context) error {
 func (r *Remover) whileAbandoned(steps ...func() error) error {
 	for _, step := range steps {
 		if exists, err := r.Fence.GatewayExists(); err != nil || exists {
-			return cmp.Or(err, fence.ErrNeeded)
+			return cmp.Or(err, fence.ErrStillNeeded)
 		}
 		if err := step(); err != nil {
 			return err

@@ -53,14 +53,14 @@ func decodeRoute(m syscall.NetlinkMessage) (netlink.Route, error) {
 // readTables dumps the interfaces, the main routing table, the neighbours and the bridges' forwarding databases.
 func readTables() (*tables, error) {
 	t := newTables()
-	links, err := listwatch.Whole(netlink.LinkList)
+	links, err := listwatch.RetryDump(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
 	for _, l := range links {
 		t.add(l.Attrs().Index, l.Type())
 	}
-	routes, err := listwatch.Whole(func() ([]netlink.Route, error) {
+	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
@@ -70,7 +70,7 @@ func readTables() (*tables, error) {
 		t.route(unix.RTM_NEWROUTE, r)
 	}
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6, unix.AF_BRIDGE} {
-		neighbours, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, family) })
+		neighbours, err := listwatch.RetryDump(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, family) })
 		if err != nil {
 			return nil, fmt.Errorf("list neighbours: %w", err)
 		}
@@ -84,7 +84,7 @@ func readTables() (*tables, error) {
 // resolve makes the kernel resolve the addresses that lie in the range of a bridge. The reply creates both the
 // neighbour entry and the bridge's forwarding entry.
 func resolve(addrs []netip.Addr) error {
-	links, err := listwatch.Whole(netlink.LinkList)
+	links, err := listwatch.RetryDump(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list interfaces: %w", err)
 	}
@@ -93,7 +93,7 @@ func resolve(addrs []netip.Addr) error {
 		if l.Type() != "bridge" {
 			continue
 		}
-		own, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
+		own, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
 		if err != nil {
 			errs = append(errs, fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err))
 			continue

@@ -25,13 +25,13 @@ type Watch struct {
 	log     *slog.Logger
 	changed func()
 
-	mu     sync.Mutex
-	tables *tables                     // nil before the first complete reading
-	round  uint64                      // counts the calls of Follow, from 1
-	follow map[netip.Addr]uint64       // the last round that named the address
-	behind map[netip.Addr]cluster.Home // the interface of each followed address that has one
-	gained map[netip.Addr]cluster.Home // the first interface that an address has got since the last Follow
-	sparse []netip.Prefix              // subnets whose addresses are not probed; see Follow
+	mu       sync.Mutex
+	tables   *tables                        // nil before the first complete reading
+	round    uint64                         // counts the calls of Follow, from 1
+	follow   map[netip.Addr]uint64          // the last round that named the address
+	links    map[netip.Addr]cluster.PodLink // the interface of each followed address that has one
+	newLinks map[netip.Addr]cluster.PodLink // the first interface that an address has got since the last Follow
+	sparse   []netip.Prefix                 // subnets whose addresses are not probed; see Follow
 }
 
 // New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
@@ -39,7 +39,7 @@ type Watch struct {
 func New(changed func(), log *slog.Logger) *Watch {
 	return &Watch{
 		log: log, changed: changed,
-		follow: map[netip.Addr]uint64{}, behind: map[netip.Addr]cluster.Home{}, gained: map[netip.Addr]cluster.Home{},
+		follow: map[netip.Addr]uint64{}, links: map[netip.Addr]cluster.PodLink{}, newLinks: map[netip.Addr]cluster.PodLink{},
 	}
 }
 
@@ -49,12 +49,12 @@ func New(changed func(), log *slog.Logger) *Watch {
 //
 // An interface that came and went since the last call is reported this one time, and changed is called again. Otherwise the
 // caller could not tell a pod that is gone from one that the network has never shown.
-func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.Network {
+func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeNetwork {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.round++
 	w.sparse = sparse
-	var silent []netip.Addr
+	var unresolved []netip.Addr
 	now := 0
 	for _, a := range addrs {
 		before, followed := w.follow[a]
@@ -65,52 +65,52 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.Netwo
 		if followed || w.tables == nil {
 			continue
 		}
-		if home, known := w.tables.home(a); known {
-			w.behind[a] = home
+		if link, known := w.tables.linkOf(a); known {
+			w.links[a] = link
 		} else {
-			silent = append(silent, a)
+			unresolved = append(unresolved, a)
 		}
 	}
 	if now < len(w.follow) {
 		maps.DeleteFunc(w.follow, func(a netip.Addr, round uint64) bool {
 			if round != w.round {
-				delete(w.behind, a)
+				delete(w.links, a)
 			}
 			return round != w.round
 		})
 	}
-	w.probe(silent)
+	w.probe(unresolved)
 	if w.tables == nil {
-		return cluster.Network{}
+		return cluster.NodeNetwork{}
 	}
-	behind := maps.Clone(w.behind)
-	for a, home := range w.gained {
-		if _, followed := w.follow[a]; followed && behind[a] != home {
-			behind[a] = home
+	links := maps.Clone(w.links)
+	for a, link := range w.newLinks {
+		if _, followed := w.follow[a]; followed && links[a] != link {
+			links[a] = link
 			w.changed()
 		}
 	}
-	clear(w.gained)
-	return cluster.Network{Behind: behind, Interfaces: maps.Clone(w.tables.live)}
+	clear(w.newLinks)
+	return cluster.NodeNetwork{LinkOf: links, Interfaces: maps.Clone(w.tables.live)}
 }
 
 // probe has the kernel resolve addresses.
-func (w *Watch) probe(silent []netip.Addr) {
+func (w *Watch) probe(unresolved []netip.Addr) {
 	for _, subnet := range w.sparse {
-		silent = slices.DeleteFunc(silent, subnet.Contains)
+		unresolved = slices.DeleteFunc(unresolved, subnet.Contains)
 	}
-	if len(silent) == 0 {
+	if len(unresolved) == 0 {
 		return
 	}
-	if err := resolve(silent); err != nil {
+	if err := resolve(unresolved); err != nil {
 		w.log.Warn("cannot probe pod addresses: relying on the API server to report deleted pods", "error", err)
 	}
 }
 
 // unlocated returns the watched addresses for which no interface is known.
-func (w *Watch) homeless() (addrs []netip.Addr) {
+func (w *Watch) unlocated() (addrs []netip.Addr) {
 	for a := range w.follow {
-		if _, known := w.behind[a]; !known {
+		if _, known := w.links[a]; !known {
 			addrs = append(addrs, a)
 		}
 	}
@@ -119,23 +119,23 @@ func (w *Watch) homeless() (addrs []netip.Addr) {
 
 // refresh brings w.links up to date and reports whether it changed.
 func (w *Watch) refresh() bool {
-	now := make(map[netip.Addr]cluster.Home, len(w.follow))
+	now := make(map[netip.Addr]cluster.PodLink, len(w.follow))
 	if w.tables != nil {
 		for a := range w.follow {
-			if home, known := w.tables.home(a); known {
-				now[a] = home
+			if link, known := w.tables.linkOf(a); known {
+				now[a] = link
 			}
 		}
 	}
-	if maps.Equal(now, w.behind) {
+	if maps.Equal(now, w.links) {
 		return false
 	}
-	for a, home := range now {
-		if w.behind[a] == (cluster.Home{}) && w.gained[a] == (cluster.Home{}) {
-			w.gained[a] = home
+	for a, link := range now {
+		if w.links[a] == (cluster.PodLink{}) && w.newLinks[a] == (cluster.PodLink{}) {
+			w.newLinks[a] = link
 		}
 	}
-	w.behind = now
+	w.links = now
 	return true
 }
 
@@ -150,12 +150,12 @@ func (w *Watch) Run(ctx context.Context) error {
 			socket, err = w.open()
 			return socket, err
 		},
-		Heard: func(m syscall.NetlinkMessage) { w.apply(func() bool { return w.heard(m) }) },
-		Lost: func() {
+		OnMessage: func(m syscall.NetlinkMessage) { w.apply(func() bool { return w.applyEvent(m) }) },
+		OnOverflow: func() {
 			failed(unix.ENOBUFS)
 			socket.Close() // its remaining events are older than those that were lost
 		},
-		Failed: failed,
+		OnError: failed,
 	}.Run(ctx)
 }
 
@@ -175,7 +175,7 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 		w.tables = fresh
 		if first { // Follow could not tell which addresses are unknown
 			w.refresh()
-			w.probe(w.homeless())
+			w.probe(w.unlocated())
 		}
 		return true
 	})
@@ -183,13 +183,13 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 }
 
 // applyEvent applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
-func (w *Watch) heard(m syscall.NetlinkMessage) (deleted bool) {
+func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
 	switch kind := m.Header.Type; kind {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if u, err := decodeLink(m); err == nil {
 			deleted = w.tables.link(u)
 			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) { // earlier probes could not reach the pods there
-				w.probe(w.homeless())
+				w.probe(w.unlocated())
 			}
 		}
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:

@@ -119,14 +119,14 @@ func (n *node) pod(name, mac, addr string) {
 
 // await the home of the address, where the watch tells of every change; the zero Home
 // is none.
-func (n *node) await(addr netip.Addr, want cluster.Home) cluster.Network {
+func (n *node) await(addr netip.Addr, want cluster.PodLink) cluster.NodeNetwork {
 	n.t.Helper()
 	for {
-		var got cluster.Network
+		var got cluster.NodeNetwork
 		if err := n.ns.Do(func() error { got = n.watch.Follow([]netip.Addr{addr}); return nil }); err != nil {
 			n.t.Fatal(err)
 		}
-		if got.Interfaces != nil && got.Behind[addr] == want {
+		if got.Interfaces != nil && got.LinkOf[addr] == want {
 			return got
 		}
 		await.From(n.t, n.changed)
@@ -136,7 +136,7 @@ func (n *node) await(addr netip.Addr, want cluster.Home) cluster.Network {
 // awaitEnd of the address's home and of its interface, which are told one after the other.
 func (n *node) awaitEnd(addr netip.Addr, index int) {
 	n.t.Helper()
-	for n.await(addr, cluster.Home{}).Interfaces[index] {
+	for n.await(addr, cluster.PodLink{}).Interfaces[index] {
 		await.From(n.t, n.changed)
 	}
 }
@@ -151,7 +151,7 @@ func behindABridge(n *node) {
 	n.pod("a0", "02:00:00:00:00:0a", "10.244.1.10/24")
 	n.ip("link set a0 master cni0")
 	old := n.index("a0")
-	n.await(addr, cluster.Home{Interface: old}) // it never sent anything: it was asked for
+	n.await(addr, cluster.PodLink{Interface: old}) // it never sent anything: it was asked for
 
 	n.ip("link set a0 down")
 	n.ip("link set a0 up")
@@ -159,7 +159,7 @@ func behindABridge(n *node) {
 	if _, err := n.ns.Run("ping", "-c1", "-w3600", addr.String()); err != nil {
 		t.Fatal(err)
 	}
-	if net := n.await(addr, cluster.Home{Interface: old}); !net.Interfaces[old] {
+	if net := n.await(addr, cluster.PodLink{Interface: old}); !net.Interfaces[old] {
 		t.Error("an interface that went down and up is gone")
 	}
 	n.ip("link del a0")
@@ -172,7 +172,7 @@ func behindABridge(n *node) {
 	if next := n.index("b0"); next == old {
 		t.Errorf("the kernel gave index %d twice", next)
 	} else {
-		n.await(addr, cluster.Home{Interface: next})
+		n.await(addr, cluster.PodLink{Interface: next})
 	}
 }
 
@@ -191,16 +191,16 @@ func behindARoute(n *node) {
 	} {
 		n.ip(other)
 	}
-	n.await(addr, cluster.Home{})
-	home := cluster.Home{Interface: n.index("a0"), Routed: true}
+	n.await(addr, cluster.PodLink{})
+	home := cluster.PodLink{Interface: n.index("a0"), Routed: true}
 	n.ip("route add 10.244.1.10 dev a0")
 	n.await(addr, home)
 	n.ip("route del 10.244.1.10 dev a0")
-	n.await(addr, cluster.Home{})
+	n.await(addr, cluster.PodLink{})
 	n.ip("route add 10.244.1.10 dev a0")
 	n.await(addr, home)
 	n.ip("route replace 10.244.1.10 dev b0")
-	n.await(addr, cluster.Home{Interface: n.index("b0"), Routed: true})
+	n.await(addr, cluster.PodLink{Interface: n.index("b0"), Routed: true})
 	n.ip("route replace 10.244.1.10 dev a0")
 	n.await(addr, home)
 	n.ip("link del a0")
@@ -214,7 +214,7 @@ func whatIsThereAlready(n *node) {
 	t, addr := n.t, n.addr("10.244.1.10")
 	n.pod("a0", "02:00:00:00:00:0a", "10.244.1.10/32")
 	n.ip("route add 10.244.1.10 dev a0")
-	home := cluster.Home{Interface: n.index("a0"), Routed: true}
+	home := cluster.PodLink{Interface: n.index("a0"), Routed: true}
 	n.await(addr, home)
 	late := New(func() {}, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
@@ -228,8 +228,8 @@ func whatIsThereAlready(n *node) {
 	done := make(chan error)
 	go func() { done <- n.ns.Do(func() error { return late.Run(ctx) }) }()
 	await.From(n.t, told)
-	if got := late.Follow([]netip.Addr{addr}); got.Behind[addr] != home {
-		t.Errorf("behind %+v, want %+v", got.Behind[addr], home)
+	if got := late.Follow([]netip.Addr{addr}); got.LinkOf[addr] != home {
+		t.Errorf("behind %+v, want %+v", got.LinkOf[addr], home)
 	}
 	cancel()
 	if err := await.From(n.t, done); err != nil {
@@ -246,10 +246,10 @@ func TestASilentPodIsFoundWhenItsBridgeGetsACarrier(t *testing.T) {
 		n.pod("a0", "02:00:00:00:00:0a", "10.244.1.10/24")
 		n.ip("link set a0 down")
 		n.ip("link set a0 master cni0")
-		n.await(addr, cluster.Home{})
+		n.await(addr, cluster.PodLink{})
 		n.ip("neigh flush dev cni0 nud all") // as when the kernel has given up on the first probes
 		n.ip("link set a0 up")
-		n.await(addr, cluster.Home{Interface: n.index("a0")})
+		n.await(addr, cluster.PodLink{Interface: n.index("a0")})
 	})
 }
 
@@ -258,12 +258,12 @@ func TestAHomeThatCameAndWentBetweenTwoCallsIsReportedOnce(t *testing.T) {
 	inBoth(t, func(n *node) {
 		addr := n.addr("10.244.1.10")
 		n.pod("a0", "02:00:00:00:00:0a", "10.244.1.10/32")
-		home := cluster.Home{Interface: n.index("a0"), Routed: true}
-		n.await(addr, cluster.Home{})
-		watchSees := func(want cluster.Home) {
+		home := cluster.PodLink{Interface: n.index("a0"), Routed: true}
+		n.await(addr, cluster.PodLink{})
+		watchSees := func(want cluster.PodLink) {
 			for {
 				n.watch.mu.Lock()
-				got := n.watch.behind[addr]
+				got := n.watch.links[addr]
 				n.watch.mu.Unlock()
 				if got == want {
 					return
@@ -274,9 +274,9 @@ func TestAHomeThatCameAndWentBetweenTwoCallsIsReportedOnce(t *testing.T) {
 		n.ip("route add 10.244.1.10 dev a0")
 		watchSees(home)
 		n.ip("link del a0")
-		watchSees(cluster.Home{})
-		for i, want := range []cluster.Home{home, {}} {
-			if got := n.watch.Follow([]netip.Addr{addr}).Behind[addr]; got != want {
+		watchSees(cluster.PodLink{})
+		for i, want := range []cluster.PodLink{home, {}} {
+			if got := n.watch.Follow([]netip.Addr{addr}).LinkOf[addr]; got != want {
 				n.t.Errorf("call %d reports the home %+v, want %+v", i+1, got, want)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 type tables struct {
 	live       map[int]bool // the indexes of all interfaces
 	bridges    map[int]bool
-	carrying   map[int]bool            // bridges and bridge ports that have a carrier
+	hasCarrier map[int]bool            // bridges and bridge ports that have a carrier
 	routes     map[netip.Addr]int      // the interface of each host route
 	neighbours map[neighbourKey]string // hardware addresses
 	ports      map[fdbKey]int          // a bridge's forwarding database
@@ -31,15 +31,15 @@ type fdbKey struct {
 
 func newTables() *tables {
 	return &tables{
-		live: map[int]bool{}, bridges: map[int]bool{}, carrying: map[int]bool{}, routes: map[netip.Addr]int{},
+		live: map[int]bool{}, bridges: map[int]bool{}, hasCarrier: map[int]bool{}, routes: map[netip.Addr]int{},
 		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{},
 	}
 }
 
 // linkOf returns the interface that an address is behind, or false if the tables show none.
-func (t *tables) home(a netip.Addr) (cluster.Home, bool) {
+func (t *tables) linkOf(a netip.Addr) (cluster.PodLink, bool) {
 	if link, routed := t.routes[a]; routed && t.live[link] {
-		return cluster.Home{Interface: link, Routed: true}, true
+		return cluster.PodLink{Interface: link, Routed: true}, true
 	}
 	for bridge := range t.bridges {
 		mac, resolved := t.neighbours[neighbourKey{a, bridge}]
@@ -47,10 +47,10 @@ func (t *tables) home(a netip.Addr) (cluster.Home, bool) {
 			continue
 		}
 		if port, known := t.ports[fdbKey{bridge, mac}]; known && t.live[port] {
-			return cluster.Home{Interface: port}, true
+			return cluster.PodLink{Interface: port}, true
 		}
 	}
-	return cluster.Home{}, false
+	return cluster.PodLink{}, false
 }
 
 // link applies an interface event, and reports whether the interface was deleted.
@@ -62,7 +62,7 @@ func (t *tables) link(u netlink.LinkUpdate) bool {
 		}
 		delete(t.live, index)
 		delete(t.bridges, index)
-		delete(t.carrying, index)
+		delete(t.hasCarrier, index)
 		return true
 	}
 	t.add(index, u.Type())
@@ -71,13 +71,13 @@ func (t *tables) link(u netlink.LinkUpdate) bool {
 
 // gainsCarrier records an interface's carrier, and reports whether a bridge or a port of one has just got it.
 func (t *tables) gainsCarrier(l *netlink.LinkAttrs) bool {
-	before := t.carrying[l.Index]
+	before := t.hasCarrier[l.Index]
 	if (t.bridges[l.Index] || t.bridges[l.MasterIndex]) && l.RawFlags&unix.IFF_RUNNING != 0 {
-		t.carrying[l.Index] = true
+		t.hasCarrier[l.Index] = true
 	} else {
-		delete(t.carrying, l.Index)
+		delete(t.hasCarrier, l.Index)
 	}
-	return t.carrying[l.Index] && !before
+	return t.hasCarrier[l.Index] && !before
 }
 
 func (t *tables) add(index int, kind string) {

@@ -19,15 +19,15 @@ type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
-	latest   map[observation][]conntrack.Tuple
+	latest   map[sampleKey][]conntrack.Tuple
 	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
 	// mustDump forces the next Check to dump: the last dump has found unanswered flows, or a flow without ports has begun
 	// since.
-	doubtful bool
+	mustDump bool
 }
 
 // sampleKey is the key of a sample: the VIP's ct mark, and whether the connections had a reply when they were seen.
-type observation struct {
+type sampleKey struct {
 	mark     uint32
 	answered bool
 }
@@ -37,12 +37,12 @@ const latestKept = 16
 
 // New returns a Watch that has observed nothing.
 func New(markOf ctmark.Reader) *Watch {
-	return &Watch{markOf: markOf, latest: map[observation][]conntrack.Tuple{}}
+	return &Watch{markOf: markOf, latest: map[sampleKey][]conntrack.Tuple{}}
 }
 
 // Observe adds a selected pod's conntrack entry to the sample.
 func (w *Watch) Observe(e *conntrack.Entry) {
-	seen := observation{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
+	seen := sampleKey{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
 	if seen.mark == 0 {
 		return
 	}
@@ -54,7 +54,7 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 		}
 		w.latest[seen] = append(kept, e.Original)
 	}
-	w.doubtful = w.doubtful || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
+	w.mustDump = w.mustDump || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
 // Check is a cheaper Dump. It returns only the sampled flows if those show no trouble, and otherwise dumps.
@@ -64,7 +64,7 @@ func (w *Watch) Check() *Flows {
 	for _, kept := range w.latest {
 		tuples = append(tuples, kept...)
 	}
-	doubtful := w.doubtful
+	mustDump := w.mustDump
 	w.mu.Unlock()
 	sample := newUnansweredFlows(w.markOf)
 	timeouts, err := conntrack.ReadTimeouts()
@@ -73,7 +73,7 @@ func (w *Watch) Check() *Flows {
 			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin)) // the latest connections stand for older ones
 		})
 	}
-	if err != nil || doubtful || sample.noteworthy() {
+	if err != nil || mustDump || sample.noteworthy() {
 		return w.Dump()
 	}
 	return w.remember(sample)
@@ -82,7 +82,7 @@ func (w *Watch) Check() *Flows {
 // Dump reads all flows.
 func (w *Watch) Dump() *Flows {
 	w.mu.Lock()
-	w.doubtful = false
+	w.mustDump = false
 	w.mu.Unlock()
 	all := newUnansweredFlows(w.markOf)
 	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
@@ -98,6 +98,6 @@ func (w *Watch) remember(flows *Flows) *Flows {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answered = flows.answered
-	w.doubtful = w.doubtful || flows.noteworthy()
+	w.mustDump = w.mustDump || flows.noteworthy()
 	return flows
 }

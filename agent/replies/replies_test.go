@@ -57,7 +57,7 @@ func TestEventsLeadToTheUnansweredFlows(t *testing.T) {
 		t.Error("the note outlasts an answer")
 	}
 	n.open(unix.IPPROTO_TCP) // only a dump shows it
-	if n.Check().tried[steeredMark] > 1 {
+	if n.Check().unansweredTCP[steeredMark] > 1 {
 		t.Error("the table is dumped although the latest connection was answered")
 	}
 	n.Observe(n.open(unix.IPPROTO_ESP))
@@ -78,7 +78,7 @@ func TestUnansweredConnectionsAmongAnsweredOnesCauseNoDump(t *testing.T) {
 		n.Observe(n.open(unix.IPPROTO_TCP))
 	}
 	n.Observe(working) // from the leak search's sample
-	if flows := n.Check(); flows.noteworthy() || flows.tried[steeredMark] == toADeadPartner {
-		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.tried[steeredMark])
+	if flows := n.Check(); flows.noteworthy() || flows.unansweredTCP[steeredMark] == toADeadPartner {
+		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.unansweredTCP[steeredMark])
 	}
 }

@@ -17,9 +17,9 @@ type Flows struct {
 	markOf ctmark.Reader
 	// Portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
 	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
-	Portless []doctor.Portless
-	tried    map[uint32]int             // unanswered TCP connections by mark; datagrams may need no reply
-	answered map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
+	Portless      []doctor.Portless
+	unansweredTCP map[uint32]int             // unanswered TCP connections by mark; datagrams may need no reply
+	answered      map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
 }
 
 const (
@@ -31,7 +31,7 @@ const (
 )
 
 func newUnansweredFlows(markOf ctmark.Reader) *Flows {
-	return &Flows{markOf: markOf, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
+	return &Flows{markOf: markOf, unansweredTCP: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 
 // add counts an entry that has been idle for the duration ago.
@@ -44,7 +44,7 @@ func (u *Flows) add(e *conntrack.Entry, ago time.Duration) {
 			u.answered[mark] = o
 		}
 	case o.Protocol == unix.IPPROTO_TCP && ago > answerWithin:
-		u.tried[mark]++
+		u.unansweredTCP[mark]++
 	case !answered && !slices.Contains(protocolsWithPorts, o.Protocol):
 		name, known := portlessNames[o.Protocol]
 		if !known {
@@ -59,7 +59,7 @@ func (u *Flows) Count(mark uint32) int {
 	if u.Answered(mark) {
 		return 0
 	}
-	return u.tried[mark]
+	return u.unansweredTCP[mark]
 }
 
 // Answered reports whether a connection through the mark's VIP was answered recently.
@@ -70,7 +70,7 @@ func (u *Flows) Answered(mark uint32) bool {
 
 // noteworthy reports whether there are unanswered flows that the status must mention.
 func (u *Flows) noteworthy() bool {
-	for mark := range u.tried {
+	for mark := range u.unansweredTCP {
 		if u.Count(mark) > 0 {
 			return true
 		}

@@ -19,14 +19,14 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	if len(entries) == 0 {
 		return nil
 	}
-	var marked, replaced, deleted, connects, open []conntrack.Entry
+	var marked, replaced, deleted, attempts, open []conntrack.Entry
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
 		}
 		switch ended := withResetMark(marks, &e); {
 		case !resets(&e) && isConnect(&e):
-			connects = append(connects, e)
+			attempts = append(attempts, e)
 		case !resets(&e):
 			deleted = append(deleted, e)
 		case e.Status&conntrack.DstNAT == 0:
@@ -46,7 +46,7 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 		return err
 	}
 	defer w.Close()
-	answered, err := restart(marks, connects)
+	answered, err := deleteConnects(marks, attempts)
 	err = errors.Join(err, w.Update(marked), w.Put(replaced), w.Delete(deleted), End(marks, answered, always, log))
 	if err != nil || len(open) == 0 {
 		return err
@@ -62,16 +62,16 @@ func always(*conntrack.Entry) bool { return true }
 func never(*conntrack.Entry) bool { return false }
 
 func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
-	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.Ended(marks).Value}
+	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.ResetMark(marks).Value}
 }
 
 // deleteConnects deletes the entries of unanswered TCP connection attempts, so that the next SYN is classified again. A
 // handshake that completed just before the deletion would leave a connection without an entry. So it first stops the pod's
 // packets by the ct mark, and reads the entries again. It returns those that were answered meanwhile, which need a reset.
-func restart(marks tunnel.Marks, connects []conntrack.Entry) (answered []conntrack.Entry, err error) {
+func deleteConnects(marks tunnel.Marks, attempts []conntrack.Entry) (answered []conntrack.Entry, err error) {
 	var stopped, unanswered []conntrack.Entry
 	var tuples []conntrack.Tuple
-	for _, e := range connects {
+	for _, e := range attempts {
 		stopped = append(stopped, withResetMark(marks, &e))
 		tuples = append(tuples, e.Original)
 	}

@@ -14,10 +14,10 @@ import (
 // FormerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first VIP for life, so the VIP's
 // fwmark and routing table stay for as long as a connection uses them.
 type FormerVIPs struct {
-	current   map[string][]netip.Addr        // the VIPs of each route
-	had       map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
-	prunedAt  time.Time                      // when their connections were last checked
-	witnesses map[uint32]conntrack.Entry     // for each ct mark, the entry with the longest timeout then
+	current      map[string][]netip.Addr        // the VIPs of each route
+	formerRoutes map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
+	prunedAt     time.Time                      // when their connections were last checked
+	longestLived map[uint32]conntrack.Entry     // for each ct mark, the entry with the longest timeout then
 }
 
 // unknownRoute stands for a route from before this agent's start, of which only the VIP's mark is left.
@@ -35,20 +35,20 @@ func (f *FormerVIPs) follow(plan cluster.Plan) {
 		}
 	}
 	f.current = now
-	maps.DeleteFunc(f.had, func(vip netip.Addr, routes map[string]bool) bool {
+	maps.DeleteFunc(f.formerRoutes, func(vip netip.Addr, routes map[string]bool) bool {
 		maps.DeleteFunc(routes, func(name string, _ bool) bool { _, is := now[name]; return !is && name != unknownRoute })
 		return len(routes) == 0 || slices.Contains(plan.VIPs, vip)
 	})
 }
 
 func (f *FormerVIPs) add(vip netip.Addr, route string) {
-	if f.had == nil {
-		f.had = map[netip.Addr]map[string]bool{}
+	if f.formerRoutes == nil {
+		f.formerRoutes = map[netip.Addr]map[string]bool{}
 	}
-	if f.had[vip] == nil {
-		f.had[vip] = map[string]bool{}
+	if f.formerRoutes[vip] == nil {
+		f.formerRoutes[vip] = map[string]bool{}
 	}
-	f.had[vip][route] = true
+	f.formerRoutes[vip][route] = true
 }
 
 // pruneEvery is how often to check whether former VIPs have connections left.
@@ -56,26 +56,26 @@ const pruneEvery = 30 * time.Second
 
 // prune forgets the VIPs that have no connection left.
 func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
-	if len(f.had) == 0 || now.Sub(f.prunedAt) < pruneEvery {
+	if len(f.formerRoutes) == 0 || now.Sub(f.prunedAt) < pruneEvery {
 		return nil
 	}
 	f.prunedAt = now
 	var tuples []conntrack.Tuple
-	for _, e := range f.witnesses {
+	for _, e := range f.longestLived {
 		tuples = append(tuples, e.Original)
 	}
-	f.witnesses = map[uint32]conntrack.Entry{}
+	f.longestLived = map[uint32]conntrack.Entry{}
 	see := func(e *conntrack.Entry) {
-		if mark := e.Mark & marks.Mask; e.Zone == 0 && mark != 0 && e.Timeout >= f.witnesses[mark].Timeout {
-			f.witnesses[mark] = *e
+		if mark := e.Mark & marks.Mask; e.Zone == 0 && mark != 0 && e.Timeout >= f.longestLived[mark].Timeout {
+			f.longestLived[mark] = *e
 		}
 	}
 	unused := func(vip netip.Addr) bool {
 		slot, marked := marks.Given[vip] // a VIP that did not fit the mask has no slot and no connection
-		_, alive := f.witnesses[marks.Value(slot)]
+		_, alive := f.longestLived[marks.Value(slot)]
 		return !marked || !alive
 	}
-	if conntrack.LookUp(tuples, see) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.had)), unused) {
+	if conntrack.LookUp(tuples, see) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.formerRoutes)), unused) {
 		return nil
 	}
 	if _, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
@@ -84,7 +84,7 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	}); err != nil {
 		return err
 	}
-	maps.DeleteFunc(f.had, func(vip netip.Addr, _ map[string]bool) bool { return unused(vip) })
+	maps.DeleteFunc(f.formerRoutes, func(vip netip.Addr, _ map[string]bool) bool { return unused(vip) })
 	return nil
 }
 
@@ -106,5 +106,5 @@ func (f *FormerVIPs) Needed(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr
 	if err := f.prune(marks, time.Now()); err != nil {
 		return nil, err
 	}
-	return cluster.SortedAddrs(slices.Concat(plan.VIPs, slices.Collect(maps.Keys(f.had)))), nil
+	return cluster.SortedAddrs(slices.Concat(plan.VIPs, slices.Collect(maps.Keys(f.formerRoutes)))), nil
 }

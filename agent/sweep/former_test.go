@@ -15,7 +15,7 @@ import (
 
 func TestAVIPOfThePreviousAgentKeepsItsWay(t *testing.T) {
 	f := NewFormerVIPs(cluster.Plan{}, []netip.Addr{oldVIP})
-	if f.follow(cluster.Plan{}); f.had[oldVIP] == nil {
+	if f.follow(cluster.Plan{}); f.formerRoutes[oldVIP] == nil {
 		t.Error("the VIP is forgotten before its connections are counted")
 	}
 }
@@ -43,7 +43,7 @@ func TestFormerVIPs(t *testing.T) {
 				f.follow(plan)
 			}
 			var got []string
-			for _, vip := range slices.SortedFunc(maps.Keys(f.had), netip.Addr.Compare) {
+			for _, vip := range slices.SortedFunc(maps.Keys(f.formerRoutes), netip.Addr.Compare) {
 				got = append(got, fmt.Sprint(vip.As4()[3]))
 			}
 			if s := strings.Join(got, " "); s != c.want {
@@ -63,11 +63,11 @@ func TestAFormerVIPOutlastsItsWitness(t *testing.T) {
 	f.add(oldVIP, "a")
 	for i, want := range []int{1, 1, 0} {
 		must(t, f.prune(marks, f.prunedAt.Add(pruneEvery)))
-		if len(f.had) != want {
-			t.Fatalf("with %d connections there are %d former VIPs", 2-i, len(f.had))
+		if len(f.formerRoutes) != want {
+			t.Fatalf("with %d connections there are %d former VIPs", 2-i, len(f.formerRoutes))
 		}
 		if want > 0 {
-			must(t, conntrack.Delete(f.witnesses[marks.Value(1)]))
+			must(t, conntrack.Delete(f.longestLived[marks.Value(1)]))
 		}
 	}
 }

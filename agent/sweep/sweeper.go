@@ -57,7 +57,7 @@ type Config struct {
 	Prompt func(context.Context, []conntrack.Entry) error
 	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes
 	// minutes.
-	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
+	MissingAtHolder func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
 	Log     *slog.Logger
@@ -70,20 +70,20 @@ type View struct {
 	PolicyRoutes     []tunnel.PolicyRoute
 	IPv6             bool // whether the node has IPv6 rules, which go with the last IPv6 route
 	// RulesWereMissing means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
-	Damaged bool
+	RulesWereMissing bool
 }
 
 // Sweeper remembers what has changed since the last sweep that succeeded. Only the apply may use it.
 type Sweeper struct {
-	cfg          Config
-	change       verdict.Change
-	pods         []cluster.Pod                 // that change.Owners was built from
-	policyRoutes map[uint32]tunnel.PolicyRoute // of the last sweep
-	connects     []batch                       // unanswered TCP connections that are to be judged again, the oldest first
-	adopted      []batch                       // connections to prompt, or to look up at the holder, the oldest first
-	watched      watched                       // connections that the plan would not allow again
-	revokes      bool                          // a namespace may have lost a permission since the last sweep
-	lost         sync.Map                      // the tuples of connections that a holder lacks
+	cfg             Config
+	change          verdict.Change
+	pods            []cluster.Pod                 // that change.Owners was built from
+	policyRoutes    map[uint32]tunnel.PolicyRoute // of the last sweep
+	connects        []batch                       // unanswered TCP connections that are to be judged again, the oldest first
+	toRecover       []batch                       // connections to prompt, or to look up at the holder, the oldest first
+	watched         watched                       // connections that the plan would not allow again
+	mayRevoke       bool                          // a namespace may have lost a permission since the last sweep
+	missingAtHolder sync.Map                      // the tuples of connections that a holder lacks
 }
 
 // batch has connections that the first sweep after due must handle.
@@ -98,7 +98,7 @@ const answerWithin = 500 * time.Millisecond
 
 // New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
 func New(cfg Config, saved cluster.Plan) *Sweeper {
-	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.Intact, ResetMark: steer.Ended(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
+	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.KnownMark, ResetMark: steer.ResetMark(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
 	s.change.Routes.Follow(saved, time.Now())
 	return s
 }
@@ -107,19 +107,19 @@ func New(cfg Config, saved cluster.Plan) *Sweeper {
 func (s *Sweeper) Sweep(v View) error {
 	s.follow(v)
 	c := &s.change
-	over := c.Owners.Over(c.Former)
+	over := c.Owners.EndedAddrs(c.FormerOwners)
 	scope := Scope{
-		Everything: c.Former == nil || s.revokes || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
-		Pods:       append(c.Edited(), over...),
-		Callbacks:  s.cfg.Marks.Called(),
+		Everything: c.FormerOwners == nil || s.mayRevoke || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
+		Pods:       append(c.AffectedPods(), over...),
+		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}
-	if v.Damaged {
+	if v.RulesWereMissing {
 		scope.Pods = append(scope.Pods, leaks.Selected(v.Plan)...)
 	}
 	var resets []conntrack.Entry
-	var waiting, adopted []conntrack.Tuple
+	var waiting, toRecover []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
-		if verdict.Outlives(c, e) {
+		if verdict.DependsOnHolderEntry(c, e) {
 			s.watched.add(e.Original)
 		}
 		switch f := verdict.Of(c, e); {
@@ -129,7 +129,7 @@ func (s *Sweeper) Sweep(v View) error {
 		case f == verdict.Delete:
 			return true
 		case f == verdict.Prompt, f == verdict.Ask:
-			adopted = append(adopted, e.Original)
+			toRecover = append(toRecover, e.Original)
 		default:
 			resets = append(resets, *e)
 		}
@@ -140,18 +140,18 @@ func (s *Sweeper) Sweep(v View) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore(), s.watch(), s.settleLost(v)); err != nil {
+	if err := errors.Join(s.reset(resets, v), s.endStaleConnects(v), s.recoverConnections(), s.pollHolders(), s.handleMissingAtHolder(v)); err != nil {
 		return err
 	}
 	s.postpone(&s.connects, waiting, answerWithin)
-	s.postpone(&s.adopted, adopted, holderLag)
-	c.Routes.Swept()
-	if c.Former == nil || len(over) > 0 {
-		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.Former, addr) }, c.Owners, v.Plan)
+	s.postpone(&s.toRecover, toRecover, holderLag)
+	c.Routes.ForgetExpired()
+	if c.FormerOwners == nil || len(over) > 0 {
+		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.FormerOwners, addr) }, c.Owners, v.Plan)
 	}
 	c.Before = v.Plan
-	c.Former = cluster.Owners{}
-	s.policyRoutes, s.revokes = c.PolicyRoutes, false
+	c.FormerOwners = cluster.Owners{}
+	s.policyRoutes, s.mayRevoke = c.PolicyRoutes, false
 	return nil
 }
 
@@ -169,15 +169,15 @@ func (s *Sweeper) follow(v View) {
 		c.Owners = cluster.OwnersOf(v.Pods)
 	} else {
 		former := c.Owners.Follow(s.pods, v.Pods)
-		c.Former.Keep(former)
+		c.FormerOwners.AddMissing(former)
 		for addr := range former {
 			c.Routes.ForgetPod(addr)
 		}
 	}
 	s.pods = v.Pods
 	c.After = v.Plan
-	permissions, revokes := c.Permissions.Next(v.Snapshot)
-	c.Permissions, s.revokes = permissions, s.revokes || revokes
+	permissions, mayRevoke := c.Permissions.Next(v.Snapshot)
+	c.Permissions, s.mayRevoke = permissions, s.mayRevoke || mayRevoke
 	c.PolicyRoutes = make(map[uint32]tunnel.PolicyRoute, len(v.PolicyRoutes))
 	for _, w := range v.PolicyRoutes {
 		c.PolicyRoutes[w.Mark] = w
@@ -193,7 +193,7 @@ func isConnect(e *conntrack.Entry) bool {
 }
 
 // endStaleConnects judges the connects whose time is up by the current plan.
-func (s *Sweeper) endConnects(v View) error {
+func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
 	c.Before = cluster.Plan{} // an earlier change has concerned them
 	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
@@ -223,7 +223,7 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 	}
 	marks := s.cfg.Marks
 	time.AfterFunc(promptAgainAfter, func() {
-		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.Ended(marks.Layout)), func(e *conntrack.Entry) bool { return marks.Of(e) != 0 && e.Open() })
+		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.ResetMark(marks.Layout)), func(e *conntrack.Entry) bool { return marks.Of(e) != 0 && e.Open() })
 		_, err := prompt.Send(context.Background(), open)
 		if err = errors.Join(dumpErr, err); err != nil {
 			s.cfg.Log.Warn("cannot reset idle connections of a deleted route", "error", err)
@@ -239,12 +239,12 @@ const holderLag = 3 * time.Second
 // recoverConnections handles the due batches of s.toRecover. These are connections of pods whose route was deleted, so that the
 // holder may have lost their entries. It prompts those that a current route allows. For those that a prompt would harm or
 // cannot help, it asks the holder whether it still has an entry.
-func (s *Sweeper) restore() error {
+func (s *Sweeper) recoverConnections() error {
 	c := &s.change
-	for ; len(s.adopted) > 0 && !time.Now().Before(s.adopted[0].due); s.adopted = s.adopted[1:] {
+	for ; len(s.toRecover) > 0 && !time.Now().Before(s.toRecover[0].due); s.toRecover = s.toRecover[1:] {
 		var open []conntrack.Entry
 		doubted := map[netip.Addr][]conntrack.Entry{}
-		if err := conntrack.LookUp(s.adopted[0].tuples, func(e *conntrack.Entry) {
+		if err := conntrack.LookUp(s.toRecover[0].tuples, func(e *conntrack.Entry) {
 			if f := verdict.IfLost(c, e); f == verdict.Prompt && e.Promptable() {
 				open = append(open, *e)
 			} else if f != verdict.Keep {
@@ -257,8 +257,8 @@ func (s *Sweeper) restore() error {
 		s.prompt(open)
 		for vip, entries := range doubted {
 			go func() {
-				for _, tuple := range s.cfg.Lacking(context.Background(), vip, entries) {
-					s.lost.Store(tuple, true)
+				for _, tuple := range s.cfg.MissingAtHolder(context.Background(), vip, entries) {
+					s.missingAtHolder.Store(tuple, true)
 				}
 				s.cfg.Reapply()
 			}()
@@ -268,9 +268,9 @@ func (s *Sweeper) restore() error {
 }
 
 // handleMissingAtHolder judges the connections that the holders lack by the current plan.
-func (s *Sweeper) settleLost(v View) error {
+func (s *Sweeper) handleMissingAtHolder(v View) error {
 	var tuples []conntrack.Tuple
-	for tuple := range s.lost.Range {
+	for tuple := range s.missingAtHolder.Range {
 		tuples = append(tuples, tuple.(conntrack.Tuple))
 	}
 	if len(tuples) == 0 {
@@ -286,7 +286,7 @@ func (s *Sweeper) settleLost(v View) error {
 	}
 	s.prompt(judged[verdict.Prompt])
 	for _, tuple := range tuples {
-		s.lost.Delete(tuple)
+		s.missingAtHolder.Delete(tuple)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func stateOf(t *testing.T, e conntrack.Entry) string {
 		switch {
 		case now.Mark == e.Mark && now.Reply == e.Reply:
 			state = "its entry"
-		case now.Mark == steer.Ended(testedMarks).Value && now.Status&conntrack.DstNAT == 0:
+		case now.Mark == steer.ResetMark(testedMarks).Value && now.Status&conntrack.DstNAT == 0:
 			state = "a reset"
 		default:
 			state = fmt.Sprintf("%+v", *now)
@@ -169,10 +169,10 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 	if got := stateOf(t, orphan); got != "a reset" {
 		t.Errorf("the connection without a route meets %s", got)
 	}
-	if len(s.adopted) != 1 {
-		t.Fatalf("%d rounds of prompts wait for the holder, want one", len(s.adopted))
+	if len(s.toRecover) != 1 {
+		t.Fatalf("%d rounds of prompts wait for the holder, want one", len(s.toRecover))
 	}
-	s.adopted[0].due = time.Now()
+	s.toRecover[0].due = time.Now()
 	must(t, s.Sweep(after))
 	if got := await.From(t, prompted); len(got) != 1 || got[0].Original != adopted.Original {
 		t.Errorf("the prompts go to %+v, want only %s", got, adopted.Original)
@@ -203,7 +203,7 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 			prompted <- open
 			return nil
 		},
-		Lacking: func(_ context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple {
+		MissingAtHolder: func(_ context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple {
 			asked <- vip == oldVIP && len(open) == 4
 			return []conntrack.Tuple{orphan.Original, spent.Original}
 		},
@@ -225,10 +225,10 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 	must(t, s.Sweep(before))
 	s.change.Routes.Follow(after.Plan, time.Now().Add(-verdict.DeletionGrace))
 	must(t, s.Sweep(after))
-	if len(s.adopted) != 1 {
-		t.Fatalf("%d batches wait for the holder, want one", len(s.adopted))
+	if len(s.toRecover) != 1 {
+		t.Fatalf("%d batches wait for the holder, want one", len(s.toRecover))
 	}
-	s.adopted[0].due = time.Now()
+	s.toRecover[0].due = time.Now()
 	must(t, s.Sweep(after))
 	if !await.From(t, asked) {
 		t.Error("the old VIP's holder is not asked about all four connections")

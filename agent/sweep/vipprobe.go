@@ -49,7 +49,7 @@ func AnswersPings(ctx context.Context, addr netip.Addr) bool {
 }
 
 // MarkGone records which VIPs to probe, and sets Gone in the policy routes of the former VIPs that no longer answer.
-func (p *VIPProbe) Mark(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr) {
+func (p *VIPProbe) MarkGone(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.former, p.current = nil, nil
@@ -70,7 +70,7 @@ func (p *VIPProbe) Run(ctx context.Context) error {
 	return nil
 }
 
-type finding struct {
+type probeResult struct {
 	pings bool
 	dial  error
 }
@@ -82,7 +82,7 @@ func (p *VIPProbe) probe(ctx context.Context) {
 	if len(former) == 0 {
 		return
 	}
-	found := make([]finding, len(former)+len(current))
+	found := make([]probeResult, len(former)+len(current))
 	var probes sync.WaitGroup
 	for i, addr := range slices.Concat(former, current) {
 		probes.Go(func() { found[i].pings = p.answers(ctx, addr) })
@@ -90,8 +90,8 @@ func (p *VIPProbe) probe(ctx context.Context) {
 	}
 	probes.Wait()
 	// Without that contrast, a firewall may be dropping pings, or rejecting the port.
-	pingsPass := slices.ContainsFunc(found[len(former):], func(f finding) bool { return f.pings })
-	portPasses := slices.ContainsFunc(found[len(former):], func(f finding) bool { return f.dial == nil })
+	pingsPass := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.pings })
+	portPasses := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.dial == nil })
 	changed := false
 	for i, addr := range former {
 		p.mu.Lock()

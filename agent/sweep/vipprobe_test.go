@@ -55,14 +55,14 @@ func TestVIPProbe(t *testing.T) {
 				policyRoutes := func() []tunnel.PolicyRoute {
 					return []tunnel.PolicyRoute{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: current, Inside: current}}}
 				}
-				u.Mark(policyRoutes(), []netip.Addr{current})
+				u.MarkGone(policyRoutes(), []netip.Addr{current})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(looks))*pingEvery+time.Second)
 				defer cancel()
 				if err := u.Run(ctx); err != nil {
 					t.Fatal(err)
 				}
 				now := policyRoutes()
-				u.Mark(now, []netip.Addr{current})
+				u.MarkGone(now, []netip.Addr{current})
 				if now[0].Gone != c.gone || now[1].Gone || told != c.told {
 					t.Errorf("gone: %t and %t, told %d times; want %t, false and %d", now[0].Gone, now[1].Gone, told, c.gone, c.told)
 				}

@@ -19,7 +19,7 @@ const (
 	askAgainAfter = 3 * time.Second
 )
 
-// watched has the connections that the current plan would not allow again (verdict.Outlives), and that hang if the holder loses
+// watched has the connections that the current plan would not allow again (verdict.DependsOnHolderEntry), and that hang if the holder loses
 // their entries. The node must poll for that: nothing tells it, and the pod's own packets keep the node's entries alive.
 type watched struct {
 	tuples map[conntrack.Tuple]bool
@@ -34,7 +34,7 @@ func (w *watched) add(tuple conntrack.Tuple) {
 }
 
 // pollHolders asks the holders about the watched connections if that is due, and forgets the connections that need it no longer.
-func (s *Sweeper) watch() error {
+func (s *Sweeper) pollHolders() error {
 	c, w := &s.change, &s.watched
 	if len(w.tuples) == 0 || time.Now().Before(w.due) {
 		return nil
@@ -43,7 +43,7 @@ func (s *Sweeper) watch() error {
 		var left watched
 		byVIP := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
-			if verdict.Outlives(c, e) {
+			if verdict.DependsOnHolderEntry(c, e) {
 				left.add(e.Original)
 				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
 				byVIP[vip] = append(byVIP[vip], *e)
@@ -68,15 +68,15 @@ func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()
 	var first watched
-	for _, tuple := range s.cfg.Lacking(ctx, vip, entries) {
+	for _, tuple := range s.cfg.MissingAtHolder(ctx, vip, entries) {
 		first.add(tuple)
 	}
 	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !first.tuples[e.Original] })
 	if len(entries) == 0 || !reconcile.Pause(ctx, askAgainAfter) {
 		return
 	}
-	for _, tuple := range s.cfg.Lacking(ctx, vip, entries) {
-		s.lost.Store(tuple, true)
+	for _, tuple := range s.cfg.MissingAtHolder(ctx, vip, entries) {
+		s.missingAtHolder.Store(tuple, true)
 	}
 	s.cfg.Reapply()
 }

@@ -65,7 +65,7 @@ func Decode(text []byte) (List, error) {
 		}
 		names[e.Name] = true
 		for _, a := range e.Addresses {
-			if err := Admissible(a); err != nil {
+			if err := CheckHostAddr(a); err != nil {
 				return List{}, fmt.Errorf("%s: %w", e.Name, err)
 			}
 		}
@@ -81,7 +81,7 @@ func Decode(text []byte) (List, error) {
 }
 
 // CheckHostAddr returns an error if a cannot be the address of a single, reachable host.
-func Admissible(a netip.Addr) error {
+func CheckHostAddr(a netip.Addr) error {
 	if !a.IsValid() || !a.IsGlobalUnicast() || a.Zone() != "" || a.Is4In6() {
 		return fmt.Errorf("%s is not a routable unicast address", a)
 	}
@@ -98,13 +98,13 @@ const sealHeader = "sallyport-allowlist %d crc32c %08x\n"
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // EncodeWithChecksum encodes a list for the disk, behind a header with a checksum.
-func Seal(l List) []byte {
+func EncodeWithChecksum(l List) []byte {
 	body := Encode(l)
 	return append(fmt.Appendf(nil, sealHeader, formatVersion, crc32.Checksum(body, castagnoli)), body...)
 }
 
 // DecodeWithChecksum parses the output of EncodeWithChecksum, and refuses it if it is damaged.
-func Unseal(text []byte) (List, error) {
+func DecodeWithChecksum(text []byte) (List, error) {
 	head, body, found := bytes.Cut(text, []byte("\n"))
 	var version int
 	var sum uint32

@@ -22,8 +22,8 @@ var Formats = []string{Text, JSON, NFT, IPSet, Salt}
 
 // DefaultNFT and DefaultIPSet are the sets that Print fills unless it is given others.
 var (
-	DefaultNFT   = Sets{"inet", "allowlist", Mark}
-	DefaultIPSet = Sets{Name: Mark}
+	DefaultNFT   = Sets{"inet", "allowlist", OwnerComment}
+	DefaultIPSet = Sets{Name: OwnerComment}
 )
 
 // Print returns the list in a format. sets applies to nft and ipset, and its zero value selects the default. A list
@@ -50,7 +50,7 @@ func Print(l List, format string, sets Sets) ([]byte, error) {
 		}
 		writeHeader(&b, l)
 		for _, s := range sets.Pair() {
-			b.WriteString(s.Restore(false, s.Of(l.Addresses())))
+			b.WriteString(s.ReplaceScript(false, s.Of(l.Addresses())))
 		}
 	case Salt:
 		writeHeader(&b, l)

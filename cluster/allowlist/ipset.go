@@ -10,7 +10,7 @@ import (
 // ipset returns commands that fill a second set and swap the two, since `ipset restore` is not a transaction.
 func (s Set) ipset(exists bool, want []Address) string {
 	var b strings.Builder
-	name := s.Full()
+	name := s.KernelName()
 	next := name + "~"
 	if !exists {
 		fmt.Fprintf(&b, "create %s %s comment -exist\n", name, s.kernelType())
@@ -32,31 +32,31 @@ var (
 
 // parseIPSet parses the output of `ipset save`. A set is ours if it has the comment option and every element's comment begins
 // with OwnerComment.
-func parseIPSet(s Set, text []byte) (Found, error) {
-	var f Found
+func parseIPSet(s Set, text []byte) (SetState, error) {
+	var f SetState
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimRight(line, "\n")
-		if m := ipsetCreate.FindStringSubmatch(line); m != nil && m[1] == s.Full() {
-			f = Found{Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{}}
+		if m := ipsetCreate.FindStringSubmatch(line); m != nil && m[1] == s.KernelName() {
+			f = SetState{Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{}}
 			continue
 		}
 		m := ipsetAdd.FindStringSubmatch(line)
-		if m == nil || m[1] != s.Full() || !f.Exists {
-			return Found{}, fmt.Errorf("not understood: %q", line)
+		if m == nil || m[1] != s.KernelName() || !f.Exists {
+			return SetState{}, fmt.Errorf("not understood: %q", line)
 		}
 		comment := ""
 		if c := ipsetComment.FindStringSubmatch(m[3]); c != nil {
 			comment = c[1]
 		}
-		f.Ours = f.Ours && strings.HasPrefix(comment, Mark+" ")
+		f.Ours = f.Ours && strings.HasPrefix(comment, OwnerComment+" ")
 		if a, err := netip.ParseAddr(m[2]); err == nil {
 			f.Addresses[a] = comment
 		} else {
-			f.Odd = append(f.Odd, m[2])
+			f.NonAddresses = append(f.NonAddresses, m[2])
 		}
 	}
 	if !f.Exists {
-		return Found{}, errSetNotListed
+		return SetState{}, errSetNotListed
 	}
 	return f, nil
 }

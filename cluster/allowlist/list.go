@@ -121,18 +121,18 @@ func (l List) CheckNotEmpty() error {
 }
 
 // Accept decides whether to trust a received list. It returns that list if so, and otherwise the previous list and the reason.
-func Believe(before *List, came List) (*List, error) {
+func Accept(before *List, received List) (*List, error) {
 	var why error
 	switch {
-	case before != nil && before.Kind != came.Kind:
-		why = fmt.Errorf("it is a list of %s, not of %s", came.Kind, before.Kind)
-	case before != nil && came.Doubt != "":
-		why = fmt.Errorf("it may be old: %s", came.Doubt)
+	case before != nil && before.Kind != received.Kind:
+		why = fmt.Errorf("it is a list of %s, not of %s", received.Kind, before.Kind)
+	case before != nil && received.Doubt != "":
+		why = fmt.Errorf("it may be old: %s", received.Doubt)
 	default:
-		why = came.CheckNotEmpty()
+		why = received.CheckNotEmpty()
 	}
 	if why != nil {
 		return before, why
 	}
-	return &came, nil
+	return &received, nil
 }

@@ -101,7 +101,7 @@ func TestBelieve(t *testing.T) {
 		{"another kind", &old, nodes, &old, []string{"list of nodes, not of routes"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Believe(c.before, c.came)
+			got, err := Accept(c.before, c.came)
 			says(t, err, c.err...)
 			if !reflect.DeepEqual(got, c.want) {
 				t.Errorf("believes %v, want %v", got, c.want)
@@ -154,15 +154,15 @@ func TestDecode(t *testing.T) {
 }
 
 func TestUnseal(t *testing.T) {
-	sound := string(Seal(partners()))
-	l, err := Unseal([]byte(sound))
+	sound := string(EncodeWithChecksum(partners()))
+	l, err := DecodeWithChecksum([]byte(sound))
 	if says(t, err); string(Encode(l)) != string(Encode(partners())) {
 		t.Errorf("%v", l)
 	}
 	for name, text := range map[string]string{
 		"empty": "", "cut short": sound[:len(sound)-9], "another address": strings.Replace(sound, "192.0.2.9", "192.0.2.8", 1), "zeroes": strings.Repeat("\x00", 99),
 	} {
-		if l, err := Unseal([]byte(text)); err == nil || !reflect.DeepEqual(l, List{}) {
+		if l, err := DecodeWithChecksum([]byte(text)); err == nil || !reflect.DeepEqual(l, List{}) {
 			t.Errorf("%s: %v, %v", name, l, err)
 		}
 	}

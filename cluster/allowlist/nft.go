@@ -12,10 +12,10 @@ func sortAddrs(all []netip.Addr) { slices.SortFunc(all, netip.Addr.Compare) }
 // nft returns a script that replaces the set's elements in one transaction.
 func (s Set) nft(exists bool, want []Address) string {
 	var b strings.Builder
-	at := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.Full())
+	at := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.KernelName())
 	if !exists {
 		fmt.Fprintf(&b, "add table %s %s\n", s.Family, s.Table)
-		fmt.Fprintf(&b, "add set %s { type %s; comment %q; }\n", at, s.kernelType(), Mark)
+		fmt.Fprintf(&b, "add set %s { type %s; comment %q; }\n", at, s.kernelType(), OwnerComment)
 	}
 	fmt.Fprintf(&b, "flush set %s\n", at)
 	for some := range slices.Chunk(want, 256) {

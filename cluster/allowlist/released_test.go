@@ -17,7 +17,7 @@ func TestReleasedAllowlistsOpenWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			list, err := allowlist.Unseal(text)
+			list, err := allowlist.DecodeWithChecksum(text)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -20,7 +20,7 @@ type Sets struct {
 }
 
 // OwnerComment identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
-const Mark = "sallyport"
+const OwnerComment = "sallyport"
 
 var (
 	// An ipset name has at most 31 characters (IPSET_MAXNAMELEN), and we append two: the IP version and "~".
@@ -70,9 +70,9 @@ func (s Sets) Pair() []Set {
 }
 
 // KernelName returns the set's name in the kernel, which ends in the IP version.
-func (s Set) Full() string { return fmt.Sprintf("%s%d", s.Name, s.Version) }
+func (s Set) KernelName() string { return fmt.Sprintf("%s%d", s.Name, s.Version) }
 
-func (s Set) String() string { return strings.TrimSuffix(s.Sets.String(), s.Name) + s.Full() }
+func (s Set) String() string { return strings.TrimSuffix(s.Sets.String(), s.Name) + s.KernelName() }
 
 // Of returns the addresses of the set's IP version.
 func (s Set) Of(all []Address) []Address {
@@ -86,15 +86,15 @@ func (s Set) Of(all []Address) []Address {
 }
 
 // SetState is a set as the kernel has it.
-type Found struct {
+type SetState struct {
 	Exists bool
 	// Type is the type of the elements, as nft or ipset names it.
 	Type string
 	// Ours says that this program created or filled the set.
 	Ours bool
 	// Addresses maps each address to its comment. NonAddresses has the elements that are not single addresses.
-	Addresses map[netip.Addr]string
-	Odd       []string
+	Addresses    map[netip.Addr]string
+	NonAddresses []string
 }
 
 // Change of a set.
@@ -105,11 +105,11 @@ type Change struct {
 
 // Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that is
 // not ours, unless adopt is true.
-func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
+func (s Set) Compare(f SetState, want []Address, adopt bool) (Change, error) {
 	if f.Exists && f.Type != s.kernelType() {
 		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, f.Type, s.kernelType())
 	}
-	c := Change{Needed: !f.Exists || len(f.Odd) > 0}
+	c := Change{Needed: !f.Exists || len(f.NonAddresses) > 0}
 	left := make(map[netip.Addr]string, len(f.Addresses))
 	for a, comment := range f.Addresses {
 		left[a] = comment
@@ -133,7 +133,7 @@ func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
 }
 
 // ReplaceScript returns the input for `nft -f` or `ipset restore` that replaces the set's elements atomically.
-func (s Set) Restore(exists bool, want []Address) string {
+func (s Set) ReplaceScript(exists bool, want []Address) string {
 	if s.Table == "" {
 		return s.ipset(exists, want)
 	}
@@ -141,10 +141,10 @@ func (s Set) Restore(exists bool, want []Address) string {
 }
 
 // ParseIPSet parses the output of `ipset save`.
-func (s Set) ParseIPSet(text []byte) (Found, error) {
+func (s Set) ParseIPSet(text []byte) (SetState, error) {
 	found, err := parseIPSet(s, text)
 	if err != nil {
-		return Found{}, fmt.Errorf("read %s: %w", s, err)
+		return SetState{}, fmt.Errorf("read %s: %w", s, err)
 	}
 	return found, nil
 }
@@ -165,7 +165,7 @@ func (s Set) kernelType() string {
 func (s Set) Comment(a Address) string {
 	text := strings.Join(a.Names, ",")
 	if s.Table == "" {
-		text = Mark + " " + text
+		text = OwnerComment + " " + text
 	}
 	// nftables takes 128 characters (NFTNL_UDATA_COMMENT_MAXLEN), ipset 255.
 	return strings.ReplaceAll(escape.Brief(text, 120), `"`, "'") // neither can escape a double quote

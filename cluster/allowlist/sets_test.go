@@ -22,7 +22,7 @@ func TestParseSets(t *testing.T) {
 		says(t, err, "give a name")
 	}
 	s, err := ParseIPSet(longName(29))
-	if says(t, err); len(Set{s, 4}.Full())+len("~") != 31 {
+	if says(t, err); len(Set{s, 4}.KernelName())+len("~") != 31 {
 		t.Error("not what ipset takes")
 	}
 }
@@ -42,7 +42,7 @@ func TestPair(t *testing.T) {
 		}
 	}
 	six := Sets{"ip6", "t", "n"}.Pair()[0]
-	if of := six.Of(partners().Addresses()); len(of) != 1 || !of[0].Is6() || six.Full() != "n6" {
+	if of := six.Of(partners().Addresses()); len(of) != 1 || !of[0].Is6() || six.KernelName() != "n6" {
 		t.Errorf("%v", of)
 	}
 }
@@ -56,17 +56,17 @@ func TestCompare(t *testing.T) {
 	a, b, c := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("192.0.2.3")
 	want := []Address{{a, []string{"x"}}, {b, []string{"y"}}}
 	full := map[netip.Addr]string{a: "x", b: "y"}
-	set := func(ours bool, addresses map[netip.Addr]string, odd ...string) Found {
-		return Found{Exists: true, Type: "ipv4_addr", Ours: ours, Addresses: addresses, Odd: odd}
+	set := func(ours bool, addresses map[netip.Addr]string, odd ...string) SetState {
+		return SetState{Exists: true, Type: "ipv4_addr", Ours: ours, Addresses: addresses, NonAddresses: odd}
 	}
 	for _, tt := range []struct {
 		name  string
-		found Found
+		found SetState
 		adopt bool
 		want  Change
 		err   []string
 	}{
-		{"none", Found{}, false, Change{true, []netip.Addr{a, b}, nil}, nil},
+		{"none", SetState{}, false, Change{true, []netip.Addr{a, b}, nil}, nil},
 		{"ours, equal", set(true, full), false, Change{}, nil},
 		{"another's, equal", set(false, full), false, Change{}, nil},
 		{"ours, empty", set(true, nil), false, Change{true, []netip.Addr{a, b}, nil}, nil},
@@ -76,7 +76,7 @@ func TestCompare(t *testing.T) {
 		{"another's", set(false, map[netip.Addr]string{c: ""}), false, Change{}, []string{"partners4", "left alone", "--adopt"}},
 		{"another's, empty", set(false, nil), false, Change{}, []string{"--adopt"}},
 		{"another's, to be adopted", set(false, map[netip.Addr]string{c: ""}), true, Change{true, []netip.Addr{a, b}, []netip.Addr{c}}, nil},
-		{"of another type", Found{Exists: true, Type: "inet_service"}, true, Change{}, []string{"partners4", "inet_service", "ipv4_addr"}},
+		{"of another type", SetState{Exists: true, Type: "inet_service"}, true, Change{}, []string{"partners4", "inet_service", "ipv4_addr"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := nft4.Compare(tt.found, want, tt.adopt)
@@ -95,18 +95,18 @@ func TestParseListings(t *testing.T) {
 		name string
 		set  Set
 		text string
-		want Found
+		want SetState
 	}{
 		{"ipset", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment bucketsize 12 initval 0x55b66176\nadd partners4 192.0.2.10 comment \"sallyport payments\"\n",
-			Found{true, "hash:ip family inet", true, map[netip.Addr]string{a: "sallyport payments"}, nil}},
+			SetState{true, "hash:ip family inet", true, map[netip.Addr]string{a: "sallyport payments"}, nil}},
 		{"ipset, another's comment", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment\n" +
 			"add partners4 192.0.2.10 comment \"sallyport payments\"\nadd partners4 192.0.2.11 comment \"bob\"\n",
-			Found{true, "hash:ip family inet", false, map[netip.Addr]string{a: "sallyport payments", b: "bob"}, nil}},
+			SetState{true, "hash:ip family inet", false, map[netip.Addr]string{a: "sallyport payments", b: "bob"}, nil}},
 		{"ipset, without comments", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536\nadd partners4 192.0.2.10 timeout 5\n",
-			Found{true, "hash:ip family inet", false, map[netip.Addr]string{a: ""}, nil}},
+			SetState{true, "hash:ip family inet", false, map[netip.Addr]string{a: ""}, nil}},
 		{"ipset, of networks", ipset4, "create partners4 hash:net family inet hashsize 1024 maxelem 65536\nadd partners4 10.0.0.0/8\n",
-			Found{true, "hash:net family inet", false, map[netip.Addr]string{}, []string{"10.0.0.0/8"}}},
-		{"ipset, of ports", ipset4, "create partners4 bitmap:port range 0-1024\n", Found{true, "bitmap:port", false, map[netip.Addr]string{}, nil}},
+			SetState{true, "hash:net family inet", false, map[netip.Addr]string{}, []string{"10.0.0.0/8"}}},
+		{"ipset, of ports", ipset4, "create partners4 bitmap:port range 0-1024\n", SetState{true, "bitmap:port", false, map[netip.Addr]string{}, nil}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := c.set.ParseIPSet([]byte(c.text))

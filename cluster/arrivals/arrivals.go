@@ -24,10 +24,10 @@ type List struct {
 // entry is one report: the addresses that a node's CNI has given to a pod.
 type entry struct {
 	cluster.Arrival
-	fate    cluster.Fate  // in the view that is being applied
-	applied chan struct{} // closed when the kernel has a view that confirms the arrival
-	done    bool          // applied is closed
-	waiting int           // calls of Add and Renew that have not returned
+	state   cluster.ArrivalState // in the view that is being applied
+	applied chan struct{}        // closed when the kernel has a view that confirms the arrival
+	done    bool                 // applied is closed
+	waiting int                  // calls of Add and Renew that have not returned
 }
 
 // New returns an empty list, which calls changed when the view has to be applied again.
@@ -36,16 +36,16 @@ func New(changed func()) *List { return &List{changed: changed} }
 // Add returns once the pod's rules are in the kernel. An arrival that the view has not confirmed when ctx ends is
 // forgotten. It replaces the node's earlier arrivals of the same pod or with the same address.
 func (l *List) Add(ctx context.Context, a cluster.Arrival) error {
-	return l.wait(ctx, l.enter(a, false))
+	return l.wait(ctx, l.register(a, false))
 }
 
 // Renew is Add for a new sandbox. It waits for the next view to be applied, even if the pod has had these addresses before.
 func (l *List) Renew(ctx context.Context, a cluster.Arrival) error {
-	return l.wait(ctx, l.enter(a, true))
+	return l.wait(ctx, l.register(a, true))
 }
 
 func (l *List) wait(ctx context.Context, e *entry) error {
-	defer l.leave(e)
+	defer l.release(e)
 	select {
 	case <-e.applied:
 		return nil
@@ -54,7 +54,7 @@ func (l *List) wait(ctx context.Context, e *entry) error {
 	}
 }
 
-func (l *List) enter(a cluster.Arrival, replace bool) *entry {
+func (l *List) register(a cluster.Arrival, replace bool) *entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.find(a); e != nil && !replace {
@@ -79,7 +79,7 @@ func (l *List) find(a cluster.Arrival) *entry {
 	return nil
 }
 
-func (l *List) leave(e *entry) {
+func (l *List) release(e *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.waiting--
@@ -88,26 +88,26 @@ func (l *List) leave(e *entry) {
 
 // prune drops the entries that have no effect and for which nobody waits.
 func (l *List) prune() {
-	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.fate != cluster.Believed })
+	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.state != cluster.Accepted })
 }
 
 // IsAccepted reports whether the arrival's addresses are still used in place of those that the API server has yet to report.
-func (l *List) Believed(a cluster.Arrival) bool {
+func (l *List) IsAccepted(a cluster.Arrival) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.find(a)
-	return e != nil && e.fate == cluster.Believed
+	return e != nil && e.state == cluster.Accepted
 }
 
 // AddToPods returns the pods with the addresses of the accepted arrivals filled in. Call Applied when their rules are in the
 // kernel.
-func (l *List) Into(pods []cluster.Pod) []cluster.Pod {
-	return l.IntoView(func([]netip.Addr) []cluster.Pod { return pods })
+func (l *List) AddToPods(pods []cluster.Pod) []cluster.Pod {
+	return l.AddToPartialView(func([]netip.Addr) []cluster.Pod { return pods })
 }
 
 // AddToPartialView is AddToPods for a view that lacks some pods. view returns the pods. They must include any pod that has one
 // of the claimed addresses, because such a pod contradicts an arrival.
-func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
+func (l *List) AddToPartialView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]cluster.Arrival, len(l.entries))
@@ -116,9 +116,9 @@ func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster
 		all[i] = e.Arrival
 		claimed = append(claimed, e.Addrs...)
 	}
-	pods, fates := cluster.WithArrivals(view(claimed), all)
+	pods, states := cluster.WithArrivals(view(claimed), all)
 	for i, e := range l.entries {
-		e.fate = fates[i]
+		e.state = states[i]
 	}
 	l.prune()
 	return pods
@@ -129,7 +129,7 @@ func (l *List) Applied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.fate != cluster.Unconfirmed && !e.done {
+		if e.state != cluster.Unconfirmed && !e.done {
 			e.done = true
 			close(e.applied)
 		}

@@ -19,12 +19,12 @@ func TestAnArrivalLastsUntilTheAPIReportsThePod(t *testing.T) {
 		step := func(what string, pods []cluster.Pod, apply, wantEnded, wantBelieved bool) {
 			t.Helper()
 			synctest.Wait()
-			if l.Into(pods); apply {
+			if l.AddToPods(pods); apply {
 				l.Applied()
 			}
 			synctest.Wait()
-			if len(ended) > 0 != wantEnded || l.Believed(a) != wantBelieved {
-				t.Errorf("%s: Add has ended: %t, believed: %t", what, len(ended) > 0, l.Believed(a))
+			if len(ended) > 0 != wantEnded || l.IsAccepted(a) != wantBelieved {
+				t.Errorf("%s: Add has ended: %t, believed: %t", what, len(ended) > 0, l.IsAccepted(a))
 			}
 		}
 		go func() { ended <- l.Add(t.Context(), a) }()

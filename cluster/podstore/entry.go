@@ -11,17 +11,17 @@ import (
 
 // Entry is a pod in less than half the memory of a cluster.Pod. It lacks Pod.Created, which only agents use.
 type Entry struct {
-	text   string // namespace, "/", name, UID, and 16 bytes for each address
-	node   string
-	labels map[string]string
-	rare   *rare // nil if all of its fields are zero
+	packed     string // namespace, "/", name, UID, and 16 bytes for each address
+	node       string
+	labels     map[string]string
+	rareFields *rareFields // nil if all of its fields are zero
 
 	name, uid, addrs                uint32 // offsets into packed
 	hostNetwork, ended, terminating bool
 }
 
 // rareFields has the fields of a cluster.Pod that few unselected pods have.
-type rare struct {
+type rareFields struct {
 	annotation, misspeltKey string
 	annotated               bool
 	subnets                 []netip.Prefix
@@ -37,43 +37,43 @@ func Pack(p *cluster.Pod) *Entry {
 		raw := a.As16()
 		addrs = append(addrs, raw[:]...)
 	}
-	e := &Entry{text: Key(p.Namespace, p.Name) + p.UID + string(addrs), node: p.Node, labels: p.Labels, hostNetwork: p.HostNetwork, ended: p.Ended, terminating: p.Terminating}
+	e := &Entry{packed: Key(p.Namespace, p.Name) + p.UID + string(addrs), node: p.Node, labels: p.Labels, hostNetwork: p.HostNetwork, ended: p.Ended, terminating: p.Terminating}
 	e.name = uint32(len(p.Namespace) + 1)
 	e.uid = e.name + uint32(len(p.Name))
 	e.addrs = e.uid + uint32(len(p.UID))
 	if p.Annotated || p.MisspeltKey != "" || len(p.Subnets) > 0 {
-		e.rare = &rare{annotation: p.Annotation, annotated: p.Annotated, misspeltKey: p.MisspeltKey, subnets: p.Subnets}
+		e.rareFields = &rareFields{annotation: p.Annotation, annotated: p.Annotated, misspeltKey: p.MisspeltKey, subnets: p.Subnets}
 	}
 	return e
 }
 
 // Key returns the pod's Key.
-func (e *Entry) Key() string { return e.text[:e.uid] }
+func (e *Entry) Key() string { return e.packed[:e.uid] }
 
 // identity tells a pod from the next one with its name.
-func (e *Entry) identity() string { return e.text[:e.addrs] }
+func (e *Entry) identity() string { return e.packed[:e.addrs] }
 
 // unpack returns the pod. Its addresses reuse the memory of buffer, which may be nil.
 func (e *Entry) unpack(buffer []netip.Addr) cluster.Pod {
 	p := cluster.Pod{
-		Namespace: e.text[:e.name-1], Name: e.text[e.name:e.uid], UID: e.text[e.uid:e.addrs], Labels: e.labels, Node: e.node,
+		Namespace: e.packed[:e.name-1], Name: e.packed[e.name:e.uid], UID: e.packed[e.uid:e.addrs], Labels: e.labels, Node: e.node,
 		Addrs: buffer[:0], HostNetwork: e.hostNetwork, Ended: e.ended, Terminating: e.terminating,
 	}
 	for addr := range e.addresses {
 		p.Addrs = append(p.Addrs, netip.AddrFrom16(addr).Unmap())
 	}
-	if e.rare != nil {
-		p.Annotation = e.rare.annotation
-		p.Annotated = e.rare.annotated
-		p.MisspeltKey = e.rare.misspeltKey
-		p.Subnets = e.rare.subnets
+	if e.rareFields != nil {
+		p.Annotation = e.rareFields.annotation
+		p.Annotated = e.rareFields.annotated
+		p.MisspeltKey = e.rareFields.misspeltKey
+		p.Subnets = e.rareFields.subnets
 	}
 	return p
 }
 
 func (e *Entry) equal(other *Entry) bool {
-	return e.text == other.text && e.node == other.node && e.hostNetwork == other.hostNetwork && e.ended == other.ended && e.terminating == other.terminating &&
-		maps.Equal(e.labels, other.labels) && reflect.DeepEqual(e.rare, other.rare)
+	return e.packed == other.packed && e.node == other.node && e.hostNetwork == other.hostNetwork && e.ended == other.ended && e.terminating == other.terminating &&
+		maps.Equal(e.labels, other.labels) && reflect.DeepEqual(e.rareFields, other.rareFields)
 }
 
 // address is smaller than a netip.Addr, and has no pointer for the garbage collector to follow.
@@ -81,7 +81,7 @@ type address = [16]byte
 
 func (e *Entry) addresses(yield func(address) bool) {
 	var addr address
-	for rest := e.text[e.addrs:]; rest != ""; {
+	for rest := e.packed[e.addrs:]; rest != ""; {
 		if rest = rest[copy(addr[:], rest):]; !yield(addr) {
 			return
 		}
@@ -96,19 +96,19 @@ func (e *Entry) owned(yield func(address) bool) {
 }
 
 // addrIndex finds the pods that have an address. Nearly every address has one pod, which needs no slice.
-type owners struct {
+type addrIndex struct {
 	first  map[address]*Entry
 	others map[address][]*Entry
 }
 
-func (o owners) of(addr address) []*Entry {
+func (o addrIndex) of(addr address) []*Entry {
 	if e := o.first[addr]; e != nil {
 		return append([]*Entry{e}, o.others[addr]...)
 	}
 	return o.others[addr]
 }
 
-func (o owners) add(e *Entry) {
+func (o addrIndex) add(e *Entry) {
 	for addr := range e.owned {
 		if o.first[addr] == nil {
 			o.first[addr] = e
@@ -118,7 +118,7 @@ func (o owners) add(e *Entry) {
 	}
 }
 
-func (o owners) remove(e *Entry) {
+func (o addrIndex) remove(e *Entry) {
 	for addr := range e.owned {
 		if o.first[addr] == e {
 			delete(o.first, addr)

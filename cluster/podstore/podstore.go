@@ -10,23 +10,23 @@ import (
 
 // Store has all pods of the cluster, and selects those that the gateway's view needs (see cluster.PodFilter). It is safe for
 // concurrent use. The methods that change it report whether View has to be called again.
-type Roster struct {
+type Store struct {
 	node string
 
 	mu     sync.Mutex
 	all    map[string]*Entry // by Key
-	owners owners
+	owners addrIndex
 
 	// inView has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
-	shown  []cluster.Pod
-	places map[string]int // in inView, by Key
+	inView    []cluster.Pod
+	viewIndex map[string]int // in inView, by Key
 
-	concern   *cluster.Concern         // nil: the next view filters all pods again
-	judgedBy  cluster.Snapshot         // what filter was made from
-	witnesses map[cluster.Fact]witness // the pod that the view keeps for each Fact
-	asked     map[address]bool         // the last view wanted the pods at these addresses
+	filter      *cluster.PodFilter          // nil: the next view filters all pods again
+	filterInput cluster.Snapshot            // what filter was made from
+	examples    map[cluster.Fact]examplePod // the pod that the view keeps for each Fact
+	wantedAddrs map[address]bool            // the last view wanted the pods at these addresses
 
-	awaited []*awaitedPod
+	putCallbacks []*putCallback
 
 	// These are sets of the addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
 	connected sync.Map // no pod at the address is known to be in the view
@@ -34,26 +34,26 @@ type Roster struct {
 }
 
 // New returns an empty Store for the gateway on a node.
-func New(node string) *Roster {
-	return &Roster{node: node, all: map[string]*Entry{}, places: map[string]int{}, owners: owners{map[address]*Entry{}, map[address][]*Entry{}}}
+func New(node string) *Store {
+	return &Store{node: node, all: map[string]*Entry{}, viewIndex: map[string]int{}, owners: addrIndex{map[address]*Entry{}, map[address][]*Entry{}}}
 }
 
 // Put adds a pod, or replaces the pod with its name.
-func (r *Roster) Put(e *Entry) bool {
+func (r *Store) Put(e *Entry) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.put(e)
 }
 
 // Delete removes the pod with the Key.
-func (r *Roster) Delete(key string) bool {
+func (r *Store) Delete(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.remove(key)
 }
 
 // Replace removes the pods that are not among these, and puts the others. A nil Entry leaves its pod as it is.
-func (r *Roster) Replace(byKey map[string]*Entry) (changed bool) {
+func (r *Store) Replace(byKey map[string]*Entry) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key := range r.all {
@@ -70,7 +70,7 @@ func (r *Roster) Replace(byKey map[string]*Entry) (changed bool) {
 }
 
 // ReplacePods is Replace for pods that are not packed.
-func (r *Roster) ReplacePods(pods []cluster.Pod) bool {
+func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 	byKey := make(map[string]*Entry, len(pods))
 	for i := range pods {
 		e := Pack(&pods[i])
@@ -81,7 +81,7 @@ func (r *Roster) ReplacePods(pods []cluster.Pod) bool {
 
 // Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections,
 // although this process may never have seen it selected.
-func (r *Roster) Keep(addr netip.Addr) bool {
+func (r *Store) Keep(addr netip.Addr) bool {
 	_, known := r.connected.LoadOrStore(addr.As16(), true)
 	if !known {
 		r.unchecked.Store(addr.As16(), true)
@@ -90,21 +90,21 @@ func (r *Roster) Keep(addr netip.Addr) bool {
 }
 
 // Len returns the number of all pods.
-func (r *Roster) Len() int {
+func (r *Store) Len() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.all)
 }
 
 // Find returns a pod as cluster.Snapshot.FindPod does, whether or not it is in the view.
-func (r *Roster) Find(namespace, name string) (cluster.Pod, bool) {
+func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if e := r.all[Key(namespace, name)]; e != nil {
 		return e.unpack(nil), true
 	}
 	if addr, err := netip.ParseAddr(name); err == nil && namespace == "" {
-		for _, e := range r.all { // owners lacks the pods with hostNetwork
+		for _, e := range r.all { // addrIndex lacks the pods with hostNetwork
 			if p := e.unpack(nil); !p.Ended && slices.Contains(p.Addrs, addr) {
 				return p, true
 			}
@@ -113,7 +113,7 @@ func (r *Roster) Find(namespace, name string) (cluster.Pod, bool) {
 	return cluster.Pod{}, false
 }
 
-func (r *Roster) put(e *Entry) (changed bool) {
+func (r *Store) put(e *Entry) (changed bool) {
 	switch old := r.all[e.Key()]; {
 	case old == nil:
 	case old.equal(e):
@@ -126,39 +126,39 @@ func (r *Roster) put(e *Entry) (changed bool) {
 	r.all[e.Key()] = e
 	r.notify(e)
 	r.owners.add(e)
-	if r.takeConnected(e) || r.isShown(e) || r.atWantedAddress(e) {
-		r.show(e)
+	if r.takeConnected(e) || r.isInView(e) || r.atWantedAddress(e) {
+		r.addToView(e)
 	}
-	if r.concern == nil {
+	if r.filter == nil {
 		return true
 	}
-	r.judge(e, nil)
-	r.showWitnesses()
-	return changed || r.isShown(e)
+	r.applyFilter(e, nil)
+	r.addExamplesToView()
+	return changed || r.isInView(e)
 }
 
-func (r *Roster) remove(key string) bool {
+func (r *Store) remove(key string) bool {
 	if e := r.all[key]; e != nil {
 		r.forget(e)
 	}
-	i, shown := r.places[key]
-	if shown { // the last pod takes its place
-		last := len(r.shown) - 1
-		r.shown[i] = r.shown[last]
-		r.places[Key(r.shown[i].Namespace, r.shown[i].Name)] = i
-		r.shown = slices.Delete(r.shown, last, last+1)
-		delete(r.places, key)
+	i, inView := r.viewIndex[key]
+	if inView { // the last pod takes its place
+		last := len(r.inView) - 1
+		r.inView[i] = r.inView[last]
+		r.viewIndex[Key(r.inView[i].Namespace, r.inView[i].Name)] = i
+		r.inView = slices.Delete(r.inView, last, last+1)
+		delete(r.viewIndex, key)
 	}
-	return shown
+	return inView
 }
 
 // forget removes a version of a pod from everything but the view.
-func (r *Roster) forget(e *Entry) {
+func (r *Store) forget(e *Entry) {
 	delete(r.all, e.Key())
 	r.owners.remove(e)
-	for _, w := range r.witnesses {
+	for _, w := range r.examples {
 		if w.pod == e {
-			r.concern = nil
+			r.filter = nil
 		}
 	}
 }

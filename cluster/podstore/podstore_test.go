@@ -23,7 +23,7 @@ func selected(p *cluster.Pod) *cluster.Pod {
 }
 
 type fixture struct {
-	*Roster
+	*Store
 	t    *testing.T
 	view cluster.Snapshot
 }

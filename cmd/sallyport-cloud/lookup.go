@@ -22,10 +22,10 @@ import (
 // caches the IDs on disk, so that a failover still works while the cloud throttles or fails such requests.
 
 // optionalLookupTimeout limits the lookups before a move if the IDs are cached, because the move can then do without them.
-const lookupsBeforeMove = 3 * time.Second
+const optionalLookupTimeout = 3 * time.Second
 
-// mostIDs is the size limit of the file of IDs.
-const mostIDs = 4 << 10
+// maxIDFileSize is the size limit of the file of IDs.
+const maxIDFileSize = 4 << 10
 
 // idFile returns the path of the file that caches the cloud's resource IDs from the last successful check, or "" without
 // VIP_STATE_DIR. Each combination of settings gets its own file.
@@ -41,19 +41,19 @@ func idFile(cloud, server string, v vip.VIP) string {
 // lookUp runs the provider's read-only API requests, which find the resource IDs. If the file has cached IDs, lookUp
 // continues after a failed request, and returns that failure as readErr. Clouds throttle each API action separately, so the
 // move may still be accepted.
-func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread, err error) {
-	saved, _ := safefile.Read(file, mostIDs) // without it, all lookups must succeed
-	known := restore(saved, p.IDs())
-	if known && verb == vip.Move {
+func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readErr, err error) {
+	saved, _ := safefile.Read(file, maxIDFileSize) // without it, all lookups must succeed
+	cached := restoreIDs(saved, p.IDs())
+	if cached && verb == vip.Move {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, lookupsBeforeMove)
+		ctx, cancel = context.WithTimeout(ctx, optionalLookupTimeout)
 		defer cancel()
 	}
 	for _, lookup := range p.Lookups() {
 		err := printIfWarning(lookup(ctx))
 		switch _, failed := errors.AsType[vip.APIError](err); {
-		case failed && known:
-			unread = cmp.Or(unread, err)
+		case failed && cached:
+			readErr = cmp.Or(readErr, err)
 		case failed:
 			return nil, err
 		case err != nil: // the cloud contradicts the last check
@@ -63,16 +63,16 @@ func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread
 			return nil, err
 		}
 	}
-	if verb == vip.Check && unread == nil && file != "" {
-		if err := save(file, saved, p.IDs()); err != nil {
+	if verb == vip.Check && readErr == nil && file != "" {
+		if err := saveIDs(file, saved, p.IDs()); err != nil {
 			warn(fmt.Errorf("a failover will need the API's reads: %w", err))
 		}
 	}
-	return unread, nil
+	return readErr, nil
 }
 
-// restore sets the IDs from their JSON, and reports whether that had all of them.
-func restore(saved []byte, ids map[string]any) bool {
+// restoreIDs sets the IDs from their JSON, and reports whether that had all of them.
+func restoreIDs(saved []byte, ids map[string]any) bool {
 	var values map[string]json.RawMessage
 	if json.Unmarshal(saved, &values) != nil {
 		return false
@@ -85,7 +85,7 @@ func restore(saved []byte, ids map[string]any) bool {
 	return true
 }
 
-func save(file string, saved []byte, ids map[string]any) error {
+func saveIDs(file string, saved []byte, ids map[string]any) error {
 	text, err := json.Marshal(ids)
 	if err != nil || bytes.Equal(text, saved) {
 		return err

@@ -120,15 +120,15 @@ func run(args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	unread, err := lookUp(ctx, p, verb, idFile(cloud, name, v))
+	readErr, err := lookUp(ctx, p, verb, idFile(cloud, name, v))
 	if err != nil {
 		return err
 	}
-	if unread != nil {
+	if readErr != nil {
 		if verb == vip.Check && !p.Here() { // a standby reports a missing permission before a failover
-			return unread
+			return readErr
 		}
-		warn(fmt.Errorf("using the IDs of the last check: %w", unread))
+		warn(fmt.Errorf("using the IDs of the last check: %w", readErr))
 	}
 	if p.Here() { // a repeated move may be billed
 		return nil

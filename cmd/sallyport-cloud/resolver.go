@@ -42,7 +42,7 @@ func useServersOf(file string) error {
 		if err != nil {
 			return nil, err
 		}
-		return &exchange{UDPConn: conn, servers: servers, preferred: &preferred}, nil
+		return &dnsExchange{UDPConn: conn, servers: servers, preferred: &preferred}, nil
 	}}
 	return nil
 }
@@ -50,9 +50,9 @@ func useServersOf(file string) error {
 // nextServerAfter is how long a query waits for one server before it is also sent to the next.
 const nextServerAfter = 500 * time.Millisecond
 
-// exchange sends one query to the servers in turn, and returns the first response. Go's resolver takes the number of
+// dnsExchange sends one query to the servers in turn, and returns the first response. Go's resolver takes the number of
 // attempts from the pod's own resolv.conf, and spends 5 s on each, so it would not get past a dead server in time.
-type exchange struct {
+type dnsExchange struct {
 	*net.UDPConn
 	servers   []netip.AddrPort
 	preferred *atomic.Int32 // the server that responded last
@@ -60,14 +60,14 @@ type exchange struct {
 	deadline  time.Time
 }
 
-func (e *exchange) SetDeadline(t time.Time) error { e.deadline = t; return nil }
+func (e *dnsExchange) SetDeadline(t time.Time) error { e.deadline = t; return nil }
 
-func (e *exchange) Write(query []byte) (int, error) {
+func (e *dnsExchange) Write(query []byte) (int, error) {
 	e.query = slices.Clone(query)
 	return len(query), nil
 }
 
-func (e *exchange) Read(response []byte) (int, error) {
+func (e *dnsExchange) Read(response []byte) (int, error) {
 	for next := int(e.preferred.Load()); time.Now().Before(e.deadline); next++ {
 		_, _ = e.WriteToUDPAddrPort(e.query, e.servers[next%len(e.servers)]) // an unreachable server counts as a silent one
 		if err := e.SetReadDeadline(time.Now().Add(nextServerAfter)); err != nil {

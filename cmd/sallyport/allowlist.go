@@ -53,8 +53,8 @@ type listSource interface {
 // resolve validates the flags. It returns the source of the list, and the CIDRs of --within.
 func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (listSource, []netip.Prefix, error) {
 	var wrong []string
-	only := map[bool][]string{true: {"url", "ca-file", "route"}, false: {"kubeconfig", "context", "node-address"}}[l.nodes]
-	for _, name := range only {
+	inapplicable := map[bool][]string{true: {"url", "ca-file", "route"}, false: {"kubeconfig", "context", "node-address"}}[l.nodes]
+	for _, name := range inapplicable {
 		if f.Changed(name) {
 			wrong = append(wrong, "--"+name)
 		}
@@ -77,7 +77,7 @@ func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) 
 		gateways, err := syncer.NewGateways(l.urls, l.caFile, log)
 		return gateways, within, errors.Join(append(errs, err)...)
 	}
-	client, err := kube.Outside(l.kubeconfig, l.context, "sallyport-"+program+"/"+version(), log)
+	client, err := kube.ConnectLikeKubectl(l.kubeconfig, l.context, "sallyport-"+program+"/"+version(), log)
 	if err != nil {
 		return nil, nil, errors.Join(append(errs, err)...)
 	}

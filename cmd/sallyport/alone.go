@@ -12,13 +12,13 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// vouch is the warning that the user confirms with --confirm. No protocol can check it.
-const vouch = `You vouch that the missing gateways are stopped or powered off, and that they will reach this
+// aloneWarning is the warning that the user confirms with --confirm. No protocol can check it.
+const aloneWarning = `You vouch that the missing gateways are stopped or powered off, and that they will reach this
 gateway when they start. If they run while they are cut off from it, a VIP has two holders.`
 
 func aloneCommand() *cobra.Command {
 	var confirm bool
-	var o order
+	var o controlFlags
 	cmd := &cobra.Command{
 		Use:   "alone [GATEWAY]",
 		Short: "Let the last surviving gateway hold the VIPs without a quorum",
@@ -26,9 +26,9 @@ func aloneCommand() *cobra.Command {
 it reaches a quorum or another holder. It stops running alone as soon as a quorum follows it
 again, and when it restarts.
 
-` + vouch + `
+` + aloneWarning + `
 
-` + orderInCluster + ` If several gateways survive, GATEWAY names a pod or its node.`,
+` + controlClusterHelp + ` If several gateways survive, GATEWAY names a pod or its node.`,
 		Example: `  sallyport alone --confirm
   kubectl sallyport alone --confirm`,
 		Args: cobra.MaximumNArgs(1),
@@ -42,11 +42,11 @@ again, and when it restarts.
 				return err
 			}
 			out := cmd.OutOrStdout()
-			say(out, "Gateway %s reaches %d of %d voters: %s.\n"+vouch+"\n", answer.Gateway, len(answer.Voters), answer.Replicas, strings.Join(answer.Voters, ", "))
+			safePrintf(out, "Gateway %s reaches %d of %d voters: %s.\n"+aloneWarning+"\n", answer.Gateway, len(answer.Voters), answer.Replicas, strings.Join(answer.Voters, ", "))
 			if !answer.Alone {
 				return errors.New("nothing was changed: to vouch for that, repeat the command with --confirm")
 			}
-			say(out, "%s now runs alone, until a quorum follows it or it restarts.\n", answer.Gateway)
+			safePrintf(out, "%s now runs alone, until a quorum follows it or it restarts.\n", answer.Gateway)
 			return nil
 		},
 	}

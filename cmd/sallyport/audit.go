@@ -27,7 +27,7 @@ const excerptOutput = "excerpt"
 // auditCommand returns "sallyport audit". It searches local files itself. For other hosts, it runs the same command there,
 // through ssh or pods/exec, and merges the results: see auditSearch.
 func auditCommand() *cobra.Command {
-	var asked auditQuestion
+	var filters auditFilterFlags
 	var access clusterAccess
 	var output, stateDir string
 	var hosts []string
@@ -52,7 +52,7 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
   sallyport audit --at 14:03:07 --port 43211 --http ssh://n1,ssh://n2,ssh://n3`,
 		RunE: func(cmd *cobra.Command, logs []string) error {
 			now, flags := time.Now(), cmd.Flags()
-			q, err := asked.parse(now)
+			q, err := filters.parse(now)
 			if !slices.Contains([]string{"text", "json", "jsonl", excerptOutput}, output) {
 				err = errors.Join(err, fmt.Errorf("--output %s: choose text, json or jsonl", output))
 			}
@@ -65,8 +65,8 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			if err != nil {
 				return err
 			}
-			ofCluster := slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || isKubectlPlugin() && len(logs) == 0
-			if len(logs) == 0 && (given("http") || !ofCluster) {
+			inCluster := slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || isKubectlPlugin() && len(logs) == 0
+			if len(logs) == 0 && (given("http") || !inCluster) {
 				logs = []string{auditLogIn(stateDir)}
 			}
 			if output == excerptOutput {
@@ -77,27 +77,27 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			switch {
 			case given("http"):
 				err = s.askHosts(cmd.Context(), hosts, logs)
-			case ofCluster:
+			case inCluster:
 				err = s.askCluster(cmd.Context(), &access, logs)
 			default:
 				err = s.readFiles(logs)
 			}
 			if err != nil && len(s.reading.Looked) == 0 && out.count == 0 {
-				return unaskedError{err}
+				return incompleteError{err}
 			}
-			a := s.answer()
-			a.unread = err != nil
+			a := s.coverage()
+			a.readFailed = err != nil
 			switch err = errors.Join(err, out.end(a)); {
 			case err != nil || a.incomplete(out.count):
-				return unaskedError{cmp.Or(err, errSilent)}
+				return incompleteError{cmp.Or(err, errAlreadyPrinted)}
 			case out.count == 0:
-				return errSilent
+				return errAlreadyPrinted
 			}
 			return nil
 		},
 	}
 	f := cmd.Flags()
-	asked.register(f)
+	filters.register(f)
 	f.BoolVar(&summary, "summary", false, "count the connections by route, namespace, VIP and destination, instead of listing them")
 	f.StringVarP(&output, "output", "o", "text", "text, json, or jsonl for the stored lines")
 	f.StringSliceVar(&hosts, "http", nil, "hosts whose logs to search, each as ssh://[USER@]HOST[:PORT]")
@@ -121,7 +121,7 @@ func (s *auditSearch) readFiles(logs []string) error {
 			read, err := os.Stat(l.File)
 			return file != nil && err == nil && os.SameFile(file, read)
 		}) {
-			errs = append(errs, s.reading.Look(log, s.search.Add))
+			errs = append(errs, s.reading.ReadJournal(log, s.search.Add))
 		}
 	}
 	return errors.Join(errs...)

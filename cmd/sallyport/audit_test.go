@@ -36,7 +36,7 @@ func movedLogs(t *testing.T) (a, b string) {
 	}
 	write := func(gateway string, records ...audit.Record) string {
 		path := filepath.Join(t.TempDir(), "c.jsonl")
-		j := journal.New(journal.Config{Path: path, Keep: journal.LeastKeep})
+		j := journal.New(journal.Config{Path: path, Keep: journal.MinKeep})
 		for _, r := range append(records, audit.Record{Time: auditHour(0), Event: audit.HolderEvent, VIP: vip, Holder: "a"},
 			audit.Record{Time: auditHour(12), Event: audit.HolderEvent, VIP: vip, Holder: "b"}) {
 			r.Gateway = gateway
@@ -183,7 +183,7 @@ func TestAuditAsksAgentsOnlyForAMissingLog(t *testing.T) {
 		err := s.askPods(t.Context(), []survey.Shell{
 			n.shell("n1", "gateway"), n.shell("n2", "gateway"), n.shell("n1", "agent"), n.shell("n2", "agent"), n.shell("n3", "agent"),
 		}, nil)
-		gaps := s.answer().Gaps
+		gaps := s.coverage().Gaps
 		if pods := fmt.Sprint(podsIn(t, out.String())); pods != c.pods || len(n.asked) != c.asks || len(gaps) != c.gaps || (err != nil) != (c.gaps > 0) {
 			t.Errorf("%s: found %s by asking %d pods, with the gaps %v: %v", c.name, pods, len(n.asked), gaps, err)
 		}

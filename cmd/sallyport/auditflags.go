@@ -53,8 +53,8 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 
 // config returns the recorder's configuration, or nil if the gateway keeps no audit log.
 func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
-	standard, err := filepath.Abs(auditLogIn(stateDir))
-	errs, path := []error{err}, standard
+	defaultPath, err := filepath.Abs(auditLogIn(stateDir))
+	errs, path := []error{err}, defaultPath
 	for i, log := range a.logs {
 		if i == 0 || log != journal.Stdout || path == noAuditLog { // the last file wins
 			path = log
@@ -68,7 +68,7 @@ func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 		errs = append(errs, fmt.Errorf("--audit-keep %s: give a size such as 1Gi or 500M", a.keep))
 	}
 	c := &recorder.Config{
-		Config:     journal.Config{Path: path, Keep: keep.Value(), For: a.keepFor, Gateway: name, Dir: filepath.Dir(standard)},
+		Config:     journal.Config{Path: path, Keep: keep.Value(), For: a.keepFor, Gateway: name, Dir: filepath.Dir(defaultPath)},
 		AlsoStdout: path != journal.Stdout && slices.Contains(a.logs, journal.Stdout), Starts: a.starts, Queue: a.queue,
 	}
 	if err == nil {

@@ -95,7 +95,7 @@ func (o *auditOutput) beginElement() {
 }
 
 // end prints the connections that were held back for sorting, the summary, and which logs and gaps the search has seen.
-func (o *auditOutput) end(a auditAnswer) error {
+func (o *auditOutput) end(a auditCoverage) error {
 	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.time.Compare(y.time), strings.Compare(x.line, y.line)) })
 	o.printWaiting()
 	if o.format == "text" {

@@ -48,12 +48,12 @@ func exampleLog(t *testing.T) (path string) {
 		{audit.Began, web, 43211, "14:03:06.512"}, {audit.Closed, web, 43211, "14:03:08.020"},
 		{audit.Began, cart, 50944, "15:10:42.31"}, {audit.Closed, cart, 50944, "15:10:44.87"},
 	} {
-		records = b.See(records, &audit.Observation{
+		records = b.Observe(records, &audit.Observation{
 			Key: audit.KeyOf(x.pod, partner, x.port, 443, 6), Kind: x.kind, VIP: vip, Port: x.port, Route: 7, Replied: true, Over: x.kind == audit.Closed,
 		}, at(x.clock), d)
 	}
 	path = filepath.Join(t.TempDir(), "connections.jsonl")
-	j := journal.New(journal.Config{Path: path, Keep: journal.LeastKeep, Gateway: name})
+	j := journal.New(journal.Config{Path: path, Keep: journal.MinKeep, Gateway: name})
 	for i := range records {
 		j.Add(&records[i], at("15:10:45"))
 	}

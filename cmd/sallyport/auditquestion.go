@@ -14,14 +14,14 @@ import (
 	"github.com/sallyport/sallyport/gateway/audit"
 )
 
-// auditQuestion holds the flags that filter the audit search.
-type auditQuestion struct {
+// auditFilterFlags holds the flags that filter the audit search.
+type auditFilterFlags struct {
 	at, from, to, route, pod, vip, partner, protocol string
 	port                                             uint16
 	within                                           time.Duration
 }
 
-func (a *auditQuestion) register(f *pflag.FlagSet) {
+func (a *auditFilterFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&a.from, "from", "", "start of the range, in UTC: 2026-11-21, 2026-11-21T14:03:07Z, 14:03:07 for today, or 24h for that long ago")
 	f.StringVar(&a.to, "to", "", "end of the range, written as --from; default: now")
 	f.StringVar(&a.at, "at", "", "time of the connection: 2026-11-21T14:03:07Z, or 14:03:07 for today in UTC")
@@ -35,7 +35,7 @@ func (a *auditQuestion) register(f *pflag.FlagSet) {
 }
 
 // parse validates the flags, and returns them as the filter of a search.
-func (a *auditQuestion) parse(now time.Time) (audit.Question, error) {
+func (a *auditFilterFlags) parse(now time.Time) (audit.Question, error) {
 	q := audit.Question{Route: a.route, Port: a.port}
 	var err error
 	q.From, q.To, err = a.parseRange(now)
@@ -66,21 +66,21 @@ func (a *auditQuestion) parse(now time.Time) (audit.Question, error) {
 	return q, errors.Join(errs...)
 }
 
-func (a *auditQuestion) parseRange(now time.Time) (from, to time.Time, err error) {
+func (a *auditFilterFlags) parseRange(now time.Time) (from, to time.Time, err error) {
 	switch {
 	case a.within < 0:
 		err = fmt.Errorf("--within %v: give zero or more", a.within)
 	case a.at != "" && a.from+a.to != "":
 		err = errors.New("--at and --from or --to are both given: give a time or a range")
 	case a.at != "":
-		from, err = parseMoment("--at", a.at, now)
+		from, err = parseTime("--at", a.at, now)
 		from, to = from.Add(-a.within), from.Add(a.within)
 	case a.from == "":
 		err = errors.New("--from or --at is missing: give a time such as 2026-11-21T14:03:07Z, or --from 24h for the last day")
 	default:
 		var toErr error
-		from, err = parseMoment("--from", a.from, now)
-		to, toErr = parseMoment("--to", cmp.Or(a.to, "0s"), now)
+		from, err = parseTime("--from", a.from, now)
+		to, toErr = parseTime("--to", cmp.Or(a.to, "0s"), now)
 		if err = errors.Join(err, toErr); err == nil && to.Before(from) {
 			err = fmt.Errorf("--from %s is after --to %s: give an earlier time, in UTC", a.from, cmp.Or(a.to, "(now)"))
 		}
@@ -115,8 +115,8 @@ func parsePartner(text string) (netip.AddrPort, error) {
 	return netip.ParseAddrPort(text)
 }
 
-// parseMoment parses the time of a flag, in UTC. A time without a date is today's, and a duration is that long ago.
-func parseMoment(flag, text string, now time.Time) (time.Time, error) {
+// parseTime parses the time of a flag, in UTC. A time without a date is today's, and a duration is that long ago.
+func parseTime(flag, text string, now time.Time) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", time.DateTime, time.DateOnly} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.UTC(), nil

@@ -30,8 +30,8 @@ type auditSearch struct {
 	read    []string        // the hosts that have sent a record, or finished without an error
 }
 
-// auditAnswer describes how complete a search was. It is printed after the connections.
-type auditAnswer struct {
+// auditCoverage describes how complete a search was. It is printed after the connections.
+type auditCoverage struct {
 	Holders []audit.Record   `json:"holders"` // who held the VIPs at the end of the searched time range
 	Lost    []audit.Record   `json:"lost"`    // reports of lost records, from the start of the range on
 	Looked  []journal.Looked `json:"looked"`  // the files that were read
@@ -40,23 +40,23 @@ type auditAnswer struct {
 	// open in the range is missing if it ended in such a gap.
 	LaterGaps []audit.Gap `json:"laterGaps"`
 
-	unread bool // a log could not be read
+	readFailed bool // a log could not be read
 }
 
 // incomplete reports whether connections may be missing from the result. found is the number of matches. LaterGaps count only
 // if there is none.
-func (a *auditAnswer) incomplete(found int) bool {
-	return a.unread || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
+func (a *auditCoverage) incomplete(found int) bool {
+	return a.readFailed || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
 }
 
-// answer finishes the search, and computes the gaps in the logs.
-func (s *auditSearch) answer() auditAnswer {
+// coverage finishes the search, and computes the gaps in the logs.
+func (s *auditSearch) coverage() auditCoverage {
 	s.search.Finish()
 	q, h := s.search.Question, &s.reading.History
 	if q.From.Before(s.now) && q.To.After(s.now) { // the rest of today is no gap
 		q.To = s.now
 	}
-	a := auditAnswer{
+	a := auditCoverage{
 		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...), Lost: []audit.Record{}, Looked: append([]journal.Looked{}, s.reading.Looked...),
 		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{},
 	}
@@ -159,16 +159,16 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 		ended <- shell.Run(ctx, args, w)
 		_ = w.Close()
 	}()
-	silence := time.AfterFunc(s.config.Timeout, func() { cancel(fmt.Errorf("no answer within %v: give a longer --timeout", s.config.Timeout)) })
-	defer silence.Stop()
+	idleTimer := time.AfterFunc(s.config.Timeout, func() { cancel(fmt.Errorf("no answer within %v: give a longer --timeout", s.config.Timeout)) })
+	defer idleTimer.Stop()
 	sent := false
-	reading, err := journal.ReadExcerpt(watchedReader{excerpt, silence, s.config.Timeout}, func(r *audit.Record, line string) {
+	reading, err := journal.ReadExcerpt(idleTimeoutReader{excerpt, idleTimer, s.config.Timeout}, func(r *audit.Record, line string) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		sent = true
 		s.search.Add(r, line)
 	})
-	_, _ = io.Copy(io.Discard, watchedReader{excerpt, silence, s.config.Timeout})
+	_, _ = io.Copy(io.Discard, idleTimeoutReader{excerpt, idleTimer, s.config.Timeout})
 	if runErr := <-ended; runErr != nil {
 		if err = runErr; ctx.Err() != nil {
 			err = context.Cause(ctx)
@@ -190,15 +190,15 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 	return nil
 }
 
-// watchedReader runs a timeout only while Read waits for data. Time spent on a slow consumer of the output therefore does not
+// idleTimeoutReader runs a timeout only while Read waits for data. Time spent on a slow consumer of the output therefore does not
 // count against the host.
-type watchedReader struct {
+type idleTimeoutReader struct {
 	io.Reader
 	timer *time.Timer
 	limit time.Duration
 }
 
-func (r watchedReader) Read(b []byte) (int, error) {
+func (r idleTimeoutReader) Read(b []byte) (int, error) {
 	r.timer.Reset(r.limit)
 	defer r.timer.Stop()
 	return r.Reader.Read(b)

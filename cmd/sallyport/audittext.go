@@ -26,12 +26,12 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 	if r.Pod.Name == "" {
 		b = append(b, "unknown pod"...)
 	} else {
-		b = appendPlain(appendPlain(appendPlain(b, "", r.Pod.Namespace), "/", r.Pod.Name), " on ", cmp.Or(r.Pod.Node, "-"))
+		b = appendEscaped(appendEscaped(appendEscaped(b, "", r.Pod.Namespace), "/", r.Pod.Name), " on ", cmp.Or(r.Pod.Node, "-"))
 	}
-	b = endLine(appendPlain(b, ", route ", cmp.Or(r.Route, "-")), start)
+	b = endLine(appendEscaped(b, ", route ", cmp.Or(r.Route, "-")), start)
 
 	start = len(b)
-	b = appendSocket(appendPlain(b, "  ", r.Protocol), " ", r.Source, r.SourcePort)
+	b = appendSocket(appendEscaped(b, "  ", r.Protocol), " ", r.Source, r.SourcePort)
 	b = appendSocket(b, " as ", r.VIP, r.Port)
 	if r.Callback {
 		b = append(appendSocket(b, " from ", r.Destination, r.DestinationPort), " (caller)"...)
@@ -49,21 +49,21 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 	if r.Event == audit.StartEvent {
 		b = append(b, ", no end on record"...)
 	} else {
-		b = appendPlain(audit.AppendTime(append(b, " to "...), r.Time), ", ", cmp.Or(string(r.Reason), "-"))
+		b = appendEscaped(audit.AppendTime(append(b, " to "...), r.Time), ", ", cmp.Or(string(r.Reason), "-"))
 	}
-	return endLine(appendPlain(b, ", recorded by ", r.Gateway), start)
+	return endLine(appendEscaped(b, ", recorded by ", r.Gateway), start)
 }
 
 // appendEscaped appends the trusted text as it is, and then the untrusted text, escaped as safePrintf does.
-func appendPlain(b []byte, ours, theirs string) []byte {
+func appendEscaped(b []byte, trusted, untrustedText string) []byte {
 	n := 0
-	for n < len(theirs) && theirs[n]-' ' <= '~'-' ' {
+	for n < len(untrustedText) && untrustedText[n]-' ' <= '~'-' ' {
 		n++
 	}
-	if n < len(theirs) || n > longestPrinted {
-		theirs = escape.Brief(theirs, longestPrinted)
+	if n < len(untrustedText) || n > maxPrintedBytes {
+		untrustedText = escape.Brief(untrustedText, maxPrintedBytes)
 	}
-	return append(append(b, ours...), theirs...)
+	return append(append(b, trusted...), untrustedText...)
 }
 
 func appendSocket(b []byte, before string, addr netip.Addr, port uint16) []byte {
@@ -92,18 +92,18 @@ func endLine(b []byte, start int) []byte {
 }
 
 // printWrapped is safePrintf for one line, which may be long.
-func sayWrapped(w io.Writer, format string, args ...any) {
+func printWrapped(w io.Writer, format string, args ...any) {
 	var line bytes.Buffer
-	say(&line, format, args...)
+	safePrintf(&line, format, args...)
 	_, _ = w.Write(endLine(line.Bytes(), 0))
 }
 
-func toSecond(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func printSummary(w io.Writer, rows []*audit.Row) {
 	destinations, width := make([]string, len(rows)), len("DESTINATION")
 	for i, r := range rows {
-		switch destinations[i] = string(appendSocket(appendPlain(nil, "", r.Protocol), " ", r.Destination, r.DestinationPort)); {
+		switch destinations[i] = string(appendSocket(appendEscaped(nil, "", r.Protocol), " ", r.Destination, r.DestinationPort)); {
 		case !r.Destination.IsValid():
 			destinations[i] = "further destinations"
 		case r.Callback:
@@ -116,15 +116,15 @@ func printSummary(w io.Writer, rows []*audit.Row) {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
-			sayWrapped(w, "Route %s, namespace %s, VIP %s", cmp.Or(r.Route, "-"), cmp.Or(r.Namespace, "unknown"), r.VIP)
+			printWrapped(w, "Route %s, namespace %s, VIP %s", cmp.Or(r.Route, "-"), cmp.Or(r.Namespace, "unknown"), r.VIP)
 			fmt.Fprintf(w, "%-*s  CONNECTIONS  %-20s  LAST\n", width, "DESTINATION", "FIRST")
 		}
-		fmt.Fprintf(w, "%-*s  %-11d  %s  %s\n", width, destinations[i], r.Connections, toSecond(r.First), toSecond(r.Last))
+		fmt.Fprintf(w, "%-*s  %-11d  %s  %s\n", width, destinations[i], r.Connections, formatTime(r.First), formatTime(r.Last))
 	}
 }
 
 // printCoverage prints what was read, and what is missing.
-func printCoverage(w io.Writer, a auditAnswer, found int) {
+func printCoverage(w io.Writer, a auditCoverage, found int) {
 	switch {
 	case found > 0:
 	case a.incomplete(found):
@@ -133,21 +133,21 @@ func printCoverage(w io.Writer, a auditAnswer, found int) {
 		fmt.Fprintln(w, "No such connection is recorded. Only routes with audit: true have records, and open connections need --audit-start.")
 	}
 	fmt.Fprintln(w)
-	for _, l := range byLog(a.Looked) {
-		about := counted(l.Lines, "line")
+	for _, l := range mergeRotated(a.Looked) {
+		about := pluralize(l.Lines, "line")
 		if !l.From.IsZero() {
-			about += fmt.Sprintf(" of %s, %s to %s", l.Gateway, toSecond(l.From), toSecond(l.To))
+			about += fmt.Sprintf(" of %s, %s to %s", l.Gateway, formatTime(l.From), formatTime(l.To))
 		}
 		if l.Damaged > 0 {
 			about += fmt.Sprintf(", %d damaged", l.Damaged)
 		}
-		sayWrapped(w, "Read %s: %s", strings.TrimSpace(l.Host+" "+l.File), about)
+		printWrapped(w, "Read %s: %s", strings.TrimSpace(l.Host+" "+l.File), about)
 	}
 	printGaps(w, a)
 }
 
-// byLog joins each log's rotated files with the file that follows them.
-func byLog(files []journal.Looked) (logs []journal.Looked) {
+// mergeRotated joins each log's rotated files with the file that follows them.
+func mergeRotated(files []journal.Looked) (logs []journal.Looked) {
 	for _, f := range slices.Backward(files) {
 		if n := len(logs) - 1; n >= 0 && logs[n].Host == f.Host && strings.HasPrefix(f.File, logs[n].File+".") {
 			l := &logs[n]
@@ -161,13 +161,13 @@ func byLog(files []journal.Looked) (logs []journal.Looked) {
 	return logs
 }
 
-// mostLaterGaps limits the gaps after the range that are printed.
-const mostLaterGaps = 3
+// maxLaterGaps limits the gaps after the range that are printed.
+const maxLaterGaps = 3
 
-func printGaps(w io.Writer, a auditAnswer) {
+func printGaps(w io.Writer, a auditCoverage) {
 	list := func(heading string, gaps []audit.Gap) {
 		if len(gaps) > 0 {
-			sayWrapped(w, "%s", heading)
+			printWrapped(w, "%s", heading)
 		}
 		for _, g := range gaps {
 			why := "no log that was read names a holder"
@@ -177,11 +177,11 @@ func printGaps(w io.Writer, a auditAnswer) {
 			case g.Gateway != "":
 				why = fmt.Sprintf("%s held %s, and its log of that time was not read or is gone", g.Gateway, g.VIP)
 			}
-			sayWrapped(w, "  %s to %s: %s", toSecond(g.From), toSecond(g.To.Add(time.Second-1)), why)
+			printWrapped(w, "  %s to %s: %s", formatTime(g.From), formatTime(g.To.Add(time.Second-1)), why)
 		}
 	}
 	list("The answer is incomplete. Connections that ended in these gaps may be missing:", a.Gaps)
 	if len(a.Gaps) == 0 {
-		list(fmt.Sprintf("A long connection is missing if it ended in a gap after the range (%d in all):", len(a.LaterGaps)), a.LaterGaps[:min(len(a.LaterGaps), mostLaterGaps)])
+		list(fmt.Sprintf("A long connection is missing if it ended in a gap after the range (%d in all):", len(a.LaterGaps)), a.LaterGaps[:min(len(a.LaterGaps), maxLaterGaps)])
 	}
 }

@@ -52,11 +52,11 @@ The configuration can use the password as the constant BGP_PASSWORD.`,
 			if err != nil {
 				return fmt.Errorf("%w: use Sallyport's image, or install BIRD 2", err)
 			}
-			whole := filepath.Join(runDir, "bird.conf")
-			if err := os.WriteFile(whole, []byte(text), 0o600); err != nil {
+			fullConfig := filepath.Join(runDir, "bird.conf")
+			if err := os.WriteFile(fullConfig, []byte(text), 0o600); err != nil {
 				return fmt.Errorf("--run-dir: %w", err)
 			}
-			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", whole, "-s", socket}, os.Environ()))
+			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", fullConfig, "-s", socket}, os.Environ()))
 		},
 	}
 	cmd.Flags().StringVar(&config, "config", "", "BIRD configuration without a router ID")

@@ -39,19 +39,19 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
   kustomize build . | sallyport check -`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			known, err := gateways.parse()
+			gatewayConfig, err := gateways.parse()
 			// The default and the environment, which a gateway's host has anyway, may describe other gateways.
 			assumed := !onCommandLine(cmd.Flags(), "vip") && !onCommandLine(cmd.Flags(), "mark-mask")
 			if err != nil && !assumed {
 				return err
 			}
 			if err != nil {
-				say(cmd.OutOrStdout(), "note: SALLYPORT_VIP and SALLYPORT_MARK_MASK are ignored: %v\n", err)
-				known = manifest.Gateways{}
+				safePrintf(cmd.OutOrStdout(), "note: SALLYPORT_VIP and SALLYPORT_MARK_MASK are ignored: %v\n", err)
+				gatewayConfig = manifest.Gateways{}
 			}
-			known.Assumed = assumed
-			known.TunnelPort = tunnel.DefaultConfig().Port
-			known.NamesPort = defaultNamesPort
+			gatewayConfig.Assumed = assumed
+			gatewayConfig.TunnelPort = tunnel.DefaultConfig().Port
+			gatewayConfig.NamesPort = defaultNamesPort
 			var ask func(string) ([]netip.Addr, error)
 			if resolve {
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)
@@ -61,17 +61,17 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 					return answer.Addrs, err
 				}
 			}
-			found, err := known.Check(args, cmd.InOrStdin(), ask)
+			found, err := gatewayConfig.Check(args, cmd.InOrStdin(), ask)
 			if err != nil {
 				return err
 			}
 			for _, p := range found.Problems {
-				say(cmd.OutOrStdout(), "%v\n", p)
+				safePrintf(cmd.OutOrStdout(), "%v\n", p)
 			}
 			printNotes(cmd.OutOrStdout(), found.Notes)
 			switch {
 			case len(found.Problems) > 0:
-				return errSilent
+				return errAlreadyPrinted
 			case found.Objects == 0:
 				fmt.Fprintln(cmd.OutOrStdout(), "no problems: the input has no objects that concern routes")
 			default:

@@ -13,18 +13,18 @@ import (
 
 // checkDirsVisible returns an error for each of the flags that names a directory which this process cannot see. That happens
 // when "sallyport cleanup" runs in a container without the host's mounts. It would then remove nothing there.
-func checkFolders(f *pflag.FlagSet, flags ...string) error {
+func checkDirsVisible(f *pflag.FlagSet, flags ...string) error {
 	var errs []error
 	for _, flag := range flags {
 		given := f.Lookup(flag)
 		if !given.Changed || given.Value.String() == "" {
 			continue
 		}
-		folder := given.Value.String()
+		dir := given.Value.String()
 		if flag == "state-dir" || flag == "run-dir" { // an earlier cleanup may have removed the directory itself
-			folder = filepath.Dir(folder)
+			dir = filepath.Dir(dir)
 		}
-		if _, err := os.Stat(folder); err != nil {
+		if _, err := os.Stat(dir); err != nil {
 			errs = append(errs, fmt.Errorf("--%s %s: %w", flag, given.Value, err))
 		}
 	}

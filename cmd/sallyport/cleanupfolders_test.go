@@ -36,7 +36,7 @@ func TestCleanupNamesFoldersThatItCannotSee(t *testing.T) {
 		if err := cmd.ParseFlags(c.args); err != nil {
 			t.Fatal(err)
 		}
-		err := checkFolders(cmd.Flags(), "cni-conf-dir", "cni-bin-dir", "state-dir", "run-dir")
+		err := checkDirsVisible(cmd.Flags(), "cni-conf-dir", "cni-bin-dir", "state-dir", "run-dir")
 		if (err == nil) != (c.want == nil) {
 			t.Errorf("%s: %v", c.name, err)
 		}

@@ -22,6 +22,6 @@ func printCloud(w io.Writer, vips []status.VIP) {
 		if v.Cloud.Anchor.IsValid() {
 			anchor = v.Cloud.Anchor.String()
 		}
-		say(w, "%s\t%s\t%s\n", v.Addr, anchor, string(v.Cloud.State))
+		safePrintf(w, "%s\t%s\t%s\n", v.Addr, anchor, string(v.Cloud.State))
 	}
 }

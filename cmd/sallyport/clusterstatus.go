@@ -29,13 +29,13 @@ type clusterAccess struct {
 	survey              survey.Config
 }
 
-// clusterStatus holds the flags that status takes for a cluster.
-type clusterStatus struct {
+// clusterStatusFlags holds the flags that status takes for a cluster.
+type clusterStatusFlags struct {
 	clusterAccess
 	pods bool
 }
 
-func (c *clusterStatus) register(f *pflag.FlagSet) {
+func (c *clusterStatusFlags) register(f *pflag.FlagSet) {
 	c.clusterAccess.register(f)
 	f.IntVar(&c.survey.AtOnce, "at-once", 16, "number of pods to query in parallel")
 	f.BoolVar(&c.pods, "pods", false, "also list the cluster's steered pods")
@@ -61,7 +61,7 @@ func (c *clusterAccess) selectsCluster(f *pflag.FlagSet) bool {
 
 // connect returns a client for the API server, and a forwarder that reaches pods through it.
 func (c *clusterAccess) connect(command string) (*kube.Client, *kube.Forwarder, error) {
-	client, err := kube.Outside(c.kubeconfig, c.context, "sallyport-"+command+"/"+version(), slog.New(slog.DiscardHandler))
+	client, err := kube.ConnectLikeKubectl(c.kubeconfig, c.context, "sallyport-"+command+"/"+version(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -70,12 +70,12 @@ func (c *clusterAccess) connect(command string) (*kube.Client, *kube.Forwarder, 
 }
 
 // run is "sallyport status" for a cluster: it queries all gateways and agents, and prints their combined status.
-func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
+func (c *clusterStatusFlags) run(cmd *cobra.Command, output string) error {
 	client, forwarder, err := c.connect("status")
 	if err != nil {
 		return err
 	}
-	o, err := survey.Take(cmd.Context(), c.survey, client, forwarder)
+	o, err := survey.FetchOverview(cmd.Context(), c.survey, client, forwarder)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	printReady(w, "gateways", o.Gateways, o.ExpectedGateways)
 	printReady(w, "agents", o.Agents, o.ExpectedAgents)
-	top := headline{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
+	top := statusSummary{faults: clusterProblems(o), notes: o.Notes, okText: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
 		top.blocks = summary.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)
@@ -109,7 +109,7 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 		if !v.Since.IsZero() {
 			since = now.Sub(v.Since).Round(time.Second).String()
 		}
-		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
+		safePrintf(t, "%s\t%s\t%s\t%s\t%d\t%d of %d\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
 			len(v.Voters), v.Replicas, usedBy(v.Routes, v.Free))
 		vipNotes.add(v.VIP.String(), votersNote(v.Voters, v.Replicas), v.Nodes.String(), v.Note)
 	}
@@ -122,7 +122,7 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 	}
 	printHeader(t, "ROUTE\tVIP\tHOLDER\tPODS\tREADY\tPARTNER", len(o.Routes))
 	for _, r := range o.Routes {
-		say(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, cmp.Or(r.Partner, "-"))
+		safePrintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, cmp.Or(r.Partner, "-"))
 		routeNotes.add(r.Name, r.Message)
 	}
 	routeNotes.print(t)
@@ -149,11 +149,11 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 			printLease(t, g.Pod, g.Status.Lease)
 		}
 	}
-	printLocks(t, o.Gateways)
+	printMemoryLocks(t, o.Gateways)
 }
 
-// printLocks prints one line for the gateways whose executable is locked in memory, and one for each reason why it is not.
-func printLocks(w io.Writer, gateways []survey.Member) {
+// printMemoryLocks prints one line for the gateways whose executable is locked in memory, and one for each reason why it is not.
+func printMemoryLocks(w io.Writer, gateways []survey.Member) {
 	byState := map[string][]string{}
 	for _, g := range gateways {
 		if g.Status == nil || g.Status.LockedBytes == 0 && g.Status.NotLocked == "" {
@@ -166,7 +166,7 @@ func printLocks(w io.Writer, gateways []survey.Member) {
 		byState[state] = append(byState[state], g.Pod)
 	}
 	for _, state := range slices.Sorted(maps.Keys(byState)) {
-		say(w, "Program %s: %s\n", state, strings.Join(byState[state], ", "))
+		safePrintf(w, "Program %s: %s\n", state, strings.Join(byState[state], ", "))
 	}
 }
 
@@ -177,5 +177,5 @@ func printReady(w io.Writer, what string, members []survey.Member, expected int)
 			ready++
 		}
 	}
-	say(w, "%d of %d %s ready\n", ready, max(len(members), expected), what)
+	safePrintf(w, "%d of %d %s ready\n", ready, max(len(members), expected), what)
 }

@@ -51,8 +51,8 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 			if err != nil {
 				return err
 			}
-			d := &survey.Dashboard{Config: access.survey, Cluster: client, Dialer: forwarder, Forwarder: forwarder, Gateway: gateway, Moved: func(m survey.Member) {
-				say(cmd.ErrOrStderr(), "gateway %s/%s on %s\n", m.Namespace, m.Pod, m.Node)
+			d := &survey.Dashboard{Config: access.survey, Cluster: client, Dialer: forwarder, Forwarder: forwarder, Gateway: gateway, OnPick: func(m survey.Member) {
+				safePrintf(cmd.ErrOrStderr(), "gateway %s/%s on %s\n", m.Namespace, m.Pod, m.Node)
 			}}
 			if _, err := d.Pick(cmd.Context()); err != nil {
 				return err
@@ -120,7 +120,7 @@ func showURL(cmd *cobra.Command, url string, open bool) {
 	select {
 	case err := <-ended:
 		if err != nil {
-			say(cmd.ErrOrStderr(), "--open: %v: open the URL by hand\n", err)
+			safePrintf(cmd.ErrOrStderr(), "--open: %v: open the URL by hand\n", err)
 		}
 	case <-time.After(3 * time.Second): // xdg-open may run for as long as the browser
 	}

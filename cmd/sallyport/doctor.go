@@ -51,18 +51,18 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
-				return unaskedError{fmt.Errorf("--output %s: choose text or json", output)}
+				return incompleteError{fmt.Errorf("--output %s: choose text or json", output)}
 			}
 			var r doctor.Report
 			asksCluster := access.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http")
 			switch {
 			case preflight && asksCluster:
-				return unaskedError{errors.New("--preflight checks only the host that it runs on: run it on each node, with " +
+				return incompleteError{errors.New("--preflight checks only the host that it runs on: run it on each node, with " +
 					"kubectl -n kube-system debug node/NAME --profile=sysadmin --image=IMAGE -- sallyport doctor --preflight, and read that pod's log")}
 			case preflight:
 				var err error
 				if r, err = planned.run(cmd, addrs); err != nil {
-					return unaskedError{err}
+					return incompleteError{err}
 				}
 			case asksCluster:
 				client, forwarder, err := access.connect("doctor")
@@ -70,26 +70,26 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 					r, err = survey.Doctor(cmd.Context(), access.survey, client, forwarder)
 				}
 				if err != nil {
-					return unaskedError{err}
+					return incompleteError{err}
 				}
 			default:
 				r = survey.DoctorAt(cmd.Context(), addrs, access.survey)
-				r.Silent = silentWithoutWorkers(r)
+				r.Silent = missingResponders(r)
 			}
 			if output == "json" {
 				enc := json.NewEncoder(cmd.OutOrStdout())
 				enc.SetIndent("", "  ")
 				if err := enc.Encode(r); err != nil {
-					return unaskedError{err}
+					return incompleteError{err}
 				}
 			} else {
-				printDoctor(advising(cmd.OutOrStdout(), asksCluster && !preflight), r, preflight)
+				printDoctor(reportWriter(cmd.OutOrStdout(), asksCluster && !preflight), r, preflight)
 			}
 			switch {
 			case r.Errors() && r.Hosts > 0:
-				return errSilent
+				return errAlreadyPrinted
 			case len(r.Silent) > 0 || r.Hosts == 0:
-				return unaskedError{errSilent}
+				return incompleteError{errAlreadyPrinted}
 			}
 			return nil
 		},
@@ -111,7 +111,7 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 //
 // Each ssh://HOST is asked on the agent's and on the gateway's port, but a worker host runs only an agent. A stopped gateway
 // looks the same. So such a host's gateway is left out only if all gateways have responded elsewhere.
-func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
+func missingResponders(r doctor.Report) []doctor.Silent {
 	answered, replicas := map[string]bool{}, 0
 	for _, h := range r.Facts {
 		if h.Program == "gateway" {
@@ -132,24 +132,24 @@ func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
 	for _, f := range summary.Diagnoses(r) {
-		say(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), summary.Tag(string(f.Reason)), f.Object, f.Found)
+		safePrintf(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), summary.Tag(string(f.Reason)), f.Object, f.Found)
 		if f.Also != "" {
-			say(w, "%32salso: %s\n", "", f.Also)
+			safePrintf(w, "%32salso: %s\n", "", f.Also)
 		}
 		if f.Cure != "" {
-			say(w, "%32sfix:  %s\n", "", f.Cure)
+			safePrintf(w, "%32sfix:  %s\n", "", f.Cure)
 		}
-		say(w, "%32smore: %s\n", "", f.Entry())
+		safePrintf(w, "%32smore: %s\n", "", f.Entry())
 	}
 	for _, s := range r.Silent {
-		say(w, "SILENT   %s on %s: %s\n", s.Program, cmp.Or(s.Where, "no node"), s.Why)
+		safePrintf(w, "SILENT   %s on %s: %s\n", s.Program, cmp.Or(s.Where, "no node"), s.Why)
 	}
-	switch findings := counted(len(r.Findings), "finding"); {
+	switch findings := pluralize(len(r.Findings), "finding"); {
 	case !preflight:
-		say(w, "%s; %d agents and gateways answered, %d did not\n", findings, r.Hosts, len(r.Silent))
+		safePrintf(w, "%s; %d agents and gateways answered, %d did not\n", findings, r.Hosts, len(r.Silent))
 	case r.Errors():
-		say(w, "%s; this host is not ready for Sallyport\n", findings)
+		safePrintf(w, "%s; this host is not ready for Sallyport\n", findings)
 	default:
-		say(w, "%s; nothing keeps Sallyport from running on this host\n", findings)
+		safePrintf(w, "%s; nothing keeps Sallyport from running on this host\n", findings)
 	}
 }

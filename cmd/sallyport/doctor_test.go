@@ -25,7 +25,7 @@ func TestDoctorExpectsNoGatewayOnAWorker(t *testing.T) {
 		for _, where := range c.silent {
 			r.Silent = append(r.Silent, doctor.Silent{Where: where})
 		}
-		if got := silentWithoutWorkers(r); len(got) != c.want {
+		if got := missingResponders(r); len(got) != c.want {
 			t.Errorf("%s: %v are silent, want %d", name, got, c.want)
 		}
 	}

@@ -46,16 +46,16 @@ func fromEnvironment(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
-// wanted says what a flag of each type accepts, where the parser's own error does not.
-var wanted = map[string]string{"bool": "true or false", "duration": "a number with a unit, such as 500ms or 30s"}
+// valueHints says what a flag of each type accepts, where the parser's own error does not.
+var valueHints = map[string]string{"bool": "true or false", "duration": "a number with a unit, such as 500ms or 30s"}
 
 // explainValue rewords the error of a flag's value.
 func explainValue(_ *cobra.Command, err error) error {
 	bad, is := errors.AsType[*pflag.InvalidValueError](err)
-	if !is || wanted[bad.GetFlag().Value.Type()] == "" {
+	if !is || valueHints[bad.GetFlag().Value.Type()] == "" {
 		return err
 	}
-	return fmt.Errorf("--%s %q: give %s", bad.GetFlag().Name, bad.GetValue(), wanted[bad.GetFlag().Value.Type()])
+	return fmt.Errorf("--%s %q: give %s", bad.GetFlag().Name, bad.GetValue(), valueHints[bad.GetFlag().Value.Type()])
 }
 
 // valuesOf returns the values with which a variable sets its flag. Commas and white space both separate the entries of
@@ -95,9 +95,9 @@ func onCommandLine(flags *pflag.FlagSet, name string) bool {
 // have our prefix.
 var serviceLinks = regexp.MustCompile(`_(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// misspelt returns a warning for each variable that no command reads but that resembles one that is read. It considers
+// misspeltVariables returns a warning for each variable that no command reads but that resembles one that is read. It considers
 // the flags of all commands, because several commands may share one environment.
-func misspelt(cmd *cobra.Command, environ []string) (warnings []string) {
+func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string) {
 	known := map[string]bool{}
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {

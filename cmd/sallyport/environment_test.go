@@ -102,7 +102,7 @@ func TestMisspeltVariablesAreNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := misspelt(cmd, []string{
+	got := misspeltVariables(cmd, []string{
 		"SALLYPORT_NODENAME=n1", "SALLYPORT_TUNEL_PORT=4793", "SALLYPORT_REPLICA=3",
 		// Set, of another command, of Kubernetes, of others.
 		"SALLYPORT_NODE_NAME=n1", "SALLYPORT_REPLICAS=3", "SALLYPORT_SERVICE_HOST=10.0.0.1", "SALLYPORT_GATEWAY_SERVICE_PORT_HTTP=80", "SALLYPORT_PORT=tcp://10.0.0.1:80",

@@ -33,8 +33,8 @@ func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 		}
 	}
 	if f := last.Failover; f != nil {
-		say(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n", last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
+		safePrintf(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n", last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
 	} else if gateways {
-		say(w, "Last failover: none seen in %v of uptime\n", watching.Round(time.Second))
+		safePrintf(w, "Last failover: none seen in %v of uptime\n", watching.Round(time.Second))
 	}
 }

@@ -21,7 +21,7 @@ func printFastPath(w io.Writer, programs []status.Status) {
 		if s.FastPath.On {
 			shares = append(shares, 100*s.FastPath.Share)
 		}
-		for _, a := range s.FastPath.Aside {
+		for _, a := range s.FastPath.SlowTraffic {
 			if len(programs) > 1 {
 				a.Where += " on " + s.Node
 			}
@@ -32,11 +32,11 @@ func printFastPath(w io.Writer, programs []status.Status) {
 	case len(shares) == 0:
 		fmt.Fprintln(w, "Fast path: off")
 	case len(programs) == 1:
-		say(w, "Fast path: on, for %.0f%% of the packets\n", shares[0])
+		safePrintf(w, "Fast path: on, for %.0f%% of the packets\n", shares[0])
 	default:
-		say(w, "Fast path: on in %d of %d gateways and agents, for %.0f to %.0f%% of their packets\n", len(shares), len(programs), slices.Min(shares), slices.Max(shares))
+		safePrintf(w, "Fast path: on in %d of %d gateways and agents, for %.0f to %.0f%% of their packets\n", len(shares), len(programs), slices.Min(shares), slices.Max(shares))
 	}
 	for _, why := range slices.Sorted(maps.Keys(excluded)) {
-		say(w, "  excludes %s: %s\n", abbreviate(slices.Compact(slices.Sorted(slices.Values(excluded[why])))), why)
+		safePrintf(w, "  excludes %s: %s\n", abbreviate(slices.Compact(slices.Sorted(slices.Values(excluded[why])))), why)
 	}
 }

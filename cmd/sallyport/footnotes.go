@@ -26,9 +26,9 @@ func (f *footnotes) add(row string, texts ...string) {
 
 func (f *footnotes) print(w io.Writer) {
 	if len(*f) > 0 {
-		say(w, "\n")
+		safePrintf(w, "\n")
 	}
 	for _, n := range *f {
-		say(w, "%s: %s\n", strings.Join(n.rows, ", "), n.text)
+		safePrintf(w, "%s: %s\n", strings.Join(n.rows, ", "), n.text)
 	}
 }

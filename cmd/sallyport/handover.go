@@ -13,7 +13,7 @@ import (
 
 func handoverCommand() *cobra.Command {
 	var vip, to string
-	var o order
+	var o controlFlags
 	cmd := &cobra.Command{
 		Use:   "handover [ADDRESS]",
 		Short: "Move a VIP to another gateway without losing packets or connections",
@@ -21,7 +21,7 @@ func handoverCommand() *cobra.Command {
 has all conntrack entries, and hands the VIP over. It prints the new holder and how long
 packets were queued. If the VIP does not move, it prints the cause and exits with status 1.
 
-` + orderInCluster,
+` + controlClusterHelp,
 		Example: `  sallyport handover 192.0.2.10 --to n2
   kubectl sallyport handover 192.0.2.10`,
 		Args: cobra.MaximumNArgs(1),
@@ -43,9 +43,9 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
 			if err := o.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &done); err != nil {
 				return err
 			}
-			say(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", done.VIP, done.From, done.To, done.Milliseconds)
+			safePrintf(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", done.VIP, done.From, done.To, done.Milliseconds)
 			if done.Uneven {
-				say(cmd.OutOrStdout(), "%s now holds more than its share, or a VIP that prefers another node, so spreading will move a VIP away from it. "+
+				safePrintf(cmd.OutOrStdout(), "%s now holds more than its share, or a VIP that prefers another node, so spreading will move a VIP away from it. "+
 					"To keep VIPs in place, run the gateways with --spread=false.\n", done.To)
 			}
 			return nil

@@ -62,7 +62,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		return nil
 	},
 	"trace": func(t *testing.T, w *bytes.Buffer, s string) error {
-		printTrace(w, trace.Report{Pod: s, First: 1, Steps: []trace.Step{{Name: "route", Where: s, Verdict: trace.Wrong, Found: s, Expected: s, Cure: s}}})
+		printTrace(w, trace.Report{Pod: s, FirstWrong: 1, Steps: []trace.Step{{Name: "route", Where: s, Verdict: trace.Wrong, Found: s, Expected: s, Cure: s}}})
 		return nil
 	},
 	"audit": func(t *testing.T, w *bytes.Buffer, s string) error {
@@ -71,7 +71,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 			out := newAuditOutput(&text, &text, "text", summary)
 			r := audit.Record{Time: time.Now(), Event: audit.EndEvent, Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Protocol: s, Destination: netip.IPv6Loopback()}
 			out.add(&r, string(r.Append(nil)))
-			if err := out.end(auditAnswer{Looked: []journal.Looked{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
+			if err := out.end(auditCoverage{Looked: []journal.Looked{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
 				return err
 			}
 		}
@@ -90,7 +90,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		root := rootCommand()
 		root.SetArgs([]string{"check", file})
 		root.SetOut(w)
-		if err := root.Execute(); !errors.Is(err, errSilent) || !strings.Contains(w.String(), "Pod b/a") {
+		if err := root.Execute(); !errors.Is(err, errAlreadyPrinted) || !strings.Contains(w.String(), "Pod b/a") {
 			t.Errorf("check finds nothing: %v", err)
 		}
 		return nil
@@ -110,7 +110,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 			}
 		}
 		problem := cluster.Problem{Object: cluster.ObjectOf("Pod b/a"), Reason: cluster.UnknownRoute, Field: s, Message: s}
-		for _, e := range conditions.Pods([]cluster.Pod{{Namespace: "b", Name: "a"}}, cluster.Plan{}, []cluster.Problem{problem}) {
+		for _, e := range conditions.PodEvents([]cluster.Pod{{Namespace: "b", Name: "a"}}, cluster.Plan{}, []cluster.Problem{problem}) {
 			fmt.Fprintln(w, e.Note)
 		}
 		return nil
@@ -181,7 +181,7 @@ func statusOf(s string) status.Status {
 	age := 1.0
 	return status.Status{
 		Program: "gateway", Node: s, Version: s, Priority: s, NotLocked: s, ViewAgeSeconds: &age, Apply: status.Apply{Error: s},
-		VIPs:     []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, Barred: s, Replication: &status.Replication{Standbys: []status.Standby{{Name: s}}}}},
+		VIPs:     []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, WhyIneligible: s, Replication: &status.Replication{Standbys: []status.Standby{{Name: s}}}}},
 		Routes:   []status.Route{{Name: s, VIP: netip.MustParseAddr("192.0.2.10")}},
 		Pods:     []status.Pod{{Namespace: s, Name: s, Node: s, Routes: []string{s}}},
 		Dropped:  map[string]netfilter.Counts{s: {}},

@@ -17,6 +17,6 @@ func printLease(w io.Writer, gateway string, l status.Lease) {
 		election.LeaseNoSpare: "too few gateways are up for a failover",
 	}[l.Reason]
 	if adapts {
-		say(w, "%s grants a lease of %.0f ms, because %s.\n", gateway, l.Seconds*1000, why)
+		safePrintf(w, "%s grants a lease of %.0f ms, because %s.\n", gateway, l.Seconds*1000, why)
 	}
 }

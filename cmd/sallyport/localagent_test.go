@@ -31,7 +31,7 @@ func TestStatusHasTheFaultsOfTheHostsAgent(t *testing.T) {
 		c.spoil(&gateway, &agent)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(agent) }))
 		var out strings.Builder
-		err := printStatus(&out, withAgent(t.Context(), gateway, server.Listener.Addr().String()), time.Now())
+		err := printStatus(&out, withAgentProblems(t.Context(), gateway, server.Listener.Addr().String()), time.Now())
 		server.Close()
 		if err != nil || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: want %q: %v\n%s", name, c.want, err, &out)

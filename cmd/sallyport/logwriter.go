@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// logPatience is how long a log call waits for its line to be written.
-	logPatience = 50 * time.Millisecond
+	// logWriteTimeout is how long a log call waits for its line to be written.
+	logWriteTimeout = 50 * time.Millisecond
 	// logBacklog is how many lines wait for a blocked output. Further lines are dropped.
 	logBacklog = 4096
 )
@@ -57,7 +57,7 @@ func (w *logWriter) Write(text []byte) (int, error) {
 	if !w.blocked.Load() {
 		select {
 		case <-line.written:
-		case <-time.After(logPatience):
+		case <-time.After(logWriteTimeout):
 			w.blocked.Store(true)
 		}
 	}

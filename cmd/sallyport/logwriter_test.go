@@ -22,8 +22,8 @@ func TestALogThatNobodyReadsDelaysTheProgramOnce(t *testing.T) {
 		for i := range kept + surplus {
 			fmt.Fprintln(w, i)
 		}
-		if waited := time.Since(began); waited != logPatience {
-			t.Errorf("the log calls waited for %v, want %v", waited, logPatience)
+		if waited := time.Since(began); waited != logWriteTimeout {
+			t.Errorf("the log calls waited for %v, want %v", waited, logWriteTimeout)
 		}
 		lines := bufio.NewScanner(reader)
 		for i := range kept {
@@ -40,7 +40,7 @@ func TestALogThatNobodyReadsDelaysTheProgramOnce(t *testing.T) {
 type slowOutput struct{ strings.Builder }
 
 func (o *slowOutput) Write(text []byte) (int, error) {
-	time.Sleep(logPatience / 2)
+	time.Sleep(logWriteTimeout / 2)
 	return o.Builder.Write(text)
 }
 

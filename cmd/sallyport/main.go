@@ -15,14 +15,14 @@ import (
 
 func main() { os.Exit(run()) }
 
-// errSilent ends the program with status 1 and no message: the command has printed its findings already.
-var errSilent = errors.New("problems were found")
+// errAlreadyPrinted ends the program with status 1 and no message: the command has printed its findings already.
+var errAlreadyPrinted = errors.New("problems were found")
 
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
-		if !errors.Is(err, errSilent) {
+		if !errors.Is(err, errAlreadyPrinted) {
 			printError(os.Stderr, err)
 		}
 		return exitStatus(err)
@@ -51,7 +51,7 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 	root.AddCommand(linuxCommands()...)
 	groupCommands(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		for _, warning := range misspelt(cmd, os.Environ()) {
+		for _, warning := range misspeltVariables(cmd, os.Environ()) {
 			cmd.PrintErrln("sallyport:", warning)
 		}
 		return fromEnvironment(cmd)

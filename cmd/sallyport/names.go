@@ -19,7 +19,7 @@ func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 	fmt.Fprintln(w, "\nHOST\tVIP\tADDRESSES\tSINCE\tBEFORE\tNOTE")
 	for _, e := range all {
 		current, before := e.Split()
-		since, shown, note := "-", "none", e.Trouble
+		since, shown, note := "-", "none", e.Failure
 		var newest time.Time
 		for _, a := range e.Addresses {
 			if a.Current() && a.Since.After(newest) {
@@ -32,7 +32,7 @@ func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 		if note != "" {
 			note += ", for " + now.Sub(e.Since).Round(time.Second).String()
 		}
-		say(w, "%s\t%s\t%s\t%s\t%d\t%s\n", e.Host, e.VIP, shown, since, len(before), note)
+		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%s\n", e.Host, e.VIP, shown, since, len(before), note)
 	}
 }
 

@@ -22,19 +22,19 @@ import (
 
 // controlFlags holds the flags of the commands that change a gateway's state: handover and alone. A gateway accepts such a
 // request only from its own host, so in a cluster it travels through a port forward.
-type order struct {
+type controlFlags struct {
 	addr    string
 	timeout time.Duration
 	cluster clusterAccess
 }
 
-// orderInCluster is the last paragraph of those commands' help.
-const orderInCluster = `With --kubeconfig, --context or --namespace, and as a kubectl plugin, it finds the gateway
+// controlClusterHelp is the last paragraph of those commands' help.
+const controlClusterHelp = `With --kubeconfig, --context or --namespace, and as a kubectl plugin, it finds the gateway
 through the API server. That needs RBAC permissions to list pods and to get and create
 pods/portforward.`
 
 // register adds the flags. whom describes the gateway that gets the request, for the help.
-func (o *order) register(f *pflag.FlagSet, whom string) {
+func (o *controlFlags) register(f *pflag.FlagSet, whom string) {
 	f.StringVar(&o.addr, "http", "127.0.0.1:9871", "HTTP address of the "+whom)
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long to wait for the gateway's response")
 	var access pflag.FlagSet
@@ -44,14 +44,14 @@ func (o *order) register(f *pflag.FlagSet, whom string) {
 
 // inCluster reports whether the gateway is to be found through the API server. It ignores the cluster flags' environment
 // variables, because on a gateway's host they may be meant for the gateway.
-func (o *order) inCluster(f *pflag.FlagSet) bool {
+func (o *controlFlags) inCluster(f *pflag.FlagSet) bool {
 	given := func(name string) bool { return onCommandLine(f, name) }
 	return slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || (isKubectlPlugin() && !f.Changed("http"))
 }
 
 // send POSTs the query to the path that has the command's name, and decodes the response into result. In a cluster, choose
 // picks the gateway.
-func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Member, error), query url.Values, result any) error {
+func (o *controlFlags) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Member, error), query url.Values, result any) error {
 	ctx, cancel := context.WithTimeoutCause(cmd.Context(), o.timeout, fmt.Errorf("no response within --timeout %v", o.timeout))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+o.addr+"/"+cmd.Name()+"?"+query.Encode(), nil)
@@ -60,7 +60,7 @@ func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Me
 	}
 	req.Header.Set(server.HandoverHeader, "1")
 	if !o.inCluster(cmd.Flags()) {
-		return exchange(o.addr, http.DefaultClient.Do, req, result)
+		return doJSONRequest(o.addr, http.DefaultClient.Do, req, result)
 	}
 	client, forwarder, err := o.cluster.connect(cmd.Name())
 	if err != nil {
@@ -80,7 +80,7 @@ func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Me
 	}
 	defer conn.Close()
 	req.Host = "localhost"
-	return exchange(gateway.Pod, func(req *http.Request) (*http.Response, error) {
+	return doJSONRequest(gateway.Pod, func(req *http.Request) (*http.Response, error) {
 		if err := req.Write(conn); err != nil {
 			return nil, err
 		}
@@ -89,7 +89,7 @@ func (o *order) send(cmd *cobra.Command, choose func(survey.Gateways) (survey.Me
 }
 
 // doJSONRequest sends the request with do, and decodes the JSON response into result. gateway is its name, for errors.
-func exchange(gateway string, do func(*http.Request) (*http.Response, error), req *http.Request, result any) error {
+func doJSONRequest(gateway string, do func(*http.Request) (*http.Response, error), req *http.Request, result any) error {
 	command := strings.TrimPrefix(req.URL.Path, "/")
 	resp, err := do(req)
 	if err != nil {

@@ -21,13 +21,13 @@ import (
 	"github.com/sallyport/sallyport/cmd/sallyport/probe/continuous"
 )
 
-// watchFlags are the flags of probe --for.
-type watchFlags struct {
+// continuousFlags are the flags of probe --for.
+type continuousFlags struct {
 	continuous.Config
 	output string
 }
 
-func (w *watchFlags) register(cmd *cobra.Command) {
+func (w *continuousFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&w.For, "for", 0, "keep one TCP connection and open new ones for this long, as during a failover")
 	f.DurationVar(&w.MaxGap, "max-gap", 10*time.Second, "with --for: longest time without a reply that passes")
@@ -36,13 +36,13 @@ func (w *watchFlags) register(cmd *cobra.Command) {
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 
-// wanted reports whether the command line asks for a continuous probe. A limit without --for counts too, so that validate
+// requested reports whether the command line asks for a continuous probe. A limit without --for counts too, so that validate
 // rejects it.
-func (w *watchFlags) wanted(cmd *cobra.Command) bool {
+func (w *continuousFlags) requested(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
 }
 
-func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
+func (w *continuousFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
 	switch {
 	case !cmd.Flags().Changed("for"):
 		return errors.New("--max-gap, --max-loss and --udp need --for: add a duration, such as --for 30s")
@@ -62,7 +62,7 @@ func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
 	return nil
 }
 
-func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, expected []netip.Addr, report string) error {
+func (w *continuousFlags) run(cmd *cobra.Command, host string, to cluster.Packet, expected []netip.Addr, report string) error {
 	if err := w.validate(cmd, to); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, exp
 	}
 	w.To = net.JoinHostPort(cmp.Or(host, to.Dst.String()), strconv.Itoa(int(to.Port)))
 	w.Expect = expected
-	w.Tell = func(at time.Duration, event string) { say(events, "%5.1f s  %s\n", at.Seconds(), event) }
+	w.OnEvent = func(at time.Duration, event string) { safePrintf(events, "%5.1f s  %s\n", at.Seconds(), event) }
 	r, err := continuous.Run(cmd.Context(), w.Config)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, exp
 	if w.output == "json" {
 		fmt.Fprintln(cmd.OutOrStdout(), string(text))
 	} else {
-		printWatch(cmd.OutOrStdout(), r)
+		printContinuousResult(cmd.OutOrStdout(), r)
 	}
 	if report != "" {
 		if err := os.WriteFile(report, text, 0o644); err != nil {
@@ -92,32 +92,32 @@ func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, exp
 		}
 	}
 	if r.Verdict != continuous.Pass {
-		return errSilent
+		return errAlreadyPrinted
 	}
 	return nil
 }
 
-// printWatch ends with the verdict, which stands alone in one line.
-func printWatch(w io.Writer, r continuous.Result) {
+// printContinuousResult ends with the verdict, which stands alone in one line.
+func printContinuousResult(w io.Writer, r continuous.Result) {
 	for _, source := range slices.SortedFunc(maps.Keys(r.Sources), netip.Addr.Compare) {
-		say(w, "Source %s: %d connections\n", source, r.Sources[source])
+		safePrintf(w, "Source %s: %d connections\n", source, r.Sources[source])
 	}
 	if r.New != nil {
-		say(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.New.LongestGapSeconds, r.New.Lost, r.New.Attempts)
+		safePrintf(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.New.LongestGapSeconds, r.New.Lost, r.New.Attempts)
 	}
 	if r.Kept != nil {
-		say(w, "Kept connection: longest gap %.1f s\n", r.Kept.LongestGapSeconds)
+		safePrintf(w, "Kept connection: longest gap %.1f s\n", r.Kept.LongestGapSeconds)
 	}
 	if r.UDP != nil {
-		say(w, "UDP flow: longest gap %.1f s\n", r.UDP.LongestGapSeconds)
+		safePrintf(w, "UDP flow: longest gap %.1f s\n", r.UDP.LongestGapSeconds)
 	}
 	details := slices.Clone(r.Failures)
 	for _, what := range r.Unchecked {
 		details = append(details, "did not check "+what)
 	}
 	if len(details) == 0 {
-		say(w, "%s\n", r.Verdict)
+		safePrintf(w, "%s\n", r.Verdict)
 		return
 	}
-	say(w, "%s: %s\n", r.Verdict, strings.Join(details, "; "))
+	safePrintf(w, "%s: %s\n", r.Verdict, strings.Join(details, "; "))
 }

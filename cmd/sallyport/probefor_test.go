@@ -40,7 +40,7 @@ func TestProbeForEndsWithAVerdict(t *testing.T) {
 	to := startReflect(t.Context(), t)
 	for flags, want := range map[string]string{
 		"--expect=127.0.0.1":  "\nPASS\n<nil>",
-		"--expect=192.0.2.10": "\nFAIL: the server saw the wrong source 127.0.0.1\n" + errSilent.Error(),
+		"--expect=192.0.2.10": "\nFAIL: the server saw the wrong source 127.0.0.1\n" + errAlreadyPrinted.Error(),
 		"-o json":             `"kept":{"broken":false,"longestGapSeconds":`,
 		"--udp":               "\nUDP flow: longest gap",
 		"--for=0s":            "--for: give a duration",
@@ -142,7 +142,7 @@ func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 		got := probeFor(io.Discard, server.Addr().String(), c.flags)
 		server.Close()
 		serving.Wait()
-		if n := connections.Load(); n != 1 && !reflector.Source(c.greeting).IsValid() {
+		if n := connections.Load(); n != 1 && !reflector.ParseSource(c.greeting).IsValid() {
 			t.Errorf("a server that says %q got %d connections, want one", c.greeting, n)
 		}
 		if !strings.Contains(got, c.want) || received.Load() > 0 {

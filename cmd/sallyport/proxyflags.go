@@ -101,11 +101,11 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	if err := os.MkdirAll(p.stateDir, 0o755); err != nil {
 		return nil, fmt.Errorf("--state-dir: %w", err)
 	}
-	now := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
-	now.view = view.NewView(source, p.stateDir, "proxy", now.changed, log)
-	cfg.Allowed = now.get
-	now.server = server.New(cfg)
-	return &resolvedProxy{server: now.server, view: now.view, allowed: now.get, http: p.http, listeners: listeners, log: log}, nil
+	routeView := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
+	routeView.view = view.NewView(source, p.stateDir, "proxy", routeView.changed, log)
+	cfg.Allowed = routeView.get
+	routeView.server = server.New(cfg)
+	return &resolvedProxy{server: routeView.server, view: routeView.view, allowed: routeView.get, http: p.http, listeners: listeners, log: log}, nil
 }
 
 // readSecrets loads the users and the TLS certificate into cfg.

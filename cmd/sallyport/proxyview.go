@@ -46,7 +46,7 @@ func (a *proxyView) changed() {
 	view.Internal = slices.Concat(view.Internal, a.internal)
 	allowed, err := proxy.Read(view, a.route, a.namespace)
 	if err == nil {
-		err = allowed.Guards(a.pod)
+		err = allowed.CheckPodCIDRs(a.pod)
 	}
 	a.mu.Lock()
 	before, first := a.err, a.allowed == nil

@@ -9,36 +9,36 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
-// longestPrinted limits how much of one argument is printed: nobody reads more.
-const longestPrinted = 4096
+// maxPrintedBytes limits how much of one argument is printed: nobody reads more.
+const maxPrintedBytes = 4096
 
-// say is fmt.Fprintf for a terminal. The arguments may be untrusted, so it escapes and shortens them: only the format
+// safePrintf is fmt.Fprintf for a terminal. The arguments may be untrusted, so it escapes and shortens them: only the format
 // can end a line or a table cell, and nothing can move the cursor.
-func say(w io.Writer, format string, args ...any) {
-	said := make([]any, len(args))
+func safePrintf(w io.Writer, format string, args ...any) {
+	escaped := make([]any, len(args))
 	for i, a := range args {
-		said[i] = untrusted{a}
+		escaped[i] = untrusted{a}
 	}
-	fmt.Fprintf(w, format, said...)
+	fmt.Fprintf(w, format, escaped...)
 }
 
 type untrusted struct{ any }
 
 // Format implements fmt.Formatter.
 func (v untrusted) Format(f fmt.State, verb rune) {
-	_, _ = io.WriteString(f, escape.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), longestPrinted))
+	_, _ = io.WriteString(f, escape.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), maxPrintedBytes))
 }
 
 // printError prints why a command failed. Joined errors get a line each, and only the first line begins with the
 // program's name.
 func printError(w io.Writer, err error) {
 	for i, line := range strings.Split(err.Error(), "\n") {
-		say(w, map[bool]string{true: "sallyport: %s\n", false: "  %s\n"}[i == 0], line)
+		safePrintf(w, map[bool]string{true: "sallyport: %s\n", false: "  %s\n"}[i == 0], line)
 	}
 }
 
-// advising returns the writer for a report. For a cluster, it replaces the flags in each line by Helm values.
-func advising(w io.Writer, ofCluster bool) io.Writer {
+// reportWriter returns the writer for a report. For a cluster, it replaces the flags in each line by Helm values.
+func reportWriter(w io.Writer, ofCluster bool) io.Writer {
 	if ofCluster {
 		return helmWriter{w}
 	}

@@ -23,7 +23,7 @@ func statusCommand() *cobra.Command {
 	var addr, output string
 	var wait time.Duration
 	var live bool
-	var remote clusterStatus
+	var remote clusterStatusFlags
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show any problems, each VIP's holder, the routes and the selected pods",
@@ -59,7 +59,7 @@ pods/portforward.`,
 				return err
 			case "text":
 				if !cmd.Flags().Changed("http") && s.Program == "gateway" {
-					s = withAgent(cmd.Context(), s, "127.0.0.1:9872")
+					s = withAgentProblems(cmd.Context(), s, "127.0.0.1:9872")
 				}
 				return printStatus(cmd.OutOrStdout(), s, time.Now())
 			}
@@ -115,17 +115,17 @@ func fetchStatus(ctx context.Context, addr string) ([]byte, status.Status, error
 }
 
 func printStatus(w io.Writer, s status.Status, now time.Time) error {
-	say(w, "%s on %s, version %s", s.Program, s.Node, s.Version)
+	safePrintf(w, "%s on %s, version %s", s.Program, s.Node, s.Version)
 	if s.Netfilter != "" {
-		say(w, ", netfilter %s", s.Netfilter)
+		safePrintf(w, ", netfilter %s", s.Netfilter)
 	}
 	if s.Priority != "" {
-		say(w, ", timing %s, priority %s", s.Timing, s.Priority)
+		safePrintf(w, ", timing %s, priority %s", s.Timing, s.Priority)
 	}
 	if s.LockedBytes > 0 {
-		say(w, ", program locked in memory (%d MiB)", s.LockedBytes>>20)
+		safePrintf(w, ", program locked in memory (%d MiB)", s.LockedBytes>>20)
 	} else if s.NotLocked != "" {
-		say(w, ", program not locked in memory (%s)", s.NotLocked)
+		safePrintf(w, ", program not locked in memory (%s)", s.NotLocked)
 	}
 	fmt.Fprintln(w)
 	printLease(w, s.Name, s.Lease)
@@ -135,11 +135,11 @@ func printStatus(w io.Writer, s status.Status, now time.Time) error {
 		fmt.Fprintln(w, "No cluster state has been loaded from --source yet, and none was saved: no rules are installed until it loads.")
 	default:
 		age := time.Duration(*s.ViewAgeSeconds * float64(time.Second)).Round(time.Second)
-		say(w, "--source is unavailable: using the saved cluster state, %v old.\n", age)
+		safePrintf(w, "--source is unavailable: using the saved cluster state, %v old.\n", age)
 	}
-	top := headline{
+	top := statusSummary{
 		faults: summary.Faults(s), notes: s.Notes, holders: summary.Holders(s), blocks: summary.Blocks(s),
-		well: fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node),
+		okText: fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node),
 	}
 	return top.printAbove(w, func(t io.Writer) { printTables(t, s, now) })
 }
@@ -156,7 +156,7 @@ func printTables(t io.Writer, s status.Status, now time.Time) {
 			if v.Held {
 				lease = fmt.Sprintf("%.0f ms left", v.LeaseSeconds*1000)
 			}
-			say(t, "%s\t%s\t%s\t%d\t%d of %d\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term, len(v.Voters), v.Replicas, lease, usedBy(v.Routes, v.Free))
+			safePrintf(t, "%s\t%s\t%s\t%d\t%d of %d\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term, len(v.Voters), v.Replicas, lease, usedBy(v.Routes, v.Free))
 			notes.add(v.Addr.String(), votersNote(v.Voters, v.Replicas), vipNote(v))
 		}
 		notes.print(t)
@@ -169,9 +169,9 @@ func printTables(t io.Writer, s status.Status, now time.Time) {
 	printHeader(t, "ROUTE\tVIP\tPODS\tPACKETS\tBYTES\tPARTNER", len(s.Routes))
 	for _, r := range s.Routes {
 		if s.Program == "agent" { // only gateways count a route's traffic
-			say(t, "%s\t%s\t%d\t-\t-\t-\n", r.Name, r.Addresses(), r.Pods)
+			safePrintf(t, "%s\t%s\t%d\t-\t-\t-\n", r.Name, r.Addresses(), r.Pods)
 		} else {
-			say(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes, cmp.Or(r.Partner, "-"))
+			safePrintf(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes, cmp.Or(r.Partner, "-"))
 		}
 	}
 	printNames(t, s.Names, now)
@@ -194,7 +194,7 @@ func printHeader(t io.Writer, columns string, rows int) {
 func printPods(t io.Writer, pods []status.Pod) {
 	printHeader(t, "POD\tADDRESS\tNODE\tROUTES", len(pods))
 	for _, p := range pods {
-		say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Address(), p.Node, p.RouteList())
+		safePrintf(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Address(), p.Node, p.RouteList())
 	}
 }
 
@@ -202,7 +202,7 @@ func printDropped(t io.Writer, packets map[string]uint64) {
 	reasons := slices.DeleteFunc(slices.Sorted(maps.Keys(packets)), func(reason string) bool { return packets[reason] == 0 })
 	printHeader(t, "DROPPED\tPACKETS", len(reasons))
 	for _, reason := range reasons {
-		say(t, "%s\t%d\n", reason, packets[reason])
+		safePrintf(t, "%s\t%d\n", reason, packets[reason])
 	}
 }
 
@@ -214,7 +214,7 @@ func usedBy(routes []string, free bool) string {
 	if names := strings.Join(routes, ", "); len(names) <= 24 {
 		return cmp.Or(names, "-")
 	}
-	return counted(len(routes), "route")
+	return pluralize(len(routes), "route")
 }
 
 // votersNote lists the voters that are reachable, unless all or none are.
@@ -231,8 +231,8 @@ func vipNote(v status.VIP) string {
 	if v.Nodes != nil {
 		why = append(why, v.Nodes.String())
 	}
-	if v.Barred != "" && !v.Excluded {
-		why = append(why, v.Barred)
+	if v.WhyIneligible != "" && !v.ExcludedByNode {
+		why = append(why, v.WhyIneligible)
 	}
 	if len(v.Impaired) > 0 {
 		why = append(why, "this gateway is impaired ("+strings.Join(v.Impaired, ", ")+")")

@@ -24,7 +24,7 @@ func TestStatusOfTheFirstSeconds(t *testing.T) {
 		{"saved view", status.Status{ViewAgeSeconds: &age}, "using the saved cluster state, 1m30s old", "No cluster state"},
 		{"first view", status.Status{Live: true}, "still being applied", "is unavailable"},
 		{"all well", status.Status{Live: true, Apply: status.Apply{Done: true}}, "No problems", "cluster state"},
-		{"alone", status.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1"}, Barred: "eth0 is down"}}},
+		{"alone", status.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1"}, WhyIneligible: "eth0 is down"}}},
 			"eth0 is down; no quorum: 2 of the 3 gateways must reach each other", "is unavailable"},
 		{"electing", status.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1", "n2"}}}}, "nobody", "must reach"},
 	} {
@@ -46,7 +46,7 @@ func wellGateway() status.Status {
 		Program: "gateway", Name: "gw-0", Node: "n1", Live: true, Apply: status.Apply{Done: true},
 		VIPs: []status.VIP{{
 			Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replicas: 2, Voters: []string{"gw-0", "gw-1"},
-			Replication: &status.Replication{Standbys: []status.Standby{{Name: "gw-1", InStep: true}}},
+			Replication: &status.Replication{Standbys: []status.Standby{{Name: "gw-1", InSync: true}}},
 		}},
 	}
 }
@@ -69,7 +69,9 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		{"the first view", func(s *status.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},
 		{"no view", func(s *status.Status) { s.Live = false }, "gateway: has no cluster state yet"},
 		{"a stale view", func(s *status.Status) { age := 90.0; s.Live, s.ViewAgeSeconds = false, &age }, "gateway: uses its saved cluster state"},
-		{"no holder", func(s *status.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Barred = false, "", "eth0 is down" },
+		{"no holder", func(s *status.Status) {
+			s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].WhyIneligible = false, "", "eth0 is down"
+		},
 			"VIP 192.0.2.10: no gateway that answers holds it: n1: eth0 is down"},
 		{"no quorum", func(s *status.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Voters = false, "", nil }, "VIP 192.0.2.10: has no holder and no quorum: at most 0 of 2"},
 		{"a gateway that is away", func(s *status.Status) { s.VIPs[0].Replicas = 3 }, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
@@ -144,7 +146,7 @@ func TestStatusShowsTheFastPathAndTheLastFailover(t *testing.T) {
 	quiet, holder, late := wellGateway(), wellGateway(), wellGateway()
 	quiet.Started = now.Add(-time.Hour)
 	holder.VIPs[0].Failover = &status.Failover{At: now.Add(-time.Minute), From: "gw-1", To: "gw-0", Reason: "no heartbeat for a lease", Seconds: 0.104}
-	holder.FastPath = &status.FastPath{On: true, Share: 0.97, Aside: []status.Aside{{Where: "route audited", Why: "it is audited"}}}
+	holder.FastPath = &status.FastPath{On: true, Share: 0.97, SlowTraffic: []status.SlowTraffic{{Where: "route audited", Why: "it is audited"}}}
 	late.VIPs[0].Held = false
 	late.VIPs[0].Failover = &status.Failover{At: now, From: "gw-1", To: "gw-0", Seconds: 60}
 	const failover = "\nLast failover: VIP 192.0.2.10 from gw-1 to gw-0, 1m0s ago, in 104 ms (no heartbeat for a lease)\n"

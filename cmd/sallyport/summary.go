@@ -21,15 +21,15 @@ import (
 
 // These limits keep a summary on one screen.
 const (
-	mostCauses = 4
-	mostNotes  = 2
-	fewVIPs    = 4 // their own table shows the holders at a glance
+	maxCauses = 4
+	maxNotes  = 2
+	fewVIPs   = 4 // their own table shows the holders at a glance
 )
 
-// headline is the summary at the top of every status: whether anything is wrong, and which gateway holds which VIPs.
-type headline struct {
+// statusSummary is the summary at the top of every status: whether anything is wrong, and which gateway holds which VIPs.
+type statusSummary struct {
 	faults    []summary.Fault
-	well      string // the text if nothing is wrong
+	okText    string // the text if nothing is wrong
 	notes     []cluster.Problem
 	holders   map[netip.Addr]string
 	blocks    []summary.Block
@@ -37,35 +37,35 @@ type headline struct {
 }
 
 // printAbove prints the summary, the tables, and then the problems and notes in full if the summary has abridged them.
-func (s headline) printAbove(w io.Writer, tables func(io.Writer)) error {
+func (s statusSummary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	var top, rest strings.Builder
 	if len(s.faults) == 0 {
-		say(&top, "%s\n", cmp.Or(summary.Doubt(s.notes), s.well))
+		safePrintf(&top, "%s\n", cmp.Or(summary.NotesHeadline(s.notes), s.okText))
 	} else {
-		say(&top, "%s:\n", counted(len(s.faults), "problem"))
+		safePrintf(&top, "%s:\n", pluralize(len(s.faults), "problem"))
 	}
-	allFaults := printCauses(&top, "  ", s.faults, mostCauses)
-	allNotes := printCauses(&top, "note: ", summary.Notes(s.notes), mostNotes)
-	aligned(&top, s.printHolders)
-	aligned(&top, s.printBlocks)
-	aligned(&rest, tables)
+	allFaults := printCauses(&top, "  ", s.faults, maxCauses)
+	allNotes := printCauses(&top, "note: ", summary.Notes(s.notes), maxNotes)
+	writeAligned(&top, s.printHolders)
+	writeAligned(&top, s.printBlocks)
+	writeAligned(&rest, tables)
 	if !allFaults {
 		fmt.Fprintln(&rest, "\nAll problems:")
 		for _, f := range s.faults {
-			say(&rest, "  %s\n", f)
+			safePrintf(&rest, "  %s\n", f)
 		}
 	}
 	if !allNotes {
 		fmt.Fprintln(&rest, "\nAll notes:")
 		for _, n := range summary.Problems(s.notes) {
-			say(&rest, "note: %s\n", n)
+			safePrintf(&rest, "note: %s\n", n)
 		}
 	}
 	text := top.String() + rest.String()
 	if scrolls(w, text) {
 		text += "\n" + top.String()
 	}
-	_, err := io.WriteString(advising(w, s.ofCluster), text)
+	_, err := io.WriteString(reportWriter(w, s.ofCluster), text)
 	return err
 }
 
@@ -75,36 +75,36 @@ func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (
 	causes := summary.Causes(faults)
 	shown := causes[:min(len(causes), most)]
 	for _, c := range shown {
-		say(w, "%s%s\n", prefix, c.Fault)
-		if c.Likewise != "" {
-			say(w, "    %s\n", c.Likewise)
+		safePrintf(w, "%s%s\n", prefix, c.Fault)
+		if c.Similar != "" {
+			safePrintf(w, "    %s\n", c.Similar)
 		}
 	}
 	if len(causes) > most {
-		say(w, "%sand %s, listed after the tables\n", prefix, counted(len(causes)-most, "other cause"))
+		safePrintf(w, "%sand %s, listed after the tables\n", prefix, pluralize(len(causes)-most, "other cause"))
 	}
 	return len(shown) == len(faults)
 }
 
-func (s headline) printHolders(t io.Writer) {
+func (s statusSummary) printHolders(t io.Writer) {
 	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return
 	}
 	fmt.Fprintln(t, "\nGATEWAY\tHOLDS\tVIPS")
 	for _, h := range summary.Holdings(s.holders) {
-		say(t, "%s\t%d\t%s\n", cmp.Or(h.Gateway, "nobody"), h.Count, h.VIPs)
+		safePrintf(t, "%s\t%d\t%s\n", cmp.Or(h.Gateway, "nobody"), h.Count, h.VIPs)
 	}
 }
 
-func (s headline) printBlocks(t io.Writer) {
+func (s statusSummary) printBlocks(t io.Writer) {
 	printHeader(t, "BLOCK\tVIP\tHOLDER\tIN USE", len(s.blocks))
 	for _, b := range s.blocks {
-		say(t, "%s\t%s\t%s\t%d of %d\n", b.CIDR, b.VIP, cmp.Or(b.Holder, "nobody"), b.Used, b.Size)
+		safePrintf(t, "%s\t%s\t%s\t%d of %d\n", b.CIDR, b.VIP, cmp.Or(b.Holder, "nobody"), b.Used, b.Size)
 	}
 }
 
 // writeAligned writes the tab-separated output of tables to out, in aligned columns.
-func aligned(out *strings.Builder, tables func(io.Writer)) {
+func writeAligned(out *strings.Builder, tables func(io.Writer)) {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	tables(t)
 	_ = t.Flush() // a Builder never fails
@@ -126,8 +126,8 @@ func scrolls(w io.Writer, text string) bool {
 	return height <= 0
 }
 
-// counted returns "1 problem" or "2 problems".
-func counted(n int, noun string) string {
+// pluralize returns "1 problem" or "2 problems".
+func pluralize(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}
@@ -137,7 +137,7 @@ func counted(n int, noun string) string {
 // printNotes prints findings that may be intended and do not count as problems.
 func printNotes(w io.Writer, notes []cluster.Problem) {
 	for _, n := range notes {
-		say(w, "note: %v\n", n)
+		safePrintf(w, "note: %v\n", n)
 	}
 }
 

@@ -64,7 +64,7 @@ func TestTheFirstScreenOfStatus(t *testing.T) {
 
 func TestTheFirstScreenOfThePage(t *testing.T) {
 	served := statuspage.New(func(context.Context) statuspage.View {
-		return statuspage.See(troubledGateway(30), statuspage.Site{Periods: func(netip.Addr) []election.Period { return nil }})
+		return statuspage.BuildView(troubledGateway(30), statuspage.Site{Periods: func(netip.Addr) []election.Period { return nil }})
 	})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", served.Document)

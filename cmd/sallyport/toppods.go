@@ -12,7 +12,7 @@ import (
 func printTopPods(w io.Writer, pods []snat.User) {
 	printHeader(w, "TOP POD\tVIP\tOPEN CONNECTIONS\tCLOSED", len(pods))
 	for _, p := range pods[:min(len(pods), snat.TopPods)] {
-		say(w, "%s/%s\t%s\t%d\t%d\n", p.Namespace, p.Pod, p.VIP, p.Connections-p.Closed, p.Closed)
+		safePrintf(w, "%s/%s\t%s\t%d\t%d\n", p.Namespace, p.Pod, p.VIP, p.Connections-p.Closed, p.Closed)
 	}
 }
 

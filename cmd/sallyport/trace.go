@@ -70,7 +70,7 @@ The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step co
 				err = errors.Join(err, errors.New("with permissions only in the pod's namespace, leave out the destination to see which routes select the pod"))
 			}
 			if err != nil {
-				return unaskedError{err}
+				return incompleteError{err}
 			}
 			switch t.output {
 			case "json":
@@ -78,15 +78,15 @@ The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step co
 				enc.SetIndent("", "  ")
 				err = enc.Encode(r)
 			default:
-				printTrace(advising(cmd.OutOrStdout(), t.asksCluster(cmd)), r)
+				printTrace(reportWriter(cmd.OutOrStdout(), t.asksCluster(cmd)), r)
 			}
 			switch {
 			case err != nil:
-				return unaskedError{err}
-			case r.First > 0:
-				return errSilent
-			case !r.Asked:
-				return unaskedError{errSilent}
+				return incompleteError{err}
+			case r.FirstWrong > 0:
+				return errAlreadyPrinted
+			case !r.Complete:
+				return incompleteError{errAlreadyPrinted}
 			}
 			return nil
 		},
@@ -149,7 +149,7 @@ func (t *traceFlags) pod(cmd *cobra.Command, name string) (trace.Question, error
 	if err != nil {
 		return trace.Question{}, err
 	}
-	return t.cluster.survey.Locate(cmd.Context(), client, name, client.Namespace())
+	return t.cluster.survey.ResolvePodName(cmd.Context(), client, name, client.Namespace())
 }
 
 // run checks the combination of flags, collects the facts about the packet, and evaluates them step by step.
@@ -168,10 +168,10 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 		return trace.Report{}, errors.New("--probe: give the pod's network namespace on this host with --netns, or query a cluster with --kubeconfig")
 	}
 	if t.echoURL != "" && !t.probe {
-		say(cmd.ErrOrStderr(), "--echo-url is not called without --probe\n")
+		safePrintf(cmd.ErrOrStderr(), "--echo-url is not called without --probe\n")
 	}
 	ctx := cmd.Context()
-	in := t.onHosts(ctx)
+	sources := t.onHosts(ctx)
 	if asksCluster {
 		client, forwarder, err := t.cluster.connect("trace")
 		if err != nil {
@@ -181,9 +181,9 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 			view, err := client.PodView(ctx, q.Namespace, q.Pod)
 			return trace.Routes(q, view), err
 		}
-		in = t.inCluster(ctx, client, forwarder, q)
+		sources = t.inCluster(ctx, client, forwarder, q)
 	}
-	facts, err := in.collect(q, t.probe, t.echoURL)
+	facts, err := sources.collect(q, t.probe, t.echoURL)
 	if err != nil {
 		return trace.Report{}, err
 	}
@@ -192,7 +192,7 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 
 func printTrace(w io.Writer, r trace.Report) {
 	if r.Host != "" {
-		say(w, "%s is %s\n", r.Host, r.Address)
+		safePrintf(w, "%s is %s\n", r.Host, r.Address)
 	}
 	whose := "Pod " + r.Pod
 	if r.From != "" {
@@ -201,17 +201,17 @@ func printTrace(w io.Writer, r trace.Report) {
 	if r.Destination != "" {
 		whose += " to " + r.Destination
 	}
-	say(w, "%s\n\n", whose)
+	safePrintf(w, "%s\n\n", whose)
 	for i, s := range r.Steps {
 		verdict := string(s.Verdict)
 		if s.Verdict == trace.Wrong {
 			verdict = "WRONG"
 		}
-		say(w, "%3d  %-7s %-16s %-9s %s\n", i+1, verdict, s.Name, cmp.Or(s.Where, "-"), s.Found)
+		safePrintf(w, "%3d  %-7s %-16s %-9s %s\n", i+1, verdict, s.Name, cmp.Or(s.Where, "-"), s.Found)
 		if s.Verdict != trace.OK {
 			for _, line := range [][2]string{{"expected", s.Expected}, {"fix", s.Cure}} {
 				if line[1] != "" {
-					say(w, "%40s%s: %s\n", "", line[0], line[1])
+					safePrintf(w, "%40s%s: %s\n", "", line[0], line[1])
 				}
 			}
 		}
@@ -224,25 +224,25 @@ func printTrace(w io.Writer, r trace.Report) {
 		}
 	}
 	switch {
-	case r.First > 0:
-		s := r.Steps[r.First-1]
-		say(w, "The first thing wrong is step %d, %s: %s\nFix: %s\n", r.First, s.Name, s.Found, s.Cure)
-	case !r.Asked:
-		unasked := r.Unasked()
-		say(w, "%s could not be checked, so it is unknown whether the packet gets through: %s.\nNothing is wrong in the others.\n",
-			counted(len(unasked), "step"), strings.Join(unasked, ", "))
+	case r.FirstWrong > 0:
+		s := r.Steps[r.FirstWrong-1]
+		safePrintf(w, "The first thing wrong is step %d, %s: %s\nFix: %s\n", r.FirstWrong, s.Name, s.Found, s.Cure)
+	case !r.Complete:
+		unasked := r.Unchecked()
+		safePrintf(w, "%s could not be checked, so it is unknown whether the packet gets through: %s.\nNothing is wrong in the others.\n",
+			pluralize(len(unasked), "step"), strings.Join(unasked, ", "))
 	case len(notes) > 0:
 		fmt.Fprintln(w, "No step is wrong, but read the notes:")
 		for _, note := range notes {
-			say(w, "  %s\n", note)
+			safePrintf(w, "  %s\n", note)
 		}
-		if r.Unseen != "" {
-			say(w, "No working connection was seen: %s.\n", r.Unseen)
+		if r.WhyUnproven != "" {
+			safePrintf(w, "No working connection was seen: %s.\n", r.WhyUnproven)
 		}
 	case r.Destination == "":
 		fmt.Fprintln(w, "The pod is selected. Its node and the gateways were not checked: that needs a destination.")
-	case r.Unseen != "":
-		say(w, "No step is wrong, but no working connection was seen: %s.\n", r.Unseen)
+	case r.WhyUnproven != "":
+		safePrintf(w, "No step is wrong, but no working connection was seen: %s.\n", r.WhyUnproven)
 	default:
 		fmt.Fprintln(w, "Nothing is wrong.")
 	}

@@ -15,7 +15,7 @@ func TestATraceEndsInItsNotes(t *testing.T) {
 		"\nNo step is wrong, but read the notes:\n  step 2, connections: none was answered: see the partner\n": {well, dead},
 	} {
 		var out strings.Builder
-		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Asked: true, Steps: steps})
+		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Complete: true, Steps: steps})
 		if !strings.HasSuffix(out.String(), want) {
 			t.Errorf("want the end %q:\n%s", want, out.String())
 		}
@@ -25,7 +25,7 @@ func TestATraceEndsInItsNotes(t *testing.T) {
 func TestATraceSaysWhatItHasNotSeen(t *testing.T) {
 	for _, step := range []trace.Step{{Verdict: trace.OK}, {Verdict: trace.Note, Cure: "reconnect"}} {
 		var out strings.Builder
-		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Asked: true, Steps: []trace.Step{step}, Unseen: "add --probe"})
+		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Complete: true, Steps: []trace.Step{step}, WhyUnproven: "add --probe"})
 		if text := out.String(); !strings.HasSuffix(text, "o working connection was seen: add --probe.\n") || strings.Contains(text, "Nothing is wrong") {
 			t.Error(text)
 		}

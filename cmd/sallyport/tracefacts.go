@@ -29,30 +29,30 @@ type traceSources struct {
 // hostname to, and the agents and gateways then see its connection.
 func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (trace.Facts, error) {
 	if !probe {
-		return s.locate(q)
+		return s.queryPacket(q)
 	}
 	to := net.JoinHostPort(cmp.Or(q.Host, q.Packet.Dst.String()), strconv.Itoa(int(q.Packet.Port))) + "/" + q.Packet.Protocol.String()
-	made, err := s.probe(to)
+	probed, err := s.probe(to)
 	if err != nil {
 		return trace.Facts{}, err
 	}
-	if made.Address.IsValid() {
-		q.Packet.Dst = made.Address.Addr()
+	if probed.Address.IsValid() {
+		q.Packet.Dst = probed.Address.Addr()
 	}
-	facts, err := s.locate(q)
+	facts, err := s.queryPacket(q)
 	switch {
-	case err != nil && !q.Packet.Dst.IsValid() && made.Error != "":
-		return facts, fmt.Errorf("--probe: %s: check the name, or give an IP address", made.Error)
+	case err != nil && !q.Packet.Dst.IsValid() && probed.Error != "":
+		return facts, fmt.Errorf("--probe: %s: check the name, or give an IP address", probed.Error)
 	case err == nil && echoURL != "":
 		facts.Echo, err = s.echo(q, to, echoURL)
 	}
-	facts.Probe = &made
+	facts.Probe = &probed
 	return facts, err
 }
 
-// locate queries the agents and gateways about the packet. If the destination is only a hostname, it picks one of its cached
+// queryPacket queries the agents and gateways about the packet. If the destination is only a hostname, it picks one of its cached
 // addresses, preferably one to which the pod has connections.
-func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
+func (s traceSources) queryPacket(q trace.Question) (trace.Facts, error) {
 	var known []dnscache.Entry
 	var err error
 	if !q.Packet.Dst.IsValid() {
@@ -80,12 +80,12 @@ func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
 // echo connects from the pod to the echo service, and then asks the agent which egress IP the pod's routes give to that
 // connection.
 func (s traceSources) echo(q trace.Question, to, url string) (*trace.Echo, error) {
-	made, err := s.probe(to, "--echo-url", url)
-	echo := &trace.Echo{Probe: made}
-	if err != nil || !made.Address.IsValid() {
+	probed, err := s.probe(to, "--echo-url", url)
+	echo := &trace.Echo{Probe: probed}
+	if err != nil || !probed.Address.IsValid() {
 		return echo, err
 	}
-	q.Packet = cluster.Packet{Dst: made.Address.Addr(), Protocol: cluster.TCP, Port: made.Address.Port()}
+	q.Packet = cluster.Packet{Dst: probed.Address.Addr(), Protocol: cluster.TCP, Port: probed.Address.Port()}
 	facts, err := s.ask(q)
 	if facts.Agent != nil {
 		echo.EgressIP = facts.Agent.View.EgressIP()
@@ -110,7 +110,7 @@ func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forward
 			return survey.Trace(ctx, t.cluster.survey, client, forwarder, q)
 		},
 		names: func() ([]dnscache.Entry, error) {
-			o, err := survey.Take(ctx, t.cluster.survey, client, forwarder)
+			o, err := survey.FetchOverview(ctx, t.cluster.survey, client, forwarder)
 			return o.Names, err
 		},
 		probe: func(args ...string) (trace.Probe, error) { return t.probeFromPod(ctx, client, of, args) },
@@ -126,11 +126,11 @@ func (t *traceFlags) probeFromNetns(ctx context.Context, args []string) (p trace
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, append([]string{"probe"}, args...)...)
 	cmd.Env = append(os.Environ(), "NO_PROXY=*") // an echo service would see the proxy of the user's shell
-	said, err := nsenter.Output(cmd, t.netns)
-	if err != nil && len(said) == 0 {
+	output, err := nsenter.Output(cmd, t.netns)
+	if err != nil && len(output) == 0 {
 		return p, fmt.Errorf("--netns: %w", err)
 	}
-	return p, json.Unmarshal(said, &p)
+	return p, json.Unmarshal(output, &p)
 }
 
 func (t *traceFlags) probeFromPod(ctx context.Context, client *kube.Client, q trace.Question, args []string) (p trace.Probe, err error) {
@@ -140,12 +140,12 @@ func (t *traceFlags) probeFromPod(ctx context.Context, client *kube.Client, q tr
 			return p, err
 		}
 	}
-	said, err := client.RunBeside(ctx, q.Namespace, q.Pod, image, append([]string{"probe", "--report", kube.ReportFile}, args...))
+	output, err := client.RunEphemeral(ctx, q.Namespace, q.Pod, image, append([]string{"probe", "--report", kube.ReportFile}, args...))
 	if err != nil {
 		return p, fmt.Errorf("--probe: %w", err)
 	}
-	if err := json.Unmarshal([]byte(said), &p); err != nil {
-		return p, fmt.Errorf("--probe: unexpected output from the container, %.200q: give this release's image with --probe-image", said)
+	if err := json.Unmarshal([]byte(output), &p); err != nil {
+		return p, fmt.Errorf("--probe: unexpected output from the container, %.200q: give this release's image with --probe-image", output)
 	}
 	return p, nil
 }

@@ -32,7 +32,7 @@ func versionCommand() *cobra.Command {
 		Short: "Print the version",
 		Args:  cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
-			say(cmd.OutOrStdout(), "%s\n", versionLine())
+			safePrintf(cmd.OutOrStdout(), "%s\n", versionLine())
 		},
 	}
 }

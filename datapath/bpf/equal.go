@@ -9,7 +9,7 @@ import (
 
 // SyncMap makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
 // adds before it deletes. what names the entries in errors.
-func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
+func SyncMap[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := make(map[K]V, len(want))
 	if err := Each(m, func(k K, v V) { have[k] = v }); err != nil {
 		return true, fmt.Errorf("list the %s in their BPF map: %w", what, err)

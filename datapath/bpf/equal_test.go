@@ -23,7 +23,7 @@ func TestEqualFindsEveryEntryOfALargeMap(t *testing.T) {
 		for key := range uint32(size) {
 			want[key] = key + 1
 		}
-		changed, err := Equal(m, want, "nodes")
+		changed, err := SyncMap(m, want, "nodes")
 		var key, value uint32
 		for entries := m.Iterate(); entries.Next(&key, &value); {
 			got[key] = value

@@ -22,7 +22,7 @@ const (
 )
 
 // maxListenerWait is how long one walk waits for listeners in total.
-var listenerPatience = 200 * time.Millisecond
+var maxListenerWait = 200 * time.Millisecond
 
 // awaitListeners waits for at most patience while another program's listener lags, and returns the time that is left.
 func awaitListeners(patience time.Duration) time.Duration {
@@ -53,5 +53,5 @@ func listenerLags() bool {
 // in eight of the ports that the kernel chooses is in sallyportPortBase.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
-	return isOwn(port) || (port&^(mostPIDs*ownPorts-1) == ownRange && (groups == beginnings.groups() || groups == Changes.groups()))
+	return isOwn(port) || (port&^(mostPIDs*portsPerProcess-1) == sallyportPortBase && (groups == onlyNew.groups() || groups == Changes.groups()))
 }

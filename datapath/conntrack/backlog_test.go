@@ -14,7 +14,7 @@ import (
 
 func foreignListener(t *testing.T) *netlink.Socket {
 	sock, err := netlink.Open(netlink.Config{
-		Protocol: unix.NETLINK_NETFILTER, Groups: Everything.groups(), Ports: slices.Values([]uint32{ownRange}), ReceiveBuffer: 104 << 10, // doubled, it is the default
+		Protocol: unix.NETLINK_NETFILTER, Groups: Everything.groups(), Ports: slices.Values([]uint32{sallyportPortBase}), ReceiveBuffer: 104 << 10, // doubled, it is the default
 	})
 	noError(t, err)
 	t.Cleanup(func() { sock.Close() })
@@ -23,8 +23,8 @@ func foreignListener(t *testing.T) *netlink.Socket {
 
 func TestMilestonesWaitForASlowListener(t *testing.T) {
 	netns.Test(t)
-	defer func(before time.Duration) { listenerPatience = before }(listenerPatience)
-	listenerPatience = time.Minute
+	defer func(before time.Duration) { maxListenerWait = before }(maxListenerWait)
+	maxListenerWait = time.Minute
 	const milestones = 300
 	sock := foreignListener(t)
 	result := make(chan error, 1)
@@ -45,7 +45,7 @@ func TestMilestonesWaitForASlowListener(t *testing.T) {
 
 func TestMilestonesGiveUpOnAStuckListener(t *testing.T) {
 	netns.Test(t)
-	own, err := Listen(0, beginnings)
+	own, err := Listen(0, onlyNew)
 	noError(t, err)
 	defer own.Close()
 	if addFlows(t, 100, somePods[0], 0, 0); listenerLags() {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Events can go missing without a sign: a rule that suppresses them may be newer than Deaf knows, and the sysctl may have been
+// Events can go missing without a sign: a rule that suppresses them may be newer than EventsSuppressed knows, and the sysctl may have been
 // off for a moment. A walk therefore confirms afterwards what the index has answered.
 
 const (
@@ -18,7 +18,7 @@ const (
 	distrustFor = time.Hour
 )
 
-// confirm looks for unlisted entries of the pods that Forget has looked up, and deletes those that are Ours. Such an entry
+// confirm looks for unlisted entries of the pods that Forget has looked up, and deletes those that are MayDelete. Such an entry
 // may belong to the address's previous pod. If it belongs to the present one, its next packet is admitted again.
 func (x *Index) confirm() {
 	x.mu.Lock()
@@ -42,7 +42,7 @@ func (x *Index) confirm() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.confirmAt = time.Now().Add(confirmFactor * time.Since(began))
-	if x.listener == nil || x.listener.drain(x.add) != nil || x.overrun() { // the lists are incomplete for a known reason
+	if x.listener == nil || x.listener.drain(x.add) != nil || x.tooManySources() { // the lists are incomplete for a known reason
 		x.drop()
 		return
 	}
@@ -55,7 +55,7 @@ func (x *Index) confirm() {
 	var missed bool
 	var ours []Entry
 	err = errors.Join(err, lookUp(x.Zone, slices.Collect(maps.Keys(found)), func(e *Entry) { // Forget may have deleted it meanwhile
-		if missed = true; x.Ours == nil || x.Ours(e) {
+		if missed = true; x.MayDelete == nil || x.MayDelete(e) {
 			ours = append(ours, *e)
 		}
 	}))

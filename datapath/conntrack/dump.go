@@ -76,7 +76,7 @@ const chunkLen = 1024
 func collect[T any](f Filter, pick func(*Entry) (T, bool)) ([]T, error) {
 	var chunks [][]T
 	var chunk []T
-	if err := f.each(readCrowding, func(e *Entry) {
+	if err := f.each(readTableUsage, func(e *Entry) {
 		if picked, ok := pick(e); ok {
 			chunk = append(chunk, picked)
 		}
@@ -106,7 +106,7 @@ var (
 const dumpRest = 20 * time.Millisecond
 
 // each calls see for the selected entries.
-func (f Filter) each(measure func() crowding, see func(*Entry)) error {
+func (f Filter) each(measure func() tableUsage, see func(*Entry)) error {
 	f.Sources = slices.Compact(slices.SortedFunc(slices.Values(f.Sources), netip.Addr.Compare))
 	dumpMu.Lock()
 	defer dumpMu.Unlock()

@@ -22,7 +22,7 @@ const (
 	// because a connection is not replicated until it is answered.
 	Changes
 	// onlyNew selects the events of new entries.
-	beginnings
+	onlyNew
 )
 
 // groups returns the bits for NFNLGRP_CONNTRACK_NEW, _UPDATE and _DESTROY (include/uapi/linux/netfilter/nfnetlink.h).
@@ -31,7 +31,7 @@ func (i Interest) groups() uint32 {
 	switch i {
 	case Changes:
 		return 1<<1 | 1<<2
-	case beginnings:
+	case onlyNew:
 		return 1 << 0
 	}
 	return 1<<0 | 1<<1 | 1<<2

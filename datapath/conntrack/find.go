@@ -52,7 +52,7 @@ func lookUp(zone uint16, tuples []Tuple, see func(*Entry)) error {
 
 // MakeLiberal turns off the window checks of the TCP entry with the given original tuple. If there is none, the error matches
 // fs.ErrNotExist.
-func (w *Writer) Loosen(original Tuple, zone uint16) error {
+func (w *Writer) MakeLiberal(original Tuple, zone uint16) error {
 	e := Entry{Original: original, Zone: zone}
 	refused, err := w.each([]Entry{e}, (*Entry).update)
 	if err = cmp.Or(err, refused[0]); err != nil {

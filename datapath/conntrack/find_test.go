@@ -37,7 +37,7 @@ func TestFindReadsTheOneThatAnswers(t *testing.T) {
 		if _, err := w.Find(reply, zone+1); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("in another zone: %v", err)
 		}
-		if there, gone := w.Loosen(original, zone), w.Loosen(original, zone+1); there != nil || !errors.Is(gone, fs.ErrNotExist) {
+		if there, gone := w.MakeLiberal(original, zone), w.MakeLiberal(original, zone+1); there != nil || !errors.Is(gone, fs.ErrNotExist) {
 			t.Errorf("loosening it: %v, and in another zone: %v", there, gone)
 		}
 		reply.DstPort++

@@ -38,12 +38,12 @@ func (e *Entry) PickedUp() bool {
 func (e *Entry) TimeWait() bool { return e.TCPState == tcpTimeWait }
 
 // WasReset reports whether a reset ended a TCP connection.
-func (e *Entry) Broken() bool { return e.TCPState == tcpClose }
+func (e *Entry) WasReset() bool { return e.TCPState == tcpClose }
 
 // ResetAfterSYNACK reports whether a reset has just ended a TCP handshake after the SYN-ACK, as HAProxy's health checks do. A
 // reset that answers the SYN deletes the entry without an update.
-func (ev *Event) Probed() bool {
-	return ev.Kind == Updated && ev.Entry.Broken() && ev.Entry.Status&(SeenReply|Assured) == SeenReply
+func (ev *Event) ResetAfterSYNACK() bool {
+	return ev.Kind == Updated && ev.Entry.WasReset() && ev.Entry.Status&(SeenReply|Assured) == SeenReply
 }
 
 // Scope selects the entries of one VIP: those in Zone that match Mark, and that were SNATed to the VIP or arrived at it. Its
@@ -73,7 +73,7 @@ func (s Scope) Has(e *Entry) bool {
 // Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and
 // ICMP echo connections do, once both sides have sent and until they end. No other would suffer from being forgotten.
 func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
-	f, ours := s.candidate(e)
+	f, ours := s.toFlow(e)
 	ours = ours && e.Status&SeenReply != 0
 	if e.Original.Protocol == unix.IPPROTO_TCP {
 		return f, ours && e.TCPState >= TCPEstablished && e.TCPState <= tcpLastAck
@@ -82,7 +82,7 @@ func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
 }
 
 // toFlow converts an entry to a flow, and reports whether the entry is in the scope and could ever need replicating.
-func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
+func (s Scope) toFlow(e *Entry) (flows.Flow, bool) {
 	t := e.Original
 	f := flows.Flow{
 		Key:    flows.Key{Src: t.Src, Dst: t.Dst, SrcPort: t.SrcPort, DstPort: t.DstPort, Protocol: t.Protocol},
@@ -96,7 +96,7 @@ func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 	case e.Reply.Src != t.Dst || e.Reply.SrcPort != t.DstPort:
 		return f, false // a Service on this host changed the destination: the entry is not ours
 	case s.Block.Contains(e.Reply.Dst):
-		f.As = e.Reply.Dst
+		f.BlockAddr = e.Reply.Dst
 	}
 	if !s.Has(e) {
 		return f, false
@@ -128,10 +128,10 @@ func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	e := &ev.Entry
 	switch {
-	case ev.Kind == Updated && ev.Asked:
+	case ev.Kind == Updated && ev.ByThisProcess:
 		return flows.Change{}, false
 	case ev.Kind == Destroyed && !e.Over() || ev.Kind != Destroyed && e.Over():
-		f, ours := s.candidate(e)
+		f, ours := s.toFlow(e)
 		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // unanswered ones were never replicated
 	case ev.Kind == Destroyed || e.TCPState > tcpFinWait:
 		return flows.Change{}, false
@@ -156,7 +156,7 @@ func (s Scope) Entry(f flows.Flow) Entry {
 	if f.Callback() {
 		e.Original.Dst, e.Reply.Src, e.Reply.SrcPort = s.source(), f.To.Addr(), f.To.Port()
 	} else {
-		e.Reply.Dst = cmp.Or(f.As, s.source())
+		e.Reply.Dst = cmp.Or(f.BlockAddr, s.source())
 	}
 	if e.Original.icmp() {
 		e.Reply.ICMPID = f.Port
@@ -168,35 +168,37 @@ func (s Scope) Entry(f flows.Flow) Entry {
 
 // hasSNATAddress reports whether this host has the flow's SNAT address. It may not, if the flow comes from a gateway that is
 // configured with another block.
-func (s Scope) carries(f flows.Flow) bool { return !f.As.IsValid() || s.Block.Contains(f.As) }
+func (s Scope) hasSNATAddress(f flows.Flow) bool {
+	return !f.BlockAddr.IsValid() || s.Block.Contains(f.BlockAddr)
+}
 
 // Flows returns the scope's flows in this host's kernel.
 func (s Scope) Flows() ([]flows.Flow, error) { return collect(s.Filter(), s.Flow) }
 
 // Table returns every entry of the scope that could ever be a Flow. A standby compares these with the holder's
 // snapshot, and deletes those that the holder does not have.
-func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.candidate) }
+func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.toFlow) }
 
 // Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.UpdateForHolder), and
 // returns how many it had to change.
 func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
-	return s.revise(w, func(e *Entry) (Entry, bool) {
-		changed, must := t.Restored(*e)
+	return s.updateEach(w, func(e *Entry) (Entry, bool) {
+		changed, must := t.UpdateForHolder(*e)
 		return changed, must && s.Has(e)
 	})
 }
 
 // KeepAsStandby gives the scope's flows a standby's timeouts, as Apply would, on a host that no longer forwards their packets.
 // It returns how many it had to change.
-func (s Scope) Keep(w *Writer, t Timeouts) (int, error) {
-	return s.revise(w, func(e *Entry) (Entry, bool) {
+func (s Scope) KeepAsStandby(w *Writer, t Timeouts) (int, error) {
+	return s.updateEach(w, func(e *Entry) (Entry, bool) {
 		_, is := s.Flow(e)
-		changed, must := t.Kept(*e)
+		changed, must := t.UpdateForStandby(*e)
 		return changed, must && is
 	})
 }
 
-func (s Scope) revise(w *Writer, change func(*Entry) (Entry, bool)) (int, error) {
+func (s Scope) updateEach(w *Writer, change func(*Entry) (Entry, bool)) (int, error) {
 	changed, err := collect(s.Filter(), change)
 	if err != nil {
 		return 0, err
@@ -206,15 +208,15 @@ func (s Scope) revise(w *Writer, change func(*Entry) (Entry, bool)) (int, error)
 
 // Apply writes changes from another host to the kernel. timeoutOf returns each entry's timeout, which no packet will refresh
 // here.
-func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Duration) error {
+func (s Scope) Apply(w *Writer, changes []flows.Change, timeoutOf func(Entry) time.Duration) error {
 	put, ended := w.put[:0], w.ended[:0]
 	for _, c := range changes {
 		e := s.Entry(c.Flow)
 		if c.Op != flows.Put {
 			ended = append(ended, e)
 		}
-		if c.Op != flows.Delete && s.carries(c.Flow) {
-			e.Timeout = last(e)
+		if c.Op != flows.Delete && s.hasSNATAddress(c.Flow) {
+			e.Timeout = timeoutOf(e)
 			put = append(put, e)
 		}
 	}
@@ -237,7 +239,7 @@ func (s Scope) Adopt(w *Writer, changes []flows.Change, t Timeouts) error {
 		if c.Op != flows.Put {
 			ended = append(ended, e)
 		}
-		if c.Op != flows.Delete && s.carries(c.Flow) {
+		if c.Op != flows.Delete && s.hasSNATAddress(c.Flow) {
 			e.Timeout = t.Normal(e)
 			add = append(add, e)
 		}

@@ -27,7 +27,7 @@ var (
 func newIndexed(t *testing.T) *indexed {
 	netns.Test(t)
 	x := &indexed{t: t}
-	x.Zone, x.PodOf, x.Deaf = 51, (*Entry).Pod, func() bool { return x.deaf }
+	x.Zone, x.PodOf, x.EventsSuppressed = 51, (*Entry).Pod, func() bool { return x.deaf }
 	t.Cleanup(x.drop)
 	x.open(bystander, largeTable)
 	x.open(indexedPod, 2)
@@ -183,7 +183,7 @@ func TestAWalkRemovesWhatTheIndexHasMissedUnnoticed(t *testing.T) {
 
 	unheard := x.open(indexedPod, 2)
 	x.must(x.listener.drain(func(*Entry) {}))
-	x.Ours = func(e *Entry) bool { return e.Original == unheard[0].Original }
+	x.MayDelete = func(e *Entry) bool { return e.Original == unheard[0].Original }
 	x.finds("while events were suppressed", indexedPod, true, 1, false)
 	x.open(indexedPod, 1)
 	x.confirmAt = time.Time{}
@@ -196,7 +196,7 @@ func TestAnIndexIsConfirmedBeforeItGoes(t *testing.T) {
 	for why, end := range map[string]func(*indexed){
 		"the suppressing rule is noticed": func(x *indexed) { x.deaf = true },
 		"it is no longer wanted":          func(x *indexed) { x.Idle, x.wantedUntil = func() bool { return true }, time.Time{} },
-		"it is built again":               func(x *indexed) { x.missed, x.restUntil = true, time.Time{} },
+		"it is built again":               func(x *indexed) { x.wantsRebuild, x.restUntil = true, time.Time{} },
 	} {
 		t.Run(why, func(t *testing.T) {
 			x := newIndexed(t)

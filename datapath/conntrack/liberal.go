@@ -42,13 +42,13 @@ type flagChange struct{ value, mask uint8 }
 var liberal = flagChange{beLiberal | prolongable, beLiberal | prolongable | staleFlags}
 
 // checksWindows reports whether conntrack would judge a TCP packet by the sequence numbers that it has seen so far.
-func (e *Entry) judgesWindows() bool {
+func (e *Entry) checksWindows() bool {
 	return e.Original.Protocol == unix.IPPROTO_TCP && e.tcpFlags&(beLiberal|staleFlags) != beLiberal
 }
 
 // AcceptAnyRST makes conntrack accept an RST with any sequence number, until it next sees a packet inside its window. The
 // tuple may be that of either direction. If there is no such entry, the error matches fs.ErrNotExist.
-func Unpin(t Tuple, zone uint16) error {
+func AcceptAnyRST(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags}}, (*Entry).correction, "update")
 }
 
@@ -90,7 +90,7 @@ type Refresh struct {
 	Mask     uint32
 	Marks    []uint32
 	// BeforeExit also prolongs busy entries, because the process may stay away for longer than the short timeouts last.
-	Last bool
+	BeforeExit bool
 
 	corrections []Entry
 	err         error
@@ -99,10 +99,10 @@ type Refresh struct {
 // See takes an entry from a dump or a look-up.
 func (t *Refresh) See(e *Entry) {
 	var idle time.Duration
-	if !t.Last { // a busy connection can wait for a later pass, and might close before the update
+	if !t.BeforeExit { // a busy connection can wait for a later pass, and might close before the update
 		idle = t.Timeouts.RefreshEvery() / 10
 	}
-	if c, must := t.Timeouts.refreshed(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
+	if c, must := t.Timeouts.correctionFor(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
 		t.corrections = append(t.corrections, c)
 	}
 	if len(t.corrections) == chunkLen {
@@ -126,12 +126,12 @@ func (e *Entry) MayExpireEarly() bool {
 }
 
 // correctionFor returns the correction that an entry needs, or false if it needs none.
-func (t Timeouts) refreshed(e *Entry, idle time.Duration) (Entry, bool) {
+func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 {
 		return Entry{}, false
 	}
 	if e.tcpFlags&beLiberal == 0 {
-		return t.refreshedStrict(e, idle)
+		return t.correctionForStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
 	if e.replyAcked { // without maxAckSet, the old count would apply again
@@ -156,7 +156,7 @@ func (t Timeouts) refreshed(e *Entry, idle time.Duration) (Entry, bool) {
 // correctionForStrict is refreshed for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
 // shorten its timeout wrongly: no data is in flight then, and nothing follows. An entry whose long timeout runs out
 // gets the flag of unacknowledged data, and so expires. The next packets clear that flag.
-func (t Timeouts) refreshedStrict(e *Entry, idle time.Duration) (Entry, bool) {
+func (t Timeouts) correctionForStrict(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	c := Entry{Original: e.Original, Zone: e.Zone}
 	switch {

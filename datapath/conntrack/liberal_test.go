@@ -16,7 +16,7 @@ func defaultTimeouts() Timeouts {
 // lifetime returns how long an entry without further packets lasts while it is refreshed, up to a month.
 func lifetime(t Timeouts, e Entry) (lived time.Duration) {
 	for e.Timeout > 0 && lived < 30*24*time.Hour {
-		if c, must := t.refreshed(&e, 6*time.Second); must {
+		if c, must := t.correctionFor(&e, 6*time.Second); must {
 			e.tcpFlags = e.tcpFlags&^c.change.mask | c.change.value
 			if c.Timeout != 0 {
 				e.Timeout = c.Timeout
@@ -43,7 +43,7 @@ func TestTendGivesAnIdleConnectionOneOrdinaryTimeout(t *testing.T) {
 		{"unacknowledged data", func(e *Entry, _ *Timeouts) { e.tcpFlags |= unacknowledged }, days + time.Minute},
 		{"a zero window or retransmissions, which no flag shows", func(*Entry, *Timeouts) {}, days + time.Minute},
 		{"an ordinary timeout", func(e *Entry, _ *Timeouts) { e.Timeout = days }, days},
-		{"a standby's timeout", func(e *Entry, _ *Timeouts) { e.Timeout = StandbyLast }, StandbyLast},
+		{"a standby's timeout", func(e *Entry, _ *Timeouts) { e.Timeout = MinStandbyTimeout }, MinStandbyTimeout},
 		{"a host that keeps connections for six minutes", func(_ *Entry, t *Timeouts) { t.tcp[TCPEstablished] = 6 * time.Minute }, short},
 		{"a reset connection", func(e *Entry, _ *Timeouts) { e.tcpFlags &^= prolongable }, short},
 		{"a strict entry with unacknowledged data", func(e *Entry, _ *Timeouts) { e.tcpFlags = unacknowledged }, short},
@@ -68,10 +68,10 @@ func TestTendLeavesAnEntryThatHasJustSeenAPacket(t *testing.T) {
 	timeouts.retransmitted = time.Minute
 	for left, prolonged := range map[time.Duration]bool{300: false, 294: false, 293: true, 61: true, 59: false, 53: true, 10: false, 9: false, 3: true} {
 		e := Entry{Original: Tuple{Protocol: unix.IPPROTO_TCP}, TCPState: TCPEstablished, Status: SeenReply, Timeout: left * time.Second, tcpFlags: liberal.value}
-		if _, must := timeouts.refreshed(&e, 6*time.Second); must != prolonged {
+		if _, must := timeouts.correctionFor(&e, 6*time.Second); must != prolonged {
 			t.Errorf("with %s left, the entry is prolonged: %t", e.Timeout, must)
 		}
-		if _, must := timeouts.refreshed(&e, 0); !must {
+		if _, must := timeouts.correctionFor(&e, 0); !must {
 			t.Errorf("with %s left, the last pass does not prolong the entry", e.Timeout)
 		}
 	}
@@ -79,7 +79,7 @@ func TestTendLeavesAnEntryThatHasJustSeenAPacket(t *testing.T) {
 
 func TestTendTakesBackAConnectionThatOutlivedAnRST(t *testing.T) {
 	e := Entry{Original: Tuple{Protocol: unix.IPPROTO_TCP}, TCPState: TCPEstablished, Status: SeenReply, Timeout: time.Hour, tcpFlags: beLiberal | maxAckSet}
-	if c, _ := defaultTimeouts().refreshed(&e, 0); c.change != (flagChange{prolongable, prolongable | maxAckSet}) || c.Timeout != 0 {
+	if c, _ := defaultTimeouts().correctionFor(&e, 0); c.change != (flagChange{prolongable, prolongable | maxAckSet}) || c.Timeout != 0 {
 		t.Errorf("the correction is %+v with timeout %s", c.change, c.Timeout)
 	}
 }

@@ -37,7 +37,7 @@ const (
 )
 
 // tableUsage describes how full the host's conntrack table is.
-type crowding struct {
+type tableUsage struct {
 	own, free int // entries of this network namespace
 	all       int // entries of all namespaces
 	// realTime means that even the walk through an empty table, which takes up to 9 ms, must be split.
@@ -46,18 +46,18 @@ type crowding struct {
 
 // readTableUsage reads the table's size from /proc and /sys. An unreadable number counts as zero, which leads to a walk without
 // filter and milestones.
-func readCrowding() crowding {
+func readTableUsage() tableUsage {
 	own, _ := sysctl.Int("net/netfilter/nf_conntrack_count")
 	most, _ := sysctl.Int("net/netfilter/nf_conntrack_max")
 	var allocated int // only the allocator counts across namespaces
 	if text, err := os.ReadFile("/sys/kernel/slab/nf_conntrack/objects"); err == nil {
 		_, _ = fmt.Sscan(string(text), &allocated)
 	}
-	return crowding{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
+	return tableUsage{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
 }
 
 // walks returns walks that together cover the filter, whose sources are sorted. No entry is in two of them.
-func (c crowding) walks(f Filter) []walk {
+func (c tableUsage) walks(f Filter) []walk {
 	needed := min(128+c.all/512, 4096) // for about 3 ms between two buffers
 	plain := []walk{{dense: c.own >= denseFactor*needed}}
 	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: needed}
@@ -121,7 +121,7 @@ func (w walk) placeMilestones() (remove func()) {
 		t.ICMPID++
 		all[i] = Entry{Original: t, Reply: t.Inverse(), Zone: w.zone, Mark: w.mark.Value, Timeout: milestoneLasts}
 	}
-	patience := listenerPatience
+	patience := maxListenerWait
 	inBursts := func(write func([]Entry) error) {
 		for burst := range slices.Chunk(all, milestoneBurst) {
 			patience = awaitListeners(patience)

@@ -18,12 +18,12 @@ var (
 	somePods = []netip.Addr{
 		netip.MustParseAddr("10.244.1.1"), netip.MustParseAddr("10.244.1.2"), netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"),
 	}
-	quietHost    = crowding{own: 50, all: 500, free: 260_000}
-	busyHost     = crowding{own: 250_000, all: 250_000, free: 12_000}
-	busySidecars = crowding{own: 50, all: 250_000, free: 260_000}
+	quietHost    = tableUsage{own: 50, all: 500, free: 260_000}
+	busyHost     = tableUsage{own: 250_000, all: 250_000, free: 12_000}
+	busySidecars = tableUsage{own: 50, all: 250_000, free: 260_000}
 )
 
-func (c crowding) get() crowding { return c }
+func (c tableUsage) get() tableUsage { return c }
 
 func noError(t *testing.T, err error) {
 	t.Helper()
@@ -48,20 +48,20 @@ func addFlows(t *testing.T, n int, from netip.Addr, zone uint16, mark uint32) (a
 
 func TestWalksGetMilestonesOnlyWhereNeeded(t *testing.T) {
 	for what, c := range map[string]struct {
-		crowding
+		tableUsage
 		Filter
 		want int // walks with milestones
 	}{
 		"a quiet host":            {quietHost, Filter{Zone: 51}, 0},
-		"an unknown size":         {crowding{}, Filter{Zone: 51}, 0},
-		"a full table":            {crowding{own: 262_000, all: 262_000, free: 144}, Filter{Zone: 51}, 0},
-		"enough own entries":      {crowding{own: 2000, all: 250_000, free: 260_000}, Filter{Zone: 51}, 0},
+		"an unknown size":         {tableUsage{}, Filter{Zone: 51}, 0},
+		"a full table":            {tableUsage{own: 262_000, all: 262_000, free: 144}, Filter{Zone: 51}, 0},
+		"enough own entries":      {tableUsage{own: 2000, all: 250_000, free: 260_000}, Filter{Zone: 51}, 0},
 		"no filter":               {busyHost, Filter{}, 0},
 		"a zone":                  {busyHost, Filter{Zone: 51}, 1},
 		"two dual-stack pods":     {busyHost, Filter{Sources: somePods}, 3},
-		"walks that save nothing": {crowding{own: 20_000, all: 250_000, free: 240_000}, Filter{Sources: somePods}, 0},
+		"walks that save nothing": {tableUsage{own: 20_000, all: 250_000, free: 240_000}, Filter{Sources: somePods}, 0},
 		"sidecars":                {busySidecars, Filter{}, 1},
-		"real time":               {crowding{free: 260_000, realTime: true}, Filter{}, 1},
+		"real time":               {tableUsage{free: 260_000, realTime: true}, Filter{}, 1},
 	} {
 		got := 0
 		for _, w := range c.walks(c.Filter) {
@@ -91,7 +91,7 @@ func TestWalksFindTheSameAndLeaveNoTrace(t *testing.T) {
 		28: {}, 24: {Zone: 51}, 12: {Mark: Mark{Mask: 0xf00}}, 7: {Sources: somePods[3:]},
 		8: {Zone: 51, Mark: Mark{0x100, 0xf00}, Sources: []netip.Addr{somePods[2], somePods[0], somePods[2]}}, 21: {Sources: somePods[:3]},
 	} {
-		for _, host := range []crowding{quietHost, busyHost, busySidecars} {
+		for _, host := range []tableUsage{quietHost, busyHost, busySidecars} {
 			got := 0
 			noError(t, f.each(host.get, func(*Entry) { got++ }))
 			if got != want {
@@ -129,7 +129,7 @@ func TestWalksAreSplit(t *testing.T) {
 	noError(t, err)
 	defer w.Close()
 	for _, pod := range somePods[1:3] {
-		for host, n := range map[crowding]int{quietHost: smallBuffer / 40, busyHost: 15, busySidecars: 15} {
+		for host, n := range map[tableUsage]int{quietHost: smallBuffer / 40, busyHost: 15, busySidecars: 15} {
 			entries := addFlows(t, n, pod, 51, 0x100)
 			got := 0
 			noError(t, Filter{Zone: 51, Mark: Mark{0x100, 0xf00}, Sources: []netip.Addr{pod}}.each(host.get, func(*Entry) {
@@ -170,7 +170,7 @@ func TestWalksEvictNothingFromAFullTable(t *testing.T) {
 		}
 	}
 	netns.Test(t)
-	if c := readCrowding(); c.own != 0 || c.all < manyEntries {
+	if c := readTableUsage(); c.own != 0 || c.all < manyEntries {
 		t.Errorf("another namespace sees the table as %+v", c)
 	}
 }

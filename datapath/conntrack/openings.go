@@ -11,15 +11,15 @@ import (
 
 // SourceWatcher receives the events of new conntrack entries from a set of source addresses in zone 0. The events wait in the
 // kernel until Drain, and wake no thread. It is not safe for concurrent use, and the zero value has no sources.
-type Openings struct {
+type SourceWatcher struct {
 	listener *Listener // nil without sources
 	sources  []netip.Addr
 	// sawEvent means that an event has arrived. A kernel may lack events, and a rule may suppress them (CT --ctevents).
-	proven bool
+	sawEvent bool
 }
 
 // Follow sets the sources. Without any, it ends the subscription, so that the kernel builds no events.
-func (o *Openings) Follow(sources []netip.Addr) (err error) {
+func (o *SourceWatcher) Follow(sources []netip.Addr) (err error) {
 	if len(sources) == 0 {
 		o.Close()
 	}
@@ -27,14 +27,14 @@ func (o *Openings) Follow(sources []netip.Addr) (err error) {
 		return nil
 	}
 	if o.listener == nil {
-		if o.listener, err = Listen(0, beginnings); err != nil {
+		if o.listener, err = Listen(0, onlyNew); err != nil {
 			return err
 		}
 	}
-	inZone := filter(0, beginnings)
+	inZone := filter(0, onlyNew)
 	o.sources = sources
 	// The filter for some hundred sources may exceed net.core.optmem_max.
-	if len(sources) > unix.BPF_MAXINSNS/2 || o.listener.sock.SetFilter(refine(inZone, fromAny(sources))) != nil {
+	if len(sources) > unix.BPF_MAXINSNS/2 || o.listener.sock.SetFilter(appendChecks(inZone, acceptSources(sources))) != nil {
 		if err = o.listener.sock.SetFilter(inZone); err != nil {
 			o.Close()
 		}
@@ -43,26 +43,26 @@ func (o *Openings) Follow(sources []netip.Addr) (err error) {
 }
 
 // Close ends the subscription.
-func (o *Openings) Close() {
+func (o *SourceWatcher) Close() {
 	if o.listener != nil {
 		o.listener.Close()
 	}
-	*o = Openings{}
+	*o = SourceWatcher{}
 }
 
 // Drain calls see for the entries that were created since the last call, which may include those of other sources. It
 // returns false if some may be missing.
-func (o *Openings) Drain(see func(*Entry)) (complete bool) {
+func (o *SourceWatcher) Drain(see func(*Entry)) (complete bool) {
 	if o.listener == nil {
 		return false
 	}
-	complete = o.proven
+	complete = o.sawEvent
 	complete = o.listener.drain(func(e *Entry) {
-		o.proven = true
+		o.sawEvent = true
 		see(e)
 	}) == nil && complete
 	if on, _ := sysctl.Int("net/netfilter/nf_conntrack_events"); on == 0 {
-		o.proven = false
+		o.sawEvent = false
 	}
-	return complete && o.proven
+	return complete && o.sawEvent
 }

@@ -11,7 +11,7 @@ import (
 
 func TestOpeningsAreThoseOfTheSourcesOrSayThatSomeAreMissing(t *testing.T) {
 	netns.Test(t)
-	var o Openings
+	var o SourceWatcher
 	defer o.Close()
 	var round uint32
 	expect := func(what string, want []netip.Addr, wantComplete bool) {

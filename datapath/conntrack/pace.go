@@ -10,10 +10,10 @@ import (
 // saves every gateway most of the work of short connections. But a crash loses the unread events. So the delay is busyMillis
 // only while at least busyConnections connections begin within busyWindow, and otherwise calmMillis.
 const (
-	calmMillis = 4
-	busyMillis = 45 // under 50 ms, including the transfer to a standby
-	busyBegins = 1000
-	busyWindow = time.Second
+	calmMillis      = 4
+	busyMillis      = 45 // under 50 ms, including the transfer to a standby
+	busyConnections = 1000
+	busyWindow      = time.Second
 )
 
 // There is no delay while fewer than sparseEvents arrive within sparseWindow. It would only cost one more wake-up.
@@ -24,8 +24,8 @@ const (
 
 // eventRate has two ring buffers: the times at which the last busyConnections connections began, and those at which the last
 // sparseEvents events arrived.
-type pace struct {
-	began [busyBegins]time.Time
+type eventRate struct {
+	began [busyConnections]time.Time
 	next  int // the index of the oldest in began
 
 	arrived     [sparseEvents]time.Time
@@ -33,19 +33,19 @@ type pace struct {
 }
 
 // note records the events.
-func (p *pace) note(events []Event, now time.Time) {
+func (p *eventRate) note(events []Event, now time.Time) {
 	for i := range events {
 		p.arrived[p.nextArrival] = now
 		p.nextArrival = (p.nextArrival + 1) % sparseEvents
-		if events[i].begins() {
+		if events[i].startsConnection() {
 			p.began[p.next] = now
-			p.next = (p.next + 1) % busyBegins
+			p.next = (p.next + 1) % busyConnections
 		}
 	}
 }
 
 // readDelayMillis returns for how many milliseconds events should now accumulate before a read.
-func (p *pace) together(now time.Time) int64 {
+func (p *eventRate) readDelayMillis(now time.Time) int64 {
 	if now.Sub(p.began[p.next]) < busyWindow {
 		return busyMillis
 	}
@@ -57,9 +57,9 @@ func (p *pace) together(now time.Time) int64 {
 
 // startsConnection reports whether the event is the first of a connection that is replicated: TCP once established, others once
 // answered.
-func (ev *Event) begins() bool {
+func (ev *Event) startsConnection() bool {
 	e := &ev.Entry
-	if ev.Kind != Updated || ev.Asked {
+	if ev.Kind != Updated || ev.ByThisProcess {
 		return false
 	}
 	if e.Original.Protocol == unix.IPPROTO_TCP {

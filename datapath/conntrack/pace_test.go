@@ -18,22 +18,22 @@ func TestEventsGatherLongerWhileManyConnectionsBegin(t *testing.T) {
 		datagrams.Entry.Original.Protocol, datagrams.Entry.TCPState, datagrams.Entry.Status = unix.IPPROTO_UDP, 0, SeenReply
 		known, asked, ends, over := datagrams, opens, opens, opens
 		known.Entry.Status |= Assured
-		asked.Asked, ends.Entry.TCPState, over.Kind = true, tcpFinWait, Destroyed
-		var p pace
-		for n := range busyBegins {
+		asked.ByThisProcess, ends.Entry.TCPState, over.Kind = true, tcpFinWait, Destroyed
+		var p eventRate
+		for n := range busyConnections {
 			want := int64(calmMillis)
 			if 5*n < sparseEvents {
 				want = 0
 			}
-			if got := p.together(start.Add(sparseWindow - 1)); got != want {
+			if got := p.readDelayMillis(start.Add(sparseWindow - 1)); got != want {
 				t.Fatalf("events gather for %d ms when %d connections begin in a second", got, n)
 			}
 			p.note([]Event{known, asked, ends, over, []Event{opens, datagrams}[n%2]}, start)
 		}
-		if got := p.together(start.Add(busyWindow - 1)); got != busyMillis {
-			t.Errorf("events gather for %d ms when %d connections begin in a second", got, busyBegins)
+		if got := p.readDelayMillis(start.Add(busyWindow - 1)); got != busyMillis {
+			t.Errorf("events gather for %d ms when %d connections begin in a second", got, busyConnections)
 		}
-		if got := p.together(start.Add(busyWindow)); got != 0 {
+		if got := p.readDelayMillis(start.Add(busyWindow)); got != 0 {
 			t.Errorf("events gather for %d ms a second after the last connection", got)
 		}
 	}

@@ -14,21 +14,21 @@ import (
 // All conntrack sockets of a process bind to netlink port IDs of one range, which follows from its PID. An event carries the
 // port ID of the socket that requested the change, so a Listener can recognize the changes of its own process.
 const (
-	ownPorts = 1 << 6 // the size of the range; further concurrent sockets are not recognized
-	ownRange = 3 << 30
+	portsPerProcess   = 1 << 6 // the size of the range; further concurrent sockets are not recognized
+	sallyportPortBase = 3 << 30
 )
 
 var lastPort atomic.Uint32
 
 // firstPort is computed once, to save a getpid for each event.
-var firstPort = ownRange | uint32(os.Getpid())*ownPorts
+var firstPort = sallyportPortBase | uint32(os.Getpid())*portsPerProcess
 
-func isOwn(port uint32) bool { return port&^(ownPorts-1) == firstPort }
+func isOwn(port uint32) bool { return port&^(portsPerProcess-1) == firstPort }
 
 // ownPortsInTurn yields each port of the range once, beginning after the one that was yielded last.
 func ownPortsInTurn(yield func(uint32) bool) {
-	for range ownPorts {
-		if !yield(firstPort | lastPort.Add(1)%ownPorts) {
+	for range portsPerProcess {
+		if !yield(firstPort | lastPort.Add(1)%portsPerProcess) {
 			return
 		}
 	}
@@ -47,7 +47,7 @@ func ifOwn(skip uint8) []bpf.Instruction {
 	}
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 12, Size: 4},
-		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^read(ownPorts - 1)},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^read(portsPerProcess - 1)},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: read(firstPort), SkipTrue: skip},
 	}
 }

@@ -27,7 +27,7 @@ func (e *Entry) prompts() uint8 {
 func (e *Entry) Promptable() bool { return e.Open() && e.prompts() != promptedTwice }
 
 // withOneMorePrompt returns the correction that counts one more prompt.
-func (e *Entry) counted() Entry {
+func (e *Entry) withOneMorePrompt() Entry {
 	change := flagChange{promptedTwice, promptFlags | maxAckSet}
 	if e.prompts() == 0 {
 		change.value = promptedOnce
@@ -39,7 +39,7 @@ func (e *Entry) counted() Entry {
 func CountPrompts(entries []Entry) error {
 	changed := make([]Entry, len(entries))
 	for i := range entries {
-		changed[i] = entries[i].counted()
+		changed[i] = entries[i].withOneMorePrompt()
 	}
 	return correct(changed)
 }

@@ -13,7 +13,7 @@ func TestAConnectionTakesTwoPromptsUntilItsPartnerSends(t *testing.T) {
 	for what, flags := range map[string]uint8{"strict": 0, "liberal": liberal.value} {
 		e := Entry{TCPState: TCPEstablished, Status: SeenReply, Timeout: time.Hour, tcpFlags: flags}
 		refresh := func() {
-			c, _ := defaultTimeouts().refreshed(&e, 0)
+			c, _ := defaultTimeouts().correctionFor(&e, 0)
 			apply(&e, c)
 		}
 		for range 3 {
@@ -22,7 +22,7 @@ func TestAConnectionTakesTwoPromptsUntilItsPartnerSends(t *testing.T) {
 			refresh()
 			prompts := 0
 			for ; e.Promptable() && prompts < 10; prompts++ {
-				apply(&e, e.counted())
+				apply(&e, e.withOneMorePrompt())
 				e.tcpFlags |= maxAckSet // the pod answers
 				refresh()
 			}

@@ -14,7 +14,7 @@ import (
 // their source address.
 
 // appendChecks replaces a socket filter's last instruction, which accepts the event, by further checks.
-func refine(program, end []bpf.Instruction) []bpf.Instruction {
+func appendChecks(program, end []bpf.Instruction) []bpf.Instruction {
 	return slices.Concat(program[:len(program)-1], end)
 }
 
@@ -28,7 +28,7 @@ var findAddresses = []bpf.Instruction{
 
 // acceptSources returns the end of a socket filter. It accepts an event if the last 32 bits of the original source are those of
 // one of the sources.
-func fromAny(sources []netip.Addr) []bpf.Instruction {
+func acceptSources(sources []netip.Addr) []bpf.Instruction {
 	accept := bpf.RetConstant{Val: math.MaxUint32}
 	program := slices.Concat(findAddresses, []bpf.Instruction{
 		bpf.LoadConstant{Dst: bpf.RegX, Val: ctaIPv4Src}, bpf.LoadExtension{Num: extNested},
@@ -50,7 +50,7 @@ func fromAny(sources []netip.Addr) []bpf.Instruction {
 const mostMuted = 24
 
 // dropSources returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.
-func fromNone(sources []netip.Addr) []bpf.Instruction {
+func dropSources(sources []netip.Addr) []bpf.Instruction {
 	program := slices.Clone(findAddresses)
 	for _, kind := range []uint32{ctaIPv4Src, ctaIPv6Src} {
 		var checks []bpf.Instruction

@@ -54,7 +54,7 @@ func loadModule() error {
 }
 
 // AccountingEnabled reports whether this host's kernel counts the packets and bytes of its connections.
-func Counting() bool {
+func AccountingEnabled() bool {
 	on, err := sysctl.Int("net/netfilter/nf_conntrack_acct")
 	return err == nil && on == 1
 }
@@ -80,27 +80,27 @@ func (t Timeouts) Normal(e Entry) time.Duration {
 
 // MinStandbyTimeout is the minimum timeout of an entry on a standby, which sees none of its packets. The holder reports the end
 // of the connection, so the timeout matters only when no holder is left.
-const StandbyLast = 24 * time.Hour
+const MinStandbyTimeout = 24 * time.Hour
 
 // Standby returns the entry's timeout on a standby: MinStandbyTimeout, or the normal timeout if that is longer.
-func (t Timeouts) Standby(e Entry) time.Duration { return max(StandbyLast, t.Normal(e)) }
+func (t Timeouts) Standby(e Entry) time.Duration { return max(MinStandbyTimeout, t.Normal(e)) }
 
 // UpdateForHolder returns the update that a standby's entry needs when this host begins to forward its packets, or false if it
 // needs none. The timeout is cut to the normal one, and a TCP entry is made liberal: windows that were tracked here
 // earlier are stale, and conntrack would call packets beyond them invalid (nf_conntrack_proto_tcp.c, tcp_in_window).
 // The host's other connections stay strict.
-func (t Timeouts) Restored(e Entry) (Entry, bool) {
+func (t Timeouts) UpdateForHolder(e Entry) (Entry, bool) {
 	changed := Entry{Original: e.Original, Zone: e.Zone}
 	if normal := t.Normal(e); e.Timeout > normal {
 		changed.Timeout = normal
 	}
-	return changed, changed.Timeout > 0 || e.judgesWindows()
+	return changed, changed.Timeout > 0 || e.checksWindows()
 }
 
 // UpdateForStandby returns the update that turns a former holder's entry into a standby's, or false if it is one already and has
 // used up no more than an hour of its timeout.
-func (t Timeouts) Kept(e Entry) (Entry, bool) {
+func (t Timeouts) UpdateForStandby(e Entry) (Entry, bool) {
 	last := t.Standby(e)
 	return Entry{Original: e.Original, Zone: e.Zone, Timeout: last},
-		e.Timeout < last-time.Hour || e.judgesWindows()
+		e.Timeout < last-time.Hour || e.checksWindows()
 }

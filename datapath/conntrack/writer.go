@@ -41,14 +41,14 @@ func (w *Writer) Close() { _ = w.sock.Close() }
 // the entries that the kernel refused; the others are written.
 func (w *Writer) Put(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).insertion)
-	exist, errs := sift(entries, refused, unix.EEXIST, "create")
+	exist, errs := splitRefusals(entries, refused, unix.EEXIST, "create")
 	if len(exist) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
 	}
 	// EEXIST means that the original or the reply tuple is taken.
 	// An update cannot change the translation. An entry with another one is left from an earlier connection.
 	if refused, err = w.each(exist, (*Entry).lookupByReply); err == nil {
-		outdated, _ := sift(exist, refused, unix.ENOENT, "look up")
+		outdated, _ := splitRefusals(exist, refused, unix.ENOENT, "look up")
 		_, err = w.each(outdated, (*Entry).deletion)
 	}
 	if err != nil {
@@ -63,7 +63,7 @@ func (w *Writer) Put(entries []Entry) error {
 			assured = append(assured, e)
 		}
 	}
-	clashing, more := sift(exist, refused, unix.ENOENT, "update")
+	clashing, more := splitRefusals(exist, refused, unix.ENOENT, "update")
 	errs = append(append(errs, more...), w.Update(assured))
 	if len(clashing) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
@@ -72,14 +72,14 @@ func (w *Writer) Put(entries []Entry) error {
 		return errors.Join(append(errs, err)...)
 	}
 	refused, err = w.each(clashing, (*Entry).insertion)
-	_, more = sift(clashing, refused, 0, "create")
+	_, more = splitRefusals(clashing, refused, 0, "create")
 	return errors.Join(append(append(errs, more...), err)...)
 }
 
 // Add creates the entries, but skips those whose original or reply tuple is taken.
 func (w *Writer) Add(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).insertion)
-	_, errs := sift(entries, refused, unix.EEXIST, "create")
+	_, errs := splitRefusals(entries, refused, unix.EEXIST, "create")
 	return errors.Join(append(errs, err)...)
 }
 
@@ -88,14 +88,14 @@ func (w *Writer) Update(entries []Entry) error { return w.update(entries, (*Entr
 
 func (w *Writer) update(entries []Entry, build buildFunc) error {
 	refused, err := w.each(entries, build)
-	_, errs := sift(entries, refused, unix.ENOENT, "update")
+	_, errs := splitRefusals(entries, refused, unix.ENOENT, "update")
 	return errors.Join(append(errs, err)...)
 }
 
 // Delete removes entries; one that is gone already is no error.
 func (w *Writer) Delete(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).deletion)
-	_, errs := sift(entries, refused, unix.ENOENT, "delete")
+	_, errs := splitRefusals(entries, refused, unix.ENOENT, "delete")
 	return errors.Join(append(errs, err)...)
 }
 
@@ -119,7 +119,7 @@ func (e *Entry) lookupByReply(r *netlink.Request, seq uint32) error {
 }
 
 // splitRefusals returns the entries that were refused with the expected errno, and an error for each other refusal.
-func sift(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
+func splitRefusals(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
 	if len(refused) == 0 {
 		return nil, nil
 	}
@@ -198,7 +198,7 @@ func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)
 			if h.Type != unix.NLMSG_ERROR || h.Seq-first > until-first {
 				return nil // the rest of an earlier call that failed half way
 			}
-			if err := netlink.Refusal(h, body); err != nil {
+			if err := netlink.ParseError(h, body); err != nil {
 				refuse(h.Seq, err)
 			}
 			done = done || h.Seq == until

@@ -181,7 +181,7 @@ func TestScopeIsOfOneVIP(t *testing.T) {
 
 	// And back again, but for what was not answered.
 	for _, want := range []int{3, 0} {
-		if n, err := scope.Keep(w, timeouts); err != nil || n != want {
+		if n, err := scope.KeepAsStandby(w, timeouts); err != nil || n != want {
 			t.Errorf("%d are kept for another holder, %v; want %d", n, err, want)
 		}
 	}
@@ -190,7 +190,7 @@ func TestScopeIsOfOneVIP(t *testing.T) {
 	}
 	for _, e := range entries {
 		_, told := scope.Flow(&e)
-		if kept := e.Timeout > conntrack.StandbyLast-time.Minute; kept != told {
+		if kept := e.Timeout > conntrack.MinStandbyTimeout-time.Minute; kept != told {
 			t.Errorf("%s has %s left, and is told of: %t", e.Original, e.Timeout, told)
 		}
 	}
@@ -209,7 +209,7 @@ func TestChangesFollowTheLifeOfAConnection(t *testing.T) {
 	foreign := at(conntrack.Updated, 3, conntrack.SeenReply)
 	foreign.Entry.Mark = 0x600
 	asked := at(conntrack.Updated, 3, conntrack.SeenReply)
-	asked.Asked = true
+	asked.ByThisProcess = true
 	for _, c := range []struct {
 		name string
 		ev   conntrack.Event

@@ -37,7 +37,7 @@ const (
 )
 
 // AdvanceTerm moves the log to a later election term, in which the same gateway is still the holder.
-func (l *Log) Raise(term uint64, now time.Duration) {
+func (l *Log) AdvanceTerm(term uint64, now time.Duration) {
 	if term <= l.Term {
 		return
 	}
@@ -69,7 +69,7 @@ func (l *Log) touch(now time.Duration, k Key) {
 // IsBehind reports whether a standby's table has flows that the holder's lacks. That happens when the holder did not
 // follow an earlier holder to the end, or never heard of it. If neither has a position, as after a restart of all
 // gateways, either table may have more.
-func (l *Log) Lacks(standby Position, now time.Duration) bool {
+func (l *Log) IsBehind(standby Position, now time.Duration) bool {
 	late := l.touched == nil || now-l.termBegan > adoptWindow
 	switch {
 	case standby == (Position{}):

@@ -222,7 +222,7 @@ func appendChange(out []byte, c *Change) []byte {
 		out = binary.BigEndian.AppendUint16(appendAddr(out, f.To.Addr()), f.To.Port())
 	}
 	if kind&flagBlock != 0 {
-		out = appendAddr(out, f.As)
+		out = appendAddr(out, f.BlockAddr)
 	}
 	return out
 }
@@ -274,7 +274,7 @@ func cutChange(b []byte) (Change, []byte, error) {
 		c.Flow.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(ports[12+addr:]))
 	}
 	if inBlock {
-		c.Flow.As, _ = netip.AddrFromSlice(b[size-addr : size])
+		c.Flow.BlockAddr, _ = netip.AddrFromSlice(b[size-addr : size])
 	}
 	return c, b[size:], nil
 }

@@ -56,7 +56,7 @@ func (i *interim) finish(p *pipe) {
 // adopt has the holder take the standby's table, if it wants it, with things happening
 // meanwhile.
 func (i *interim) adopt(l *flows.Log, standby int, have flows.Position, whole, busy bool) (asked bool) {
-	if !l.Lacks(have, i.now) {
+	if !l.IsBehind(have, i.now) {
 		return false
 	}
 	holder := i.seats[0][0].kernel
@@ -126,7 +126,7 @@ func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 				i.seats[0][m] = &seat{kernel: kernel{}}
 			}
 			between := func(l *flows.Log, from, to int) *pipe {
-				return &pipe{from: from, to: to, cursor: l.Follow(), standby: flows.NewStandby(l.Term, flows.Position{}, false)}
+				return &pipe{from: from, to: to, cursor: l.AddStandby(), standby: flows.NewStandby(l.Term, flows.Position{}, false)}
 			}
 			first := flows.NewLog(1, simLimit, i.now)
 			i.term[0] = 1
@@ -144,7 +144,7 @@ func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 			i.term[0] = 2
 			second := flows.NewLog(2, simLimit, i.now)
 			second.Have = one.standby.Position()
-			if second.Lacks(first.Position(), i.now) || second.Lacks(two.standby.Position(), i.now) {
+			if second.IsBehind(first.Position(), i.now) || second.IsBehind(two.standby.Position(), i.now) {
 				t.Fatal("who was in step is asked for nothing")
 			}
 			two = between(second, 1, 2)
@@ -165,7 +165,7 @@ func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 			}
 			i.now += time.Second
 			i.term[0] = 3
-			first.Raise(3, i.now)
+			first.AdvanceTerm(3, i.now)
 			order := []int{2, 1}
 			if i.r.IntN(2) == 0 {
 				order = []int{1, 2}
@@ -238,13 +238,13 @@ func TestWhomAHolderAsks(t *testing.T) {
 		for now, want := range map[time.Duration]bool{soon: c.soon, late: c.late} {
 			l := flows.NewLog(5, simLimit, 0)
 			l.Have = flows.Position{Term: 4, Seq: 9}
-			l.Raise(7, 0)
-			if got := l.Lacks(c.standby, now); got != want {
+			l.AdvanceTerm(7, 0)
+			if got := l.IsBehind(c.standby, now); got != want {
 				t.Errorf("who %s is asked after %v: %t, want %t", c.name, now, got, want)
 			}
 		}
 	}
-	if fresh := flows.NewLog(1, simLimit, 0); !fresh.Lacks(flows.Position{}, soon) || fresh.Lacks(flows.Position{}, late) {
+	if fresh := flows.NewLog(1, simLimit, 0); !fresh.IsBehind(flows.Position{}, soon) || fresh.IsBehind(flows.Position{}, late) {
 		t.Error("after a start of all, whoever is elected asks everybody, for a while")
 	}
 }
@@ -253,8 +253,8 @@ func TestWhomAHolderAsks(t *testing.T) {
 func TestWhatNobodyWasToldOfIsCounted(t *testing.T) {
 	for _, now := range []time.Duration{0, time.Hour} {
 		l := flows.NewLog(1, simLimit, 0)
-		c := l.Follow()
-		c.Rewind()
+		c := l.AddStandby()
+		c.BeginSnapshot()
 		l.Add(now, put(1))
 		l.Seal()
 		before := l.Position()

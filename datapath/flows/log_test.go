@@ -28,8 +28,8 @@ func drain(t *testing.T, c *flows.Cursor) (changes []flows.Change) {
 
 func TestOneBatchHasTheLatestOfEachFlow(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
-	c := l.Follow()
-	c.Rewind()
+	c := l.AddStandby()
+	c.BeginSnapshot()
 	gone := func(n int) flows.Change { return flows.Change{Op: flows.Delete, Flow: put(n).Flow} }
 	for _, change := range []flows.Change{put(1), gone(1), put(2), put(2), gone(3), put(3), put(3)} {
 		l.Add(0, change)
@@ -51,9 +51,9 @@ func TestOneBatchHasTheLatestOfEachFlow(t *testing.T) {
 func TestALaggardIsCutToASnapshot(t *testing.T) {
 	const limit = 4 << 10
 	l := flows.NewLog(1, limit, 0)
-	slow, fast := l.Follow(), l.Follow()
-	slow.Rewind()
-	fast.Rewind()
+	slow, fast := l.AddStandby(), l.AddStandby()
+	slow.BeginSnapshot()
+	fast.BeginSnapshot()
 	for n := range 10000 {
 		l.Add(time.Duration(n), put(n%200))
 		l.Seal()
@@ -66,8 +66,8 @@ func TestALaggardIsCutToASnapshot(t *testing.T) {
 			t.Fatalf("%d bytes are kept, want at most %d", l.Bytes(), limit)
 		}
 	}
-	if !slow.Lost() || fast.Lost() {
-		t.Errorf("lost: the slow standby %t, the fast one %t", slow.Lost(), fast.Lost())
+	if !slow.NeedsSnapshot() || fast.NeedsSnapshot() {
+		t.Errorf("lost: the slow standby %t, the fast one %t", slow.NeedsSnapshot(), fast.NeedsSnapshot())
 	}
 	if _, ok := slow.Next(); ok {
 		t.Error("a standby with a gap gets a batch")
@@ -80,12 +80,12 @@ func TestALaggardIsCutToASnapshot(t *testing.T) {
 
 func TestLagRunsFromTheChangeToItsAcknowledgement(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
-	c := l.Follow()
-	begin := c.Rewind()
+	c := l.AddStandby()
+	begin := c.BeginSnapshot()
 	if c.CaughtUp() {
 		t.Error("caught up before the snapshot has arrived")
 	}
-	c.Whole(c.End(0).Seq)
+	c.SnapshotApplied(c.End(0).Seq)
 	if !c.CaughtUp() || c.Lag(time.Hour) != 0 {
 		t.Errorf("with nothing to tell: caught up %t, lag %v", c.CaughtUp(), c.Lag(time.Hour))
 	}
@@ -136,14 +136,14 @@ func TestAGapIsNoticed(t *testing.T) {
 // has, the table is another than that of who has as many batches.
 func TestATableThatIsAheadIsNotExact(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
-	c, s := l.Follow(), flows.NewStandby(1, flows.Position{}, false)
+	c, s := l.AddStandby(), flows.NewStandby(1, flows.Position{}, false)
 	step := func(m flows.Message) {
 		t.Helper()
 		if _, err := s.Step(m, func() ([]flows.Flow, error) { return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}
-	step(c.Rewind())
+	step(c.BeginSnapshot())
 	step(flows.Message{Kind: flows.Snapshot, Term: 1, Changes: []flows.Change{put(1)}})
 	l.Add(0, put(1)) // heard only now
 	step(c.End(0))
@@ -183,8 +183,8 @@ func TestWhatWasShortIsNotTold(t *testing.T) {
 		{"opened before and told after the table was read", []flows.Change{opened, closed}, 200 * time.Millisecond, 1},
 	} {
 		l := flows.NewLog(1, 1<<20, 0)
-		cursor := l.Follow()
-		cursor.Rewind()
+		cursor := l.AddStandby()
+		cursor.BeginSnapshot()
 		const read = time.Hour
 		if c.after >= 0 {
 			cursor.End(read)
@@ -204,8 +204,8 @@ func TestWhatWasShortIsNotTold(t *testing.T) {
 // The holder sends such a batch from the goroutine that reads the kernel's events, which must never wait for a standby.
 func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
-	c := l.Follow()
-	c.Rewind()
+	c := l.AddStandby()
+	c.BeginSnapshot()
 	end := c.End(0)
 	expect := func(want bool, maxBytes int, when string) flows.Batch {
 		t.Helper()
@@ -218,7 +218,7 @@ func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
 	l.Add(0, put(1))
 	l.Seal()
 	expect(false, 1024, "before the standby has its snapshot")
-	c.Whole(end.Seq)
+	c.SnapshotApplied(end.Seq)
 	expect(false, 1, "above the size")
 	first := expect(true, 1024, "with nothing in flight")
 	expect(false, 1024, "once it is sent")

@@ -137,7 +137,7 @@ func (s *sim) connect(vip, member int) {
 		s.note("it has the same table, %v", to.have)
 		p.cursor, p.down = c, [][]byte{flows.Encode(opening)}
 	} else {
-		p.cursor = log.Follow()
+		p.cursor = log.AddStandby()
 	}
 	s.pipes = append(s.pipes, p)
 }
@@ -170,11 +170,11 @@ func (s *sim) cut(which func(*pipe) bool) {
 
 // send puts one message on its way.
 func (s *sim) send(p *pipe) {
-	if len(p.snapshot) == 0 && p.cursor.Lost() {
+	if len(p.snapshot) == 0 && p.cursor.NeedsSnapshot() {
 		s.cuts++
 		from := s.seats[p.vip][p.from]
 		own := from.kernel
-		p.snapshot = []flows.Message{p.cursor.Rewind()}
+		p.snapshot = []flows.Message{p.cursor.BeginSnapshot()}
 		var part []flows.Change
 		for _, n := range s.r.Perm(simKeys) {
 			if f, there := own[simKey(n)]; there {
@@ -246,7 +246,7 @@ func (s *sim) hear(p *pipe) {
 	case err != nil:
 		s.t.Fatal(err)
 	case m.Kind == flows.End:
-		p.cursor.Whole(m.Seq)
+		p.cursor.SnapshotApplied(m.Seq)
 	case m.Kind == flows.Ack:
 		p.cursor.Ack(m.Seq)
 	}

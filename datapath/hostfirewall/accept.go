@@ -24,10 +24,10 @@ import (
 // it. They accept the packets that Sallyport's own nftables table has let through. They come after all rules of other software,
 // so a packet that those drop, for a NetworkPolicy say, stays dropped.
 type Accepts struct {
-	Table  string // the owner of the rules: a host's agent and gateway each have their own
-	Tunnel tunnel.Config
-	Names  uint16   // the holder's TCP port for agents
-	Inlets []string // beside Cilium, the devices by which BPF programs hand packets to netfilter
+	Table         string // the owner of the rules: a host's agent and gateway each have their own
+	Tunnel        tunnel.Config
+	HolderAPIPort uint16   // the holder's TCP port for agents
+	Inlets        []string // beside Cilium, the devices by which BPF programs hand packets to netfilter
 }
 
 // commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
@@ -46,7 +46,7 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 		return []string{"-p", "icmp", "--icmp-type", kind}
 	}
 	tunnelled := append([]string{"-p", "udp", "--dport", strconv.Itoa(int(a.Tunnel.Port))}, untracked...)
-	names := strconv.Itoa(int(a.Names))
+	apiPort := strconv.Itoa(int(a.HolderAPIPort))
 	rules := map[netfilter.Hook][][]string{
 		netfilter.ForwardFilter: {
 			append([]string{"-i", a.Tunnel.Device}, admitted...),
@@ -55,12 +55,12 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 		netfilter.InputFilter: {
 			tunnelled,
 			append(ping("echo-request"), untracked...),
-			append([]string{"-p", "tcp", "--dport", names}, untracked...),
+			append([]string{"-p", "tcp", "--dport", apiPort}, untracked...),
 		},
 		netfilter.OutputFilter: {
 			tunnelled,
 			append(ping("echo-reply"), untracked...),
-			append([]string{"-p", "tcp", "--sport", names}, untracked...),
+			append([]string{"-p", "tcp", "--sport", apiPort}, untracked...),
 		},
 	}
 	for _, inlet := range a.Inlets {
@@ -69,7 +69,7 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 	for _, vip := range vips { // the host's own queries and pings to a VIP are tracked
 		to := []string{"-d", netip.PrefixFrom(vip, vip.BitLen()).String()}
 		rules[netfilter.OutputFilter] = append(rules[netfilter.OutputFilter],
-			slices.Concat(to, []string{"-p", "tcp", "--dport", names}), slices.Concat(to, ping("echo-request")))
+			slices.Concat(to, []string{"-p", "tcp", "--dport", apiPort}), slices.Concat(to, ping("echo-request")))
 	}
 	return rules
 }
@@ -81,7 +81,7 @@ func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr
 	if wanted {
 		rules = a.rules(ipv6, vips)
 	}
-	return keepAll(ctx, ipv6, "--comment "+a.Table, rules)
+	return syncRules(ctx, ipv6, "--comment "+a.Table, rules)
 }
 
 // Pending returns the chains that lack some of the rules.
@@ -92,7 +92,7 @@ func (a Accepts) Pending(ctx context.Context, ipv6 bool, vips ...netip.Addr) []n
 // RemoveAccepts takes away the rules of all our programs.
 func RemoveAccepts() error {
 	ctx := context.Background()
-	return errors.Join(keepAll(ctx, false, commentPrefix, nil), keepAll(ctx, true, commentPrefix, nil))
+	return errors.Join(syncRules(ctx, false, commentPrefix, nil), syncRules(ctx, true, commentPrefix, nil))
 }
 
 // A change replaces our rules in one chain of one variant of iptables.
@@ -105,12 +105,12 @@ type change struct {
 }
 
 // syncRules replaces the rules whose iptables comment begins with tag by the wanted ones, at the end of each chain.
-func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
-	return compare(ctx, ipv6, mark, want, func(c change) error { return c.apply(ctx, mark) })
+func syncRules(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string) error {
+	return compare(ctx, ipv6, tag, want, func(c change) error { return c.apply(ctx, tag) })
 }
 
-func pending(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
-	_ = compare(ctx, ipv6, mark, want, func(c change) error { // Keep reports a failure to list
+func pending(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
+	_ = compare(ctx, ipv6, tag, want, func(c change) error { // Keep reports a failure to list
 		if len(c.add) > len(c.remove) {
 			found = append(found, netfilter.Pending{Object: "chain " + c.chain + " of " + c.name, Text: "lacks some of Sallyport's accept rules"})
 		}
@@ -120,7 +120,7 @@ func pending(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 }
 
 // compare calls do for the chain of each hook, in each variant of iptables that is installed and may have rules.
-func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string, do func(change) error) error {
+func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string, do func(change) error) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
 		if v == legacy && !hasLegacyFilter(ipv6) {
@@ -128,8 +128,8 @@ func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 		}
 		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ctx, ipv6) })
 		for _, at := range Hooks {
-			chain := places[at].chain
-			if v == modern && alreadyKept(ipv6, chain, mark, want[at]) {
+			chain := hookChains[at].chain
+			if v == modern && alreadyInSync(ipv6, chain, tag, want[at]) {
 				continue
 			}
 			p, err := open()
@@ -138,13 +138,13 @@ func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 			}
 			var lines []string
 			if err == nil {
-				err = subprocess.Limit(ctx, func() (err error) {
+				err = subprocess.WithTimeout(ctx, func() (err error) {
 					lines, err = p.List("filter", chain)
 					return err
 				})
 			}
 			if err == nil {
-				add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want[at])
+				add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, tag, want[at])
 				err = do(change{p, v.program(ipv6), chain, add, remove})
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
@@ -159,26 +159,26 @@ func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 }
 
 // alreadyInSync asks the kernel whether syncRules would leave a chain of iptables-nft as it is.
-func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
+func alreadyInSync(ipv6 bool, chain, tag string, want [][]string) bool {
 	drops, rules, err := nft.FilterChain(ipv6, chain)
 	for i, comment := range rules {
 		rules[i] = "--comment " + comment
 	}
-	add, remove := changes(drops, rules, mark, want)
+	add, remove := changes(drops, rules, tag, want)
 	return err == nil && len(add)+len(remove) == 0
 }
 
 // apply adds the new rules before it deletes the old ones.
-func (c change) apply(ctx context.Context, mark string) error {
+func (c change) apply(ctx context.Context, tag string) error {
 	for _, rule := range c.add {
-		rule = slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))
-		if err := subprocess.Limit(ctx, func() error { return c.program.Append("filter", c.chain, rule...) }); err != nil {
+		rule = slices.Concat(rule, strings.Fields("-m comment "+comment(tag, rule)+" -j ACCEPT"))
+		if err := subprocess.WithTimeout(ctx, func() error { return c.program.Append("filter", c.chain, rule...) }); err != nil {
 			return err
 		}
 	}
 	for _, line := range c.remove {
 		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
-		if err := subprocess.Limit(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
+		if err := subprocess.WithTimeout(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
 			return err
 		}
 	}
@@ -187,22 +187,22 @@ func (c change) apply(ctx context.Context, mark string) error {
 
 // changes returns the rules to add to a chain and the lines of its listing to remove. Only a chain that drops needs any
 // rules.
-func changes(drops bool, lines []string, mark string, want [][]string) (add [][]string, remove []string) {
+func changes(drops bool, lines []string, tag string, want [][]string) (add [][]string, remove []string) {
 	if !drops {
 		want = nil
 	}
 	var old []string
-	behind := false // another program's rule comes after one of ours
+	notLast := false // another program's rule comes after one of ours
 	for _, line := range lines {
 		switch {
-		case strings.Contains(line, mark):
+		case strings.Contains(line, tag):
 			old = append(old, line)
 		case len(old) > 0 && !strings.Contains(line, commentPrefix):
-			behind = true
+			notLast = true
 		}
 	}
-	same := func(line string, rule []string) bool { return strings.Contains(line, comment(mark, rule)) }
-	if slices.EqualFunc(old, want, same) && !behind {
+	same := func(line string, rule []string) bool { return strings.Contains(line, comment(tag, rule)) }
+	if slices.EqualFunc(old, want, same) && !notLast {
 		return nil, nil
 	}
 	return want, old
@@ -210,6 +210,6 @@ func changes(drops bool, lines []string, mark string, want [][]string) (add [][]
 
 // comment returns the iptables comment that identifies a rule. It has a checksum of the rule as we write it, because iptables
 // rewords the rules that it lists.
-func comment(mark string, rule []string) string {
-	return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
+func comment(tag string, rule []string) string {
+	return fmt.Sprintf("%s_%08x", tag, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
 }

@@ -14,7 +14,7 @@ func (r *router) lost(applier *nft.Applier, at netfilter.Hook) (n uint64) {
 	r.t.Helper()
 	err := r.own.Do(func() error {
 		counts, err := applier.Counters(r.t.Context(), CountingName)
-		n, _ = Lost(counts, at)
+		n, _ = Dropped(counts, at)
 		return err
 	})
 	if err != nil {
@@ -64,7 +64,7 @@ func TestWhatOthersDropIsCountedAndTheirChainsNamed(t *testing.T) {
 	} {
 		r.run(r.own, "nft '"+c.rule+"'")
 		err := r.own.Do(func() error {
-			got, err := nft.Droppers(c.at)
+			got, err := nft.DroppingChains(c.at)
 			if !slices.Equal(got, c.want) {
 				t.Errorf("after %q: %q, want %q", c.rule, got, c.want)
 			}

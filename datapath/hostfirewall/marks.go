@@ -17,7 +17,7 @@ import (
 
 // LegacyWrites returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
 // nft sees the rules of iptables-nft.
-func LegacyOthers(ctx context.Context) ([]netfilter.Writes, error) {
+func LegacyWrites(ctx context.Context) ([]netfilter.Writes, error) {
 	var all []netfilter.Writes
 	var errs []error
 	for _, ipv6 := range []bool{false, true} {
@@ -48,7 +48,7 @@ func writesOf(program, save string) []netfilter.Writes {
 			continue
 		}
 		mark, zone := writtenBy(f[2:])
-		mutes := mutesNew(f[2:])
+		mutes := suppressesNewEvents(f[2:])
 		if mark == 0 && zone == 0 && !mutes {
 			continue
 		}
@@ -63,7 +63,7 @@ func writesOf(program, save string) []netfilter.Writes {
 		} else {
 			list[i].Mark |= mark
 		}
-		list[i].MutesNew = list[i].MutesNew || mutes
+		list[i].SuppressesNewEvents = list[i].SuppressesNewEvents || mutes
 		if zone != 0 {
 			list[i].Zones = append(list[i].Zones, zone)
 		}
@@ -103,7 +103,7 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 }
 
 // suppressesNewEvents reports whether a rule suppresses conntrack's events of new connections.
-func mutesNew(rule []string) bool {
+func suppressesNewEvents(rule []string) bool {
 	i := slices.Index(rule[:len(rule)-1], "--ctevents")
 	return i >= 0 && !slices.Contains(strings.Split(rule[i+1], ","), "new")
 }

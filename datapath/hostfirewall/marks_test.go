@@ -34,7 +34,7 @@ COMMIT
 		{Where: "iptables-legacy table mangle, chain PREROUTING", Mark: 0x539},
 		{Where: "iptables-legacy table mangle, chain VPN", Mark: 0xff0010 | 0x40000, ConnMark: 0x1000},
 		{Where: "iptables-legacy table raw, chain PREROUTING", Zones: []uint16{51, 52}},
-		{Where: "iptables-legacy table raw, chain SYNC", MutesNew: true},
+		{Where: "iptables-legacy table raw, chain SYNC", SuppressesNewEvents: true},
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},
 		{Where: "iptables-legacy table nat, chain KUBE-POSTROUTING", Mark: 0x4000},
 	}
@@ -47,11 +47,11 @@ func TestLegacyRulesOfIPv6AreRead(t *testing.T) {
 	r := newRouter(t, byIPv6)
 	r.run(r.own, "ip6tables-legacy -t mangle -A PREROUTING -j MARK --set-xmark 0x100/0x100; ip6tables-legacy -A FORWARD -j DROP")
 	err := r.own.Do(func() error {
-		got, err := LegacyOthers(t.Context())
+		got, err := LegacyWrites(t.Context())
 		if diff := cmp.Diff([]netfilter.Writes{{Where: "ip6tables-legacy table mangle, chain PREROUTING", Mark: 0x100}}, got); diff != "" {
 			t.Error(diff)
 		}
-		if diff := cmp.Diff([]string{"ip6tables-legacy table filter, chain FORWARD"}, Legacy(netfilter.ForwardFilter)); diff != "" {
+		if diff := cmp.Diff([]string{"ip6tables-legacy table filter, chain FORWARD"}, LegacyChains(netfilter.ForwardFilter)); diff != "" {
 			t.Error(diff)
 		}
 		return err

@@ -72,8 +72,8 @@ func TestTheTunnelsPacketsLeaveAHostWhosePolicyIsDrop(t *testing.T) {
 				t.Errorf("%d packets are counted as lost, want 1", r.lost(applier, netfilter.OutputFilter))
 			}
 			err = r.own.Do(func() error {
-				named, err := nft.Droppers(netfilter.OutputFilter)
-				if named = append(named, Legacy(netfilter.OutputFilter)...); !slices.Equal(named, []string{c.chain}) {
+				named, err := nft.DroppingChains(netfilter.OutputFilter)
+				if named = append(named, LegacyChains(netfilter.OutputFilter)...); !slices.Equal(named, []string{c.chain}) {
 					t.Errorf("named are %q, want %s", named, c.chain)
 				}
 				return err
@@ -104,7 +104,7 @@ func TestAHostWhosePolicyIsDropAsksTheVIPsAndNobodyElse(t *testing.T) {
 	for _, n := range []network{byIPv4, byIPv6} {
 		t.Run(n.family, func(t *testing.T) {
 			r, vip := newRouter(t, n), netip.MustParseAddr(n.partner)
-			r.accepts.Names = 7966
+			r.accepts.HolderAPIPort = 7966
 			program := r.program(modern)
 			if r.ipv6 { // no host would find its neighbours
 				r.run(r.own, program+" -A OUTPUT -p icmpv6 ! --icmpv6-type echo-request -j ACCEPT")

@@ -25,7 +25,7 @@ func (p Port) rules() map[netfilter.Hook][][]string {
 
 // Keep is Accepts.Keep for the port's packets. Without a Number, it removes the rules.
 func (p Port) Keep(ctx context.Context) error {
-	return keepAll(ctx, p.IPv6, "--comment "+p.Table, p.rules())
+	return syncRules(ctx, p.IPv6, "--comment "+p.Table, p.rules())
 }
 
 // Pending is Accepts.Pending for the port's packets.

@@ -38,7 +38,7 @@ func (v variant) open(ctx context.Context, ipv6 bool) (p *iptables.IPTables, err
 	if ipv6 {
 		family = iptables.ProtocolIPv6
 	}
-	err = subprocess.Limit(ctx, func() (err error) {
+	err = subprocess.WithTimeout(ctx, func() (err error) {
 		p, err = iptables.New(iptables.IPFamily(family), iptables.Path(v.program(ipv6)), iptables.Timeout(lockSeconds))
 		return err
 	})
@@ -67,10 +67,10 @@ func legacyTables(ipv6 bool) []string {
 func hasLegacyFilter(ipv6 bool) bool { return slices.Contains(legacyTables(ipv6), "filter") }
 
 // LegacyChains names the chains of iptables-legacy at the hook, where the host has any.
-func Legacy(at netfilter.Hook) (chains []string) {
+func LegacyChains(at netfilter.Hook) (chains []string) {
 	for _, ipv6 := range []bool{false, true} {
 		if hasLegacyFilter(ipv6) {
-			chains = append(chains, legacy.program(ipv6)+" table filter, chain "+places[at].chain)
+			chains = append(chains, legacy.program(ipv6)+" table filter, chain "+hookChains[at].chain)
 		}
 	}
 	return chains

@@ -25,7 +25,7 @@ func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
 			continue
 		}
 		pings := &t.Chains[find(PoolProbe)]
-		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{Match: nf.Match{SrcSet: peers, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)}})
+		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{Match: nf.Match{SrcSet: nodeSet, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)}})
 		t.Chains = append(t.Chains, nf.Chain{Name: BlockProbe(id), Rules: []nf.Rule{{Action: nf.Return{}, Why: "this agent knows the block " + blocks[vip].String()}}})
 	}
 }

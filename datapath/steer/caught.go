@@ -14,15 +14,15 @@ import (
 // The inlets are the devices by which package cilium hands packets to netfilter: its BPF programs redirect packets to their
 // ingress. They are the two ends of a veth pair, across which no traffic is sent.
 const (
-	Inlet         = tunnel.HiddenPrefix + "in"
-	ResponseInlet = tunnel.HiddenPrefix + "dns"
+	Inlet         = tunnel.CiliumIgnoredPrefix + "in"
+	ResponseInlet = tunnel.CiliumIgnoredPrefix + "dns"
 )
 
 // Proxied counts the packets that a route matched on their way to Cilium's L7 proxy, which would connect from the node's IP.
 const Proxied = "l7_proxied"
 
 // toProxy is the fwmark of packets that Cilium redirects to a proxy.
-var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagic}
+var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagicMask}
 
 // Caught describes the packets that the agent's nftables rules act on. Beside a CNI that bypasses netfilter, as Cilium does,
 // BPF programs use it to decide which packets to catch and redirect there. A source address maps to a class, which is a list of
@@ -35,13 +35,13 @@ type Caught struct {
 	// Except has the destinations that no class has, whatever its targets.
 	Except []netip.Prefix
 	// NonPodAddrs may be in Ranges, but belong to no pod.
-	NoPods []netip.Addr
+	NonPodAddrs []netip.Addr
 }
 
 // Sender says which packets of a pod, or of a pod CIDR, must go to netfilter.
 type Sender struct {
-	Class string // "": netfilter needs to see no destination
-	Named bool   // its DNS responses are inspected
+	Class      string // "": netfilter needs to see no destination
+	InspectDNS bool   // its DNS responses are inspected
 }
 
 // NewCaught returns a Caught without any packet.
@@ -63,7 +63,7 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 			c.Except = append(c.Except, p)
 		}
 	}
-	everyPod := without(cluster.Exclusive(exclusive, plan, found).Others, ofVIPs)
+	everyPod := without(cluster.Exclusive(exclusiveClassifier, plan, found).DefaultTargets, ofVIPs)
 	for _, call := range hairpin.Callbacks {
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
 		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
@@ -79,21 +79,21 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 		return name
 	}
 	for _, pods := range h.Ranges {
-		c.Ranges[pods] = Sender{Class: class("unknown", cluster.Held(held, plan, found).Others), Named: len(plan.Hosts()) > 0}
+		c.Ranges[pods] = Sender{Class: class("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, found).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
 	}
 	unselected := class("unselected", nil)
 	for _, pod := range h.Known {
 		c.Pods[pod] = Sender{Class: unselected}
 	}
-	routes := cluster.Classifier(classifier, plan, func(cluster.PlannedRoute) uint32 { return found })
+	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return found })
 	for i, pod := range plan.Pods {
 		var names strings.Builder
 		for _, route := range pod.Routes {
 			names.WriteString(plan.Routes[route].Name + ",")
 		}
-		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), Named: slices.Contains(r.Pods, pod.Addr)}
+		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(r.Pods, pod.Addr)}
 	}
-	c.NoPods = append(c.NoPods, plan.VIPs...)
+	c.NonPodAddrs = append(c.NonPodAddrs, plan.VIPs...)
 }
 
 // without returns the targets with further exceptions.
@@ -113,16 +113,16 @@ func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 func AddInlets(t *nf.Table, cfg tunnel.Config) {
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
-		case strings.HasPrefix(c.Name, toVIP):
+		case strings.HasPrefix(c.Name, toVIPPrefix):
 			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
 		case c.Hook == nf.PreroutingTranslated:
 			c.Rules = slices.Insert(c.Rules, 1, nf.Rule{
-				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: known}, Action: nf.Return{},
+				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: knownPodSet}, Action: nf.Return{},
 				Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
 			})
 		case c.Name == hairpinSource:
 			rule := c.Rules[0]
-			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", known, "the CNI would deliver any endpoint's reply past netfilter"
+			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", knownPodSet, "the CNI would deliver any endpoint's reply past netfilter"
 			c.Rules = append(c.Rules, rule)
 		}
 	}
@@ -132,8 +132,8 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 	t.Chains = append(t.Chains, nf.Chain{Name: "inlets", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{In: ResponseInlet}, Action: nf.NoTrack{}, Why: "a DNS response on a detour to the agent"},
 		{Match: nf.Match{In: Inlet}, Action: track},
-		{Match: nf.Match{In: cfg.Device, DstSet: known}, Action: track},
+		{Match: nf.Match{In: cfg.Device, DstSet: knownPodSet}, Action: track},
 	}})
 	t.Counters = append(t.Counters, Proxied)
-	t.Inlets = []string{Inlet, ResponseInlet}
+	t.PrefilteredDevices = []string{Inlet, ResponseInlet}
 }

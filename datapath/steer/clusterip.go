@@ -26,7 +26,7 @@ func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 		case chain.Hook == nf.PreroutingTranslated:
 			steering := slices.IndexFunc(chain.Rules, func(r nf.Rule) bool {
 				a, is := r.Action.(nf.Classify)
-				return is && a.By == classifier
+				return is && a.By == routeClassifier
 			})
 			chain.Rules = slices.Insert(chain.Rules, steering+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
 		case chain.Name == fromIPVS: // IPVS does not use netfilter's NAT
@@ -34,10 +34,10 @@ func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 		}
 	}
 	t.Classifiers = append(t.Classifiers, c.Listed,
-		nf.Classifier{Name: endpoints, Others: []nf.Target{{CIDR: c.Outside.CIDR, Value: c.Outside.Value}}, Except: c.Outside.Except})
+		nf.Classifier{Name: endpoints, DefaultTargets: []nf.Target{{CIDR: c.Outside.CIDR, Value: c.Outside.Value}}, Except: c.Outside.Except})
 	t.Counters = append(t.Counters, ByClusterIP)
 	t.Chains = append(t.Chains,
-		nf.Chain{Name: listed, Rules: append(exempt(s), nf.Rule{Action: nf.Classify{By: endpoints, To: map[uint32]string{c.Outside.Value: ByClusterIP}}})},
+		nf.Chain{Name: listed, Rules: append(exemptDNSAndAPIServer(s), nf.Rule{Action: nf.Classify{By: endpoints, To: map[uint32]string{c.Outside.Value: ByClusterIP}}})},
 		nf.Chain{Name: ByClusterIP, Rules: []nf.Rule{{Count: ByClusterIP, Action: nf.Reject{}, Why: "the route lists the Service, and not its endpoint"}}},
 	)
 }

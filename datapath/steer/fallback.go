@@ -24,14 +24,14 @@ func Fallback(t nf.Table, device string) nf.Table {
 	}}
 	for _, c := range t.Chains {
 		// These are the chains of unmatchedDrops and DropRouteless.
-		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) {
-			out.Chains = append(out.Chains, withoutNotes(c))
+		if slices.Contains([]string{"pods", UnknownPod, NotSelected, routeless, NoRoute}, c.Name) {
+			out.Chains = append(out.Chains, withoutRecording(c))
 		}
 		for _, r := range c.Rules {
-			if sending, is := r.Action.(nf.Classify); is && c.Hook != "" && sending.By == classifier {
-				rejecting := nf.Classify{By: classifier, To: map[uint32]string{}}
-				for value := range sending.To {
-					rejecting.To[value] = Shut
+			if routeLookup, is := r.Action.(nf.Classify); is && c.Hook != "" && routeLookup.By == routeClassifier {
+				rejecting := nf.Classify{By: routeClassifier, To: map[uint32]string{}}
+				for value := range routeLookup.To {
+					rejecting.To[value] = NoVIPInFamily
 				}
 				forward.Rules = append(forward.Rules, nf.Rule{Action: rejecting})
 			} else if to, is := r.Action.(nf.Goto); is && c.Hook != "" && (to.Chain == "pods" || to.Chain == routeless) {
@@ -39,10 +39,10 @@ func Fallback(t nf.Table, device string) nf.Table {
 			}
 		}
 	}
-	out.Chains = append(out.Chains, forward, nf.Chain{Name: Shut, Rules: []nf.Rule{{Count: Shut, Action: nf.Reject{}, Why: "the steering rules were refused"}}})
+	out.Chains = append(out.Chains, forward, nf.Chain{Name: NoVIPInFamily, Rules: []nf.Rule{{Count: NoVIPInFamily, Action: nf.Reject{}, Why: "the steering rules were refused"}}})
 	out.Sets = t.Sets
 	out.Classifiers = slices.DeleteFunc(slices.Clone(t.Classifiers), func(c nf.Classifier) bool {
-		return c.Name != classifier && c.Name != held && c.Name != exclusive && c.Name != outside
+		return c.Name != routeClassifier && c.Name != unknownPodClassifier && c.Name != exclusiveClassifier && c.Name != outsideClassifier
 	})
 	return out
 }
@@ -54,18 +54,18 @@ func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 	var from, to []nf.Target
 	var excluded []netip.Prefix
 	for _, c := range t.Classifiers {
-		if c.Name == classifier || c.Name == held {
-			to = slices.Concat(to, slices.Concat(c.Classes...), c.Others)
+		if c.Name == routeClassifier || c.Name == unknownPodClassifier {
+			to = slices.Concat(to, slices.Concat(c.Classes...), c.DefaultTargets)
 			excluded = c.Except
 		}
 		for _, s := range c.Sources {
-			if c.Name == classifier {
+			if c.Name == routeClassifier {
 				from = append(from, nf.Target{CIDR: single(s.Addr)})
 			}
 		}
 	}
 	var knownPods []netip.Prefix
-	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == known })].Addrs {
+	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == knownPodSet })].Addrs {
 		knownPods = append(knownPods, single(a))
 	}
 	for _, c := range t.Chains {

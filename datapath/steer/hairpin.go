@@ -23,8 +23,8 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 		addrs = append(addrs, c.VIP)
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(addrs)})
-	t.Classifiers = append(t.Classifiers, cluster.Callers(callers, h.Callbacks, func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }))
-	t.Spreads = append(t.Spreads, cluster.Spread(endpoints, h.Callbacks))
+	t.Classifiers = append(t.Classifiers, cluster.CallerClassifier(callers, h.Callbacks, func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }))
+	t.LoadBalancers = append(t.LoadBalancers, cluster.CallbackDNAT(endpoints, h.Callbacks))
 	t.Chains = append(t.Chains,
 		// A packet with a mark belongs to a gateway on this host.
 		nf.Chain{Name: "hairpin", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
@@ -37,7 +37,7 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 		}},
 		nf.Chain{Name: hairpinSource, Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 			{
-				Match: nf.Match{HostZone: true, DstSet: known, OriginalDstSet: vips}, Action: nf.Masquerade{},
+				Match: nf.Match{HostZone: true, DstSet: knownPodSet, OriginalDstSet: vips}, Action: nf.Masquerade{},
 				Why: "an endpoint on this node could reply to the caller directly, or be the caller",
 			},
 		}},

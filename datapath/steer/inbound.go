@@ -11,50 +11,50 @@ import (
 // in which Sallyport's bits are zero.
 
 type receiveChains struct {
-	prerouting, atPort, input, stranger nf.Chain // for the outer packet
-	inner, poolProbe                    nf.Chain // for the inner packet
+	prerouting, atPort, input, unknownSender nf.Chain // for the outer packet
+	inner, poolProbe                         nf.Chain // for the inner packet
 }
 
 // receiveFromTunnel accepts tunnel packets only from nodes and VIPs, and inner packets only for known connections.
 func (b *builder) receiveFromTunnel() (c receiveChains) {
 	// A packet to this host's tunnel port that has a mark was already checked by a gateway on this host.
 	c.prerouting = nf.Chain{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
-		{Match: nf.Match{Mark: &b.none, Protocol: b.udp, DstPort: b.cfg.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
+		{Match: nf.Match{Mark: &b.noMark, Protocol: b.udp, DstPort: b.cfg.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
 	}}
 	c.atPort = nf.Chain{Name: "at-port", Rules: []nf.Rule{
-		{Match: nf.Match{SrcSet: peers}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
+		{Match: nf.Match{SrcSet: nodeSet}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
 	}}
-	if len(b.fromVIP) > 0 {
-		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.fromVIP})
+	if len(b.chainByOuterSource) > 0 {
+		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.chainByOuterSource})
 	}
 	// The drop of unknown senders waits for the input hook. Before conntrack, such a packet may still be a reply to a pod whose
 	// source port was masqueraded to the tunnel's port.
 	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
-		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: remotes}, Action: nf.Goto{Chain: "stranger"}},
+		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: tunnelEndSet}, Action: nf.Goto{Chain: "stranger"}},
 	}}
-	c.stranger = nf.Chain{Name: "stranger", Rules: []nf.Rule{
-		{Match: nf.Match{NotMark: &b.none, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
-		{Match: nf.Match{InnerDstSet: receivers}, Count: UnknownGateway},
-		{Count: Stranger, Action: nf.Drop{}},
+	c.unknownSender = nf.Chain{Name: "stranger", Rules: []nf.Rule{
+		{Match: nf.Match{NotMark: &b.noMark, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
+		{Match: nf.Match{InnerDstSet: innerDstSet}, Count: UnknownGateway},
+		{Count: UnknownSender, Action: nf.Drop{}},
 	}}
 	// Replies have already passed, and a gateway's own connections carry a VIP's mark. Any other packet belongs to
 	// a connection that this node does not know. Conntrack would record it as begun by the partner, and the pod's
 	// packets as its replies, which are not steered.
 	c.inner = nf.Chain{Name: "from-tunnel", Rules: []nf.Rule{
 		// If a route's VIP is an address of this host, the tunnel leads back here. No gateway SNATs such a packet.
-		{Match: nf.Match{HostZone: true, OriginalSrcSet: senders}, Count: Unmatched, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
-		{Match: nf.Match{State: nf.Established, NotConnMark: &b.none}, Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches"},
-		{Match: nf.Match{ConnMark: &b.none, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
-		{Match: nf.Match{ConnMark: &b.none}, Count: Unmatched, Action: nf.Drop{}},
+		{Match: nf.Match{HostZone: true, OriginalSrcSet: senderSet}, Count: NoConnection, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
+		{Match: nf.Match{State: nf.Established, NotConnMark: &b.noMark}, Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches"},
+		{Match: nf.Match{ConnMark: &b.noMark, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
+		{Match: nf.Match{ConnMark: &b.noMark}, Count: NoConnection, Action: nf.Drop{}},
 		// The ct mark of a new connection in the host's zone is that of other software.
 		{Match: nf.Match{HostZone: true, Unconfirmed: true, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
-		{Match: nf.Match{HostZone: true, Unconfirmed: true}, Count: Unmatched, Action: nf.Drop{}},
+		{Match: nf.Match{HostZone: true, Unconfirmed: true}, Count: NoConnection, Action: nf.Drop{}},
 		// An invalid packet has no connection, and so no connection mark to match. An example is a pod's RST that
 		// was tunnelled here after this host took over the VIP.
-		{Match: nf.Match{State: nf.Invalid}, Count: Unmatched, Action: nf.Drop{}},
+		{Match: nf.Match{State: nf.Invalid}, Count: NoConnection, Action: nf.Drop{}},
 	}}
 	c.poolProbe = nf.Chain{Name: PoolProbe, Rules: []nf.Rule{
-		{Match: nf.Match{SrcSet: remotes, NotSrcSet: peers}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
+		{Match: nf.Match{SrcSet: tunnelEndSet, NotSrcSet: nodeSet}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
 		{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
 	}}
 	return c
@@ -67,7 +67,7 @@ type callbackChains struct {
 
 // receiveCallbacks pins a callback to the VIP that it came through, and sends the pod's replies back to that VIP.
 func (b *builder) receiveCallbacks() (c callbackChains) {
-	toCallee, fromCallee := b.marked.calleeRules(b.v6, "called", byItsVIP)
+	toCallee, fromCallee := b.marked.calleeRules(b.v6, "called", byConnVIPChain)
 	// A gateway on this host sets these marks, on packets that are tunnelled to it. Pods' packets have none.
 	c.markedIn = nf.Chain{Name: "marked-in", Rules: []nf.Rule{
 		{Match: nf.Match{NotIn: b.cfg.Device}, Action: nf.Return{}},
@@ -75,25 +75,25 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 		{Action: nf.Goto{Chain: "called"}},
 	}}
 	c.newCall = nf.Chain{Name: "new-call", Rules: slices.Concat(
-		[]nf.Rule{{Match: nf.Match{DNATed: true}, Count: Unmatched, Action: nf.Drop{}, Why: "the replies would miss the tunnel"}},
+		[]nf.Rule{{Match: nf.Match{DNATed: true}, Count: NoConnection, Action: nf.Drop{}, Why: "the replies would miss the tunnel"}},
 		toCallee,
-		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: Unmatched, Action: nf.Drop{}, Why: "no known pod"}},
+		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: NoConnection, Action: nf.Drop{}, Why: "no known pod"}},
 	)}
 	c.called = nf.Chain{Name: "called"}
 	if len(b.vips) > 0 {
-		pin := nf.GotoByMark{Mask: b.none.Mask, To: b.calledBy}
+		pin := nf.GotoByMark{Mask: b.noMark.Mask, To: b.chainForCallback}
 		c.called.Rules = []nf.Rule{
 			{Match: nf.Match{State: nf.New}, Action: pin},
 			{Match: nf.Match{Protocol: b.udp}, Action: pin, Why: "a caller with a fixed port may have moved to this VIP"},
 		}
 	}
-	c.called.Rules = append(c.called.Rules, nf.Rule{Action: nf.SetMark(b.none), Why: "the fwmark has identified the VIP and is no longer needed"})
+	c.called.Rules = append(c.called.Rules, nf.Rule{Action: nf.SetMark(b.noMark), Why: "the fwmark has identified the VIP and is no longer needed"})
 	c.keepDestination = nf.Chain{Name: "keep-called", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-		{Match: nf.Match{In: b.cfg.Device, NotMark: &b.none, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
+		{Match: nf.Match{In: b.cfg.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
 	}}
 	// Replies on other inbound connections are not steered.
 	c.anyReply = nf.Chain{Name: "any-reply", Rules: []nf.Rule{
-		{Match: nf.Match{NotIn: b.cfg.Device, NotConnMark: &b.none}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
+		{Match: nf.Match{NotIn: b.cfg.Device, NotConnMark: &b.noMark}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
 	}}
 	c.markedReply = nf.Chain{Name: "marked-reply", Rules: append([]nf.Rule{
 		{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "a port that this host publishes"},

@@ -21,11 +21,11 @@ func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.R
 	t.Classifiers = append(t.Classifiers, cluster.LayeredClassifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "ipvs-output", Hook: nf.OutputFilter, Rules: []nf.Rule{
-			{Match: nf.Match{SrcSet: known, NotOut: cfg.Device}, Action: nf.Goto{Chain: fromIPVS}},
+			{Match: nf.Match{SrcSet: knownPodSet, NotOut: cfg.Device}, Action: nf.Goto{Chain: fromIPVS}},
 		}},
-		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exempt(s), []nf.Rule{
+		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exemptDNSAndAPIServer(s), []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
-			{Match: nf.Match{SrcSet: senders, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
+			{Match: nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
 			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{found: ByIPVS}}},
 			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		})},

@@ -27,13 +27,13 @@ type Marked struct {
 
 // The names of the nftables sets for Senders and Callees.
 const (
-	senders = "senders"
-	callees = "callees"
+	senderSet = "senders"
+	calleeSet = "callees"
 )
 
 // With returns a copy of m that also has the plan's selected pods, the ct marks of the VIPs, and ResetMark.
 func (m Marked) With(marks tunnel.Marks, plan cluster.Plan, vips []tunnel.PolicyRoute) Marked {
-	m.Values = append(slices.Clone(m.Values), Ended(marks).Value)
+	m.Values = append(slices.Clone(m.Values), ResetMark(marks).Value)
 	for _, v := range vips {
 		m.Values = append(m.Values, v.Mark)
 	}
@@ -70,7 +70,7 @@ func (m Marked) sets(v6 bool) []nf.Set {
 	ofFamily := func(addrs []netip.Addr) []netip.Addr {
 		return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() != v6 })
 	}
-	return []nf.Set{{Name: senders, Addrs: ofFamily(m.Senders)}, {Name: callees, Addrs: ofFamily(m.Callees)}}
+	return []nf.Set{{Name: senderSet, Addrs: ofFamily(m.Senders)}, {Name: calleeSet, Addrs: ofFamily(m.Callees)}}
 }
 
 // calleeRules returns two lists of rules. The first sends packets to an address for which IsCallee is true to toChain. The
@@ -80,7 +80,7 @@ func (m Marked) calleeRules(v6 bool, toChain, fromChain string) (to, from []nf.R
 		to = append(to, nf.Rule{Match: dst, Action: nf.Goto{Chain: toChain}})
 		from = append(from, nf.Rule{Match: src, Action: nf.Goto{Chain: fromChain}})
 	}
-	for _, set := range []string{callees, senders} {
+	for _, set := range []string{calleeSet, senderSet} {
 		add(nf.Match{DstSet: set}, nf.Match{SrcSet: set})
 	}
 	for _, r := range m.CalleeRanges {

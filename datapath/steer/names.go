@@ -9,12 +9,12 @@ import (
 
 // CloseHolderAPIPort adds a rule that drops pods' packets to the TCP port on a VIP at which the holder answers the agents. That
 // port reveals the hostnames of all routes of the VIP.
-func CloseNamesPort(t *nf.Table, port uint16) {
+func CloseHolderAPIPort(t *nf.Table, port uint16) {
 	const vips = "vips"
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})
 	forward := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == "forward" })]
 	forward.Rules = slices.Insert(forward.Rules, 1, nf.Rule{
-		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: peers}, Count: Stranger, Action: nf.Drop{},
+		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: nodeSet}, Count: UnknownSender, Action: nf.Drop{},
 		Why: "a pod's query would look like the node's after masquerading",
 	})
 }

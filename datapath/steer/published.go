@@ -9,7 +9,7 @@ import (
 
 // ExemptPublishedPorts exempts from steering the connections that the host has DNATed to a container in one of its own networks,
 // as for a published port. No gateway could reach that container.
-func SparePublishedPorts(t *nf.Table, networks []netip.Prefix) {
+func ExemptPublishedPorts(t *nf.Table, networks []netip.Prefix) {
 	c := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Hook == nf.PreroutingTranslated })]
 	local := slices.IndexFunc(c.Rules, func(r nf.Rule) bool { return r.Match.DstLocal })
 	for _, network := range networks {

@@ -17,8 +17,8 @@ import (
 const Uninspected = "dns_uninspected"
 
 const (
-	dnsPort = 53
-	named   = "named" // set of the pods whose DNS responses are inspected
+	dnsPort   = 53
+	dnsPodSet = "named" // set of the pods whose DNS responses are inspected
 
 	// questionAt is the offset of the question's name in a UDP datagram: after the UDP header and the DNS header.
 	questionAt = 8 + 12
@@ -39,14 +39,14 @@ type Responses struct {
 }
 
 // Queue describes the packets that go to the NFQUEUE with this number. Other packets with the same fwmark go into the tunnel.
-// The mark leaves the bits of tunnel.CiliumMagic alone, by which Cilium recognises the responses of its DNS proxy.
+// The mark leaves the bits of tunnel.CiliumMagicMask alone, by which Cilium recognises the responses of its DNS proxy.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
-	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Field()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
+	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
 }
 
 // AddTo adds the rules to the agent's table. It adds none unless a route has a host name.
-func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges) {
+func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges) {
 	hosts := plan.Hosts()
 	if len(hosts) == 0 {
 		return
@@ -59,15 +59,15 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRang
 
 	toPod := nf.Chain{Name: "dns-to-pod", Rules: []nf.Rule{
 		{Match: nf.Match{Protocol: udp, NoDNSAnswer: true}, Action: nf.Return{}},
-		{Match: nf.Match{DstSet: named}, Action: nf.SetMark(mark)},
-		{Match: nf.Match{DstSet: known}, Action: nf.Return{}},
+		{Match: nf.Match{DstSet: dnsPodSet}, Action: nf.SetMark(mark)},
+		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
 	}}
 	for _, pods := range h.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
 	pods := slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })
 	wildcards := slices.DeleteFunc(slices.Clone(hosts), isExact)
-	t.Sets = append(t.Sets, nf.Set{Name: named, Addrs: pods})
+	t.Sets = append(t.Sets, nf.Set{Name: dnsPodSet, Addrs: pods})
 	t.Counters = append(t.Counters, Uninspected)
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}}},
@@ -140,7 +140,7 @@ func dropResponses(hosts []string) (rules []nf.Rule) {
 	for _, host := range hosts {
 		domain, first, last := cluster.DomainOffsets(host)
 		for skip := first; skip <= last; skip++ {
-			rules = append(rules, nf.Rule{Match: nf.Match{Asks: &nf.Question{Name: domain, At: questionAt + skip}}, Count: Uninspected, Action: nf.Drop{}})
+			rules = append(rules, nf.Rule{Match: nf.Match{DNSQuery: &nf.QueryName{Name: domain, At: questionAt + skip}}, Count: Uninspected, Action: nf.Drop{}})
 		}
 	}
 	return rules

@@ -29,7 +29,7 @@ type Destination struct {
 
 // NewRetries returns the plan's Retries. No prefix of a class contains another prefix of that class.
 func NewRetries(plan cluster.Plan) Retries {
-	c := cluster.Classifier(classifier, plan, func(cluster.PlannedRoute) uint32 { return 1 })
+	c := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return 1 })
 	r := Retries{Classes: make(map[netip.Addr]int, len(c.Sources)), Destinations: map[Destination][]nf.Ports{}, Except: c.Except}
 	for _, s := range c.Sources {
 		r.Classes[s.Addr] = s.Class

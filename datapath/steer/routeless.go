@@ -16,13 +16,13 @@ import (
 const NoRoute = "held_no_route"
 
 const (
-	routeless = "routeless"   // the set of the pods that name an unusable route, and their chain
-	outside   = "outside"     // finds the addresses outside the cluster
-	inPool    = "masqueraded" // the classifier and the chain for the addresses of the CNI's pod pool
+	routeless         = "routeless"   // the set of the pods that name an unusable route, and their chain
+	outsideClassifier = "outside"     // finds the addresses outside the cluster
+	inPool            = "masqueraded" // the classifier and the chain for the addresses of the CNI's pod pool
 )
 
 // exemptDNSAndAPIServer returns the rules that keep DNS and the API server reachable.
-func exempt(s cluster.Routeless) []nf.Rule {
+func exemptDNSAndAPIServer(s cluster.Routeless) []nf.Rule {
 	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
 	rules := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
 	for _, server := range s.APIServers {
@@ -38,33 +38,33 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
 	}
-	senders := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
+	dispatch := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
 	for _, pods := range s.Ranges {
-		senders = append(senders, nf.Rule{
-			Match: nf.Match{SrcNet: pods, NotSrcSet: known}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
+		dispatch = append(dispatch, nf.Rule{
+			Match: nf.Match{SrcNet: pods, NotSrcSet: knownPodSet}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
 		})
 	}
 	for i := range t.Chains {
 		if c := &t.Chains[i]; c.Hook == nf.PreroutingTranslated || c.Name == "pods" || c.Name == fromIPVS {
-			c.Rules = append(c.Rules, senders...)
+			c.Rules = append(c.Rules, dispatch...)
 		}
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: routeless, Addrs: s.Pods})
-	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: outside, Others: []nf.Target{{CIDR: s.Outside.CIDR, Value: s.Outside.Value}}, Except: s.Outside.Except})
-	drop := nf.Rule{Action: nf.Classify{By: outside, To: map[uint32]string{s.Outside.Value: NoRoute}}}
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: outsideClassifier, DefaultTargets: []nf.Target{{CIDR: s.Outside.CIDR, Value: s.Outside.Value}}, Except: s.Outside.Except})
+	drop := nf.Rule{Action: nf.Classify{By: outsideClassifier, To: map[uint32]string{s.Outside.Value: NoRoute}}}
 	t.Chains = append(t.Chains,
-		nf.Chain{Name: routeless, Rules: append(exempt(s), drop)},
+		nf.Chain{Name: routeless, Rules: append(exemptDNSAndAPIServer(s), drop)},
 		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
 	)
 	if len(s.InPool) == 0 {
 		return
 	}
-	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: inPool, Others: s.InPool})
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: inPool, DefaultTargets: s.InPool})
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "routeless-out", Hook: nf.BeforeQueue, Rules: []nf.Rule{
 			{Match: nf.Match{State: nf.New, SNATed: true, NotOut: cfg.Device, OriginalSrcSet: routeless}, Action: nf.Goto{Chain: inPool}},
 		}},
-		nf.Chain{Name: inPool, Rules: slices.Concat(exempt(s), []nf.Rule{
+		nf.Chain{Name: inPool, Rules: slices.Concat(exemptDNSAndAPIServer(s), []nf.Rule{
 			{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "kube-proxy masquerades some connections to Services"},
 			{Action: nf.Classify{By: inPool, To: map[uint32]string{s.Outside.Value: NoRoute}}, Why: "a masqueraded connection into the pod pool goes to no pod"},
 		})},

@@ -40,7 +40,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 			n["caught"] += len(nf.Flatten(targets))
 		}
 		for _, c := range Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}).Classifiers {
-			n[c.Name] = len(c.Except) + len(nf.Flatten(c.Others))
+			n[c.Name] = len(c.Except) + len(nf.Flatten(c.DefaultTargets))
 			for _, targets := range c.Classes {
 				n[c.Name] += len(nf.Flatten(targets))
 			}
@@ -49,7 +49,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 	}
 	few := entries(tenants(10))
 	many := entries(tenants(110))
-	for _, name := range []string{classifier, held, exclusive, "retries", "caught"} {
+	for _, name := range []string{routeClassifier, unknownPodClassifier, exclusiveClassifier, "retries", "caught"} {
 		if added := many[name] - few[name]; added != 200 {
 			t.Errorf("%s: 100 nodes add %d entries, want one for each address and pod CIDR", name, added)
 		}
@@ -62,7 +62,7 @@ func TestNothingTakesTheClustersOwnAddresses(t *testing.T) {
 	for text, want := range map[string]bool{"172.16.2.7": false, "172.16.2.8": true, "10.1.0.255": false, "10.1.1.0": true, "192.0.2.10": false, "224.0.0.1": false} {
 		to := netip.MustParseAddr(text)
 		_, routed := plan.RouteOf(plan.Pods[0], cluster.Packet{Dst: to, Protocol: cluster.TCP, Port: 443})
-		taken := plan.Takes(to, cluster.TCP, 443)
+		taken := plan.MatchesAnyRoute(to, cluster.TCP, 443)
 		if shut := slices.ContainsFunc(blocked, func(p netip.Prefix) bool { return p.Contains(to) }); routed != want || taken != want || shut != want {
 			t.Errorf("%s: RouteOf is %t, Takes %t and Blocked %t, want %t", to, routed, taken, shut, want)
 		}

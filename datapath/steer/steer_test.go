@@ -69,7 +69,7 @@ func six() cluster.Plan {
 
 func node() cluster.UnknownPodRanges {
 	return cluster.UnknownPodRanges{
-		Told: []cluster.Resident{
+		CountedNamespaces: []cluster.NamespaceAddrs{
 			{Namespace: "audit", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.12")}},
 			{Namespace: "shop", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("10.244.1.11")}},
 		},
@@ -91,15 +91,15 @@ func lenient(open, exclusive int) cluster.Plan {
 func TestResponses(t *testing.T) {
 	p := plan()
 	p.Routes[0].Hosts, p.Routes[1].Hosts = []string{"api.partner.example"}, []string{"api.partner.example", "files.partner.example"}
-	table := nf.Table{Name: TableName, Sets: []nf.Set{{Name: known}}}
+	table := nf.Table{Name: TableName, Sets: []nf.Set{{Name: knownPodSet}}}
 	responses := Responses{Tunnel: tunnel.DefaultConfig(), Pods: []netip.Addr{p.Pods[0].Addr}, Aliases: []string{"bank.shop.svc.cluster.local"}}
-	responses.Into(&table, p, node())
+	responses.AddTo(&table, p, node())
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
 	golden(t, "testdata/responses.txt", table.Listing())
 	none := nf.Table{Name: TableName}
-	if responses.Into(&none, plan(), node()); len(none.Chains) > 0 {
+	if responses.AddTo(&none, plan(), node()); len(none.Chains) > 0 {
 		t.Errorf("without a host there are %d chains", len(none.Chains))
 	}
 }
@@ -111,9 +111,9 @@ func TestWithoutAnAgentEveryNameOfAWildcardIsDropped(t *testing.T) {
 		"**.pay.example": {"a.pay.example": true, "a.b.c.pay.example": true, strings.Repeat(long+".", 3) + long[:49] + ".pay.example": true, "pay.example": false},
 	} {
 		for name, want := range all {
-			datagram := append(make([]byte, questionAt), nf.Question{Name: name}.Wire()...)
+			datagram := append(make([]byte, questionAt), nf.QueryName{Name: name}.Wire()...)
 			if got := slices.ContainsFunc(dropResponses([]string{host}), func(r nf.Rule) bool {
-				return r.Match.Asks.At < len(datagram) && bytes.HasPrefix(datagram[r.Match.Asks.At:], r.Match.Asks.Wire())
+				return r.Match.DNSQuery.At < len(datagram) && bytes.HasPrefix(datagram[r.Match.DNSQuery.At:], r.Match.DNSQuery.Wire())
 			}); got != want {
 				t.Errorf("%s: %s is dropped: %t", host, name, got)
 			}

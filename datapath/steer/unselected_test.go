@@ -15,7 +15,7 @@ func TestNotesOfCallersStayOutOfTheLastResorts(t *testing.T) {
 	p.Routes[1].Exclusive = true
 	cfg := tunnel.Config{Device: "sally0", Marks: tunnel.Marks{Mask: 0xff}}
 	table := Table(cfg, false, p, cluster.UnknownPodRanges{Known: []netip.Addr{pod}}, nil, Marked{})
-	NoteUnselected(&table, cluster.Plan{Routes: p.Routes, Pods: []cluster.PlannedPod{{Addr: pod, Routes: []int{0, 1}}}})
+	RecordUnselected(&table, cluster.Plan{Routes: p.Routes, Pods: []cluster.PlannedPod{{Addr: pod, Routes: []int{0, 1}}}})
 	for _, made := range []nf.Table{table, Fallback(table, cfg.Device), Guard(table, cfg)} {
 		if notes := strings.Contains(made.Listing(), "callers-of"); made.Validate() != nil || notes != (made.Name == TableName) {
 			t.Errorf("%v:\n%s", made.Validate(), made.Listing())

@@ -7,12 +7,12 @@ import "strings"
 // CiliumMagicMask has the fwmark bits in which Cilium puts the type of a mark, its "magic". They are nonzero in every mark of
 // Cilium. Sallyport's mask may include them, in addition to its own bits among the lowest seven, as in 0xf1f. Its own marks
 // then have zero there, so they never match a mark of Cilium, even one that uses the same low bits.
-const CiliumMagic = 0xf00
+const CiliumMagicMask = 0xf00
 
 // SlotBits returns the bits of the mask that hold the slot, the number that stands for a VIP in a mark. That is the whole mask,
 // unless it includes CiliumMagicMask as described there.
-func (m Marks) Field() uint32 {
-	if low := m.Mask &^ CiliumMagic; m.Mask&CiliumMagic == CiliumMagic && 0 < low && low < 0x80 {
+func (m Marks) SlotBits() uint32 {
+	if low := m.Mask &^ CiliumMagicMask; m.Mask&CiliumMagicMask == CiliumMagicMask && 0 < low && low < 0x80 {
 		return low
 	}
 	return m.Mask
@@ -20,14 +20,14 @@ func (m Marks) Field() uint32 {
 
 // CiliumIgnoredPrefix begins the names of Sallyport's devices on a node with Cilium. Cilium attaches its BPF programs to every
 // device with an address, unless the name begins with "cni".
-const HiddenPrefix = "cnisally"
+const CiliumIgnoredPrefix = "cnisally"
 
 // VIPDevicePrefix begins the names of the devices on which a holder configures its VIPs. It is used with every CNI.
-const HeldPrefix = HiddenPrefix + "-"
+const VIPDevicePrefix = CiliumIgnoredPrefix + "-"
 
 // IsDeviceName reports whether a tunnel device may have the name.
 func IsDeviceName(name string) bool {
-	return strings.HasPrefix(name, "sally") || strings.HasPrefix(name, HiddenPrefix)
+	return strings.HasPrefix(name, "sally") || strings.HasPrefix(name, CiliumIgnoredPrefix)
 }
 
 // CiliumHost is a device that every node of Cilium has.

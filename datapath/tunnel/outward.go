@@ -17,11 +17,11 @@ func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Tab
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
 
 // CheckOutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
-func (c Config) OutwardRoom() error {
+func (c Config) CheckOutwardRoom() error {
 	switch {
-	case c.outwardPriority() < 1 || c.Unmarked() == lastPriority:
+	case c.outwardPriority() < 1 || c.UnmarkedPriority() == lastPriority:
 		return errors.New("give --rule-priority a number from 5 to 32763")
-	case c.BypassTable()+c.Marks.Down() > lastTable:
+	case c.BypassTable()+c.Marks.ReplySlot() > lastTable:
 		return errors.New("give --table-base a lower number")
 	}
 	return nil
@@ -34,21 +34,21 @@ func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask
 // Outward returns a plan without routes for the outward tables of one address family. A packet that has no route in its
 // table skips Sallyport's other rules, and follows the host's own routes.
 func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
-	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.Down() - 1}
+	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
 	if len(policyRoutes) == 0 {
 		return p
 	}
 	lookUp := c.outwardPriority()
-	past := c.Unmarked() + 1
+	past := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()
 	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true}}
 	for _, w := range policyRoutes {
 		table := c.OutwardTable(w)
 		p.Rules = append(p.Rules,
-			Rule{IPv6: v6, Table: table, Priority: lookUp, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
-			Rule{IPv6: v6, Table: table, Priority: lookUp, From: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
-			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Past: past},
-			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, From: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Past: past},
+			Rule{IPv6: v6, Table: table, Priority: lookUp, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
+			Rule{IPv6: v6, Table: table, Priority: lookUp, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
+			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: past},
+			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: past},
 		)
 	}
 	return p
@@ -61,10 +61,10 @@ func OutwardMarks(rules []Rule) map[netip.Addr]uint32 {
 	marks := map[netip.Addr]uint32{}
 	for _, r := range rules {
 		switch {
-		case r.From != "" && r.Past == 0:
+		case r.InDevice != "" && r.Goto == 0:
 			selects[r.Value] = true
-		case r.To.IsValid() && selects[r.Value]:
-			marks[r.To] = r.Value
+		case r.ReservedFor.IsValid() && selects[r.Value]:
+			marks[r.ReservedFor] = r.Value
 		}
 	}
 	return marks

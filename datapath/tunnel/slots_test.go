@@ -13,7 +13,7 @@ func TestTheFirstClaimCounts(t *testing.T) {
 	}
 	got := marks.Reserved([]Rule{
 		{Value: 0x300, Mask: 0x1f00, Table: 5303}, claim(vipA, 5), claim(vipB, 5), claim(vipA, 7), claim(vipB, 8), claim(vipB, 5),
-		{Value: 0x900, Mask: 0xff00, To: local}, // of another --mark-mask
+		{Value: 0x900, Mask: 0xff00, ReservedFor: local}, // of another --mark-mask
 	}).Given
 	if want := map[netip.Addr]int{vipA: 5, vipB: 8, local: 6}; !maps.Equal(got, want) {
 		t.Errorf("slots %v, want %v", got, want)

@@ -58,7 +58,7 @@ func TestConfigValidateNamesEverything(t *testing.T) {
 func TestSlots(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := Marks{Mask: rapid.SampledFrom([]uint32{0x300, 0x700, 0x3f00, 0xff0000, 0xf0000000}).Draw(t, "mask")}
-		hosts := rapid.SliceOfNDistinct(rapid.Byte(), 0, m.Down()-1, rapid.ID[byte]).Draw(t, "hosts")
+		hosts := rapid.SliceOfNDistinct(rapid.Byte(), 0, m.ReplySlot()-1, rapid.ID[byte]).Draw(t, "hosts")
 		var vips []netip.Addr
 		for _, h := range hosts {
 			vips = append(vips, netip.AddrFrom4([4]byte{192, 0, 2, h}))
@@ -69,11 +69,11 @@ func TestSlots(t *testing.T) {
 		}
 		taken := map[int]bool{}
 		for v, s := range slots {
-			if s < 1 || s >= m.Down() || taken[s] {
+			if s < 1 || s >= m.ReplySlot() || taken[s] {
 				t.Fatalf("%s has slot %d of %v", v, s, slots)
 			}
 			taken[s] = true
-			if value := m.Value(s); value == 0 || value&^m.Mask != 0 || value == m.Value(m.Down()) {
+			if value := m.Value(s); value == 0 || value&^m.Mask != 0 || value == m.Value(m.ReplySlot()) {
 				t.Fatalf("slot %d has mark %#x", s, value)
 			}
 		}
@@ -112,7 +112,7 @@ func policyRoutes(t *testing.T, cfg Config, ends ...Remote) []PolicyRoute {
 func TestUp(t *testing.T) {
 	cfg := DefaultConfig()
 	inside := netip.MustParseAddr("10.0.0.10")
-	plan := cfg.Up(local, policyRoutes(t, cfg, Remote{VIP: vipB, Inside: vipB}, Remote{VIP: vipA, Inside: inside}))
+	plan := cfg.AgentPlan(local, policyRoutes(t, cfg, Remote{VIP: vipB, Inside: vipB}, Remote{VIP: vipA, Inside: inside}))
 	slots, err := cfg.Marks.Slots([]netip.Addr{vipA, vipB})
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestUp(t *testing.T) {
 
 func TestUpOfIPv6(t *testing.T) {
 	six := netip.MustParseAddr("2001:db8::10")
-	plan := DefaultConfig().Up(netip.MustParseAddr("2001:db8::1"), policyRoutes(t, DefaultConfig(), Remote{six, six}))
+	plan := DefaultConfig().AgentPlan(netip.MustParseAddr("2001:db8::1"), policyRoutes(t, DefaultConfig(), Remote{six, six}))
 	if got := fmt.Sprint(plan.Routes[0].Dst, plan.Routes[1].Dst); got != "::/0 2001:db8::10/128" {
 		t.Errorf("routes to %s", got)
 	}
@@ -152,8 +152,8 @@ func TestPlansKeepToTheirTables(t *testing.T) {
 	for i := range 200 {
 		nodeOf[netip.AddrFrom4([4]byte{10, 244, 0, byte(i)})] = netip.AddrFrom4([4]byte{192, 0, 2, byte(i % 5)})
 	}
-	down := cfg.Downward(local, maps.All(nodeOf))
-	up := cfg.Up(local, policyRoutes(t, cfg, Remote{vipA, vipA}, Remote{vipB, vipB}))
+	down := cfg.GatewayPlan(local, maps.All(nodeOf))
+	up := cfg.AgentPlan(local, policyRoutes(t, cfg, Remote{vipA, vipA}, Remote{vipB, vipB}))
 	if up.LastTable >= down.FirstTable {
 		t.Errorf("tables %d-%d and %d-%d", up.FirstTable, up.LastTable, down.FirstTable, down.LastTable)
 	}
@@ -172,7 +172,7 @@ func TestPlansKeepToTheirTables(t *testing.T) {
 	if len(down.Routes) != 200 || len(down.Rules) != 1 || down.Rules[0].Value != 0x1f00 {
 		t.Errorf("%d routes, rules %v", len(down.Routes), down.Rules)
 	}
-	if !slices.EqualFunc(down.Routes, cfg.Downward(local, maps.All(nodeOf)).Routes, func(a, b Route) bool { return a == b }) {
+	if !slices.EqualFunc(down.Routes, cfg.GatewayPlan(local, maps.All(nodeOf)).Routes, func(a, b Route) bool { return a == b }) {
 		t.Error("equal input gave another order")
 	}
 }

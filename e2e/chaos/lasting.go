@@ -277,7 +277,7 @@ func (r *lastingRun) awaitConnections(ctx context.Context, j int) {
 		}
 		_ = w.await(ctx, unreadyFor, func() error {
 			holder, v, err := w.holder(ctx, vip)
-			if err == nil && holder != j && !slices.ContainsFunc(v.Replication.Standbys, func(s status.Standby) bool { return s.InStep && s.Name == lab.NodeName(j) }) {
+			if err == nil && holder != j && !slices.ContainsFunc(v.Replication.Standbys, func(s status.Standby) bool { return s.InSync && s.Name == lab.NodeName(j) }) {
 				err = errors.New("not in sync")
 			}
 			return err

@@ -186,7 +186,7 @@ func (r *containedRun) replicated(ctx context.Context) error {
 			return err
 		}
 		standbys := v.Replication.Standbys
-		if len(standbys) < len(gatewayNodes)-1 || slices.ContainsFunc(standbys, func(s status.Standby) bool { return !s.InStep }) {
+		if len(standbys) < len(gatewayNodes)-1 || slices.ContainsFunc(standbys, func(s status.Standby) bool { return !s.InSync }) {
 			return fmt.Errorf("the standbys of %s are %+v", vip, standbys)
 		}
 	}

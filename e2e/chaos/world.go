@@ -180,7 +180,7 @@ func (w *world) inStep(ctx context.Context) func() error {
 			}
 			standbys := 0
 			for _, s := range v.Replication.Standbys {
-				if s.InStep && s.LagSeconds == 0 {
+				if s.InSync && s.LagSeconds == 0 {
 					standbys++
 				}
 			}

@@ -118,7 +118,7 @@ func (w *world) missed(j int) {
 func (w *world) traced(p pod, to string) error {
 	said, err := w.API.Kubectl(w.ctx, "", "sallyport", "trace", p.name, to, "-o", "json")
 	var r trace.Report
-	if parsed := json.Unmarshal([]byte(said), &r); parsed != nil || err != nil || r.First != 0 || !r.Asked {
+	if parsed := json.Unmarshal([]byte(said), &r); parsed != nil || err != nil || r.FirstWrong != 0 || !r.Complete {
 		return fmt.Errorf("trace of %s to %s: %w: %s", p.name, to, errors.Join(err, parsed), said)
 	}
 	return nil

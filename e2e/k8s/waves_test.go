@@ -111,7 +111,7 @@ func TestWaves(t *testing.T) {
 	for _, j := range w.everyNode() {
 		s, err := w.status(lab.Agent, j)
 		w.must(err)
-		held += s.Dropped[steer.Unknown].Packets
+		held += s.Dropped[steer.UnknownPod].Packets
 	}
 	if t.Logf("%d packets were kept back, not counting those before a boot", held); held == 0 {
 		t.Error("no packet was kept back: the pods did not come before they were known")

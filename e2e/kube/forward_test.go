@@ -18,7 +18,7 @@ func TestRefusedForwardsAreTold(t *testing.T) {
 		if user != "" {
 			kubeconfig = as(t, user)
 		}
-		client, err := kube.Outside(kubeconfig, "", "test", slog.New(slog.DiscardHandler))
+		client, err := kube.ConnectLikeKubectl(kubeconfig, "", "test", slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func TestAnAgentWatchesFewNodesUnlessTheyAreTooFew(t *testing.T) {
 	expect(agent("n1", "role=egress", "10.0.0.0/8"), 0, "n1 n2 n3", "[]")
 	expect(agent("n2", "role=typo", "10.0.0.0/8"), 0, "n1 n2 n3", "no Node matched role=typo")
 	expect(agent("n2", "role=egress", "10.0.0.0/16"), 0, "n1 n2 n3", "--internal-cidr lacks 10.244.1.0/24")
-	worker.HeardStranger()
+	worker.SawUnknownSender()
 	await.True(t, "all Nodes", func() bool { return nodes(worker.last()) == "n1 n2 n3" })
 	expect(worker, worker.delivered()-1, "n1 n2 n3", "from an unknown address")
 }

@@ -11,7 +11,7 @@ import (
 func TestTheCRDNamesTheReleasesNamespace(t *testing.T) {
 	admin(t)
 	for kubeconfig, want := range map[string]string{server.Kubeconfig: namespace, as(t, "nobody"): ""} {
-		client, err := kube.Outside(kubeconfig, "", "test", slog.New(slog.DiscardHandler))
+		client, err := kube.ConnectLikeKubectl(kubeconfig, "", "test", slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,7 +19,7 @@ func TestTheShortcutReadsWhatMemberlistWrites(t *testing.T) {
 	defer recorder.Close()
 	sender := l.start(0)
 	var got, datagram []byte
-	s := shortcut{keyring: sender.keyring, deliver: func(frame []byte) { got = bytes.Clone(frame) }}
+	s := frameDecrypter{keyring: sender.keyring, deliver: func(frame []byte) { got = bytes.Clone(frame) }}
 	await.True(t, "the shortcut takes a frame", func() bool {
 		if sender.list.Load().SendBestEffort(&memberlist.Node{Addr: l.addr(1).Addr().AsSlice(), Port: l.addr(1).Port()}, []byte("hello")) != nil {
 			return false
@@ -27,16 +27,16 @@ func TestTheShortcutReadsWhatMemberlistWrites(t *testing.T) {
 		buf := make([]byte, 2048)
 		n, _ := recorder.Read(buf)
 		datagram = buf[:n]
-		return s.take(datagram) && bytes.HasSuffix(got, []byte("hello"))
+		return s.tryDeliver(datagram) && bytes.HasSuffix(got, []byte("hello"))
 	})
 	for i := range datagram {
 		changed := bytes.Clone(datagram)
 		changed[i] ^= 1
-		if s.take(changed) || s.take(datagram[:i]) {
+		if s.tryDeliver(changed) || s.tryDeliver(datagram[:i]) {
 			t.Errorf("a datagram that is changed or cut at byte %d is taken", i)
 		}
 	}
-	if err := sender.SetKeys(keysOf("another")); err != nil || s.take(datagram) {
+	if err := sender.SetKeys(keysOf("another")); err != nil || s.tryDeliver(datagram) {
 		t.Errorf("a removed key is still accepted: %v", err)
 	}
 }

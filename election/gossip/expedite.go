@@ -13,7 +13,7 @@ const interactive = 6
 // the link delays heartbeats for longer than a lease. Gossip also works without the priority, so errors are ignored.
 //
 // The datagrams get no DSCP, because a network may drop a class that it does not expect from hosts (RFC 4594, section 3.2).
-func expedite(udp *net.UDPConn) {
+func setSocketPriority(udp *net.UDPConn) {
 	raw, err := udp.SyscallConn()
 	if err != nil {
 		return

@@ -13,7 +13,7 @@ func TestHeartbeatsHavePriorityButNoDSCP(t *testing.T) {
 	l.run(host, "nft", `table inet marked { chain output { type filter hook output priority 0; policy drop;
 		meta priority 0:6 ip dscp cs0 accept; meta priority 0:6 ip6 dscp cs0 accept; }; }`)
 	for bind, peer := range map[string]string{"10.55.0.1:7946": "10.55.0.2:7946", "[2001:db8::1]:7946": "[2001:db8::2]:7946"} {
-		tr, err := listen(nsNetwork{host}, netip.MustParseAddrPort(bind), &counters{}, &shortcut{})
+		tr, err := listen(nsNetwork{host}, netip.MustParseAddrPort(bind), &counters{}, &frameDecrypter{})
 		if err != nil {
 			t.Fatal(err)
 		}

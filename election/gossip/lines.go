@@ -121,7 +121,7 @@ func kindOf(text string) string {
 
 // reportKnownWarning turns a memberlist warning that a user can fix into a Problem. It reports whether the line is known. A
 // known line is not logged as a warning.
-func (g *Gossip) noteLine(text string) (known bool) {
+func (g *Gossip) reportKnownWarning(text string) (known bool) {
 	from, hasFrom := fromOf(text)
 	switch {
 	case strings.Contains(text, wrongKeyText):
@@ -134,19 +134,19 @@ func (g *Gossip) noteLine(text string) (known bool) {
 		strings.HasPrefix(text, "Decrypt packet failed"):
 		g.counts.undecryptable.Add(1)
 		if hasFrom {
-			g.noteStranger(from, OtherProtocol, "sends packets to the gossip port that are not Sallyport gossip: stop the sender, or choose another --gossip-port")
+			g.notePeerProblem(from, OtherProtocol, "sends packets to the gossip port that are not Sallyport gossip: stop the sender, or choose another --gossip-port")
 		}
 		return hasFrom
 	case strings.Contains(text, `stream with unacceptable label ""`) && g.isMemberAt(from.Addr()):
 		return true // an overloaded member ran out of time between connecting and its first byte
 	case strings.Contains(text, "unacceptable label"):
 		if hasFrom {
-			g.noteStranger(from, OtherProtocol, "is not a gateway, or uses another gossip protocol than "+label+": run the same version on all gateways, or choose another --gossip-port")
+			g.notePeerProblem(from, OtherProtocol, "is not a gateway, or uses another gossip protocol than "+label+": run the same version on all gateways, or choose another --gossip-port")
 		}
 		return hasFrom
 	case strings.Contains(text, "protocol version (") && strings.Contains(text, "is incompatible"):
 		if hasFrom {
-			g.noteStranger(from, OtherProtocol, "uses an incompatible gossip protocol version: run the same version on all gateways")
+			g.notePeerProblem(from, OtherProtocol, "uses an incompatible gossip protocol version: run the same version on all gateways")
 		}
 		return hasFrom
 	case strings.HasPrefix(text, "Was able to connect to ") && strings.Contains(text, "UDP probes failed"):
@@ -178,7 +178,7 @@ func (g *Gossip) noteNoUDP(name string) {
 	}
 	g.mu.Unlock()
 	if addr.IsValid() {
-		g.noteStranger(addr, Unreachable, fmt.Sprintf("answers over TCP but not over UDP, so it cannot vote: allow UDP %d between the gateways, and check for packet loss", addr.Port()))
+		g.notePeerProblem(addr, Unreachable, fmt.Sprintf("answers over TCP but not over UDP, so it cannot vote: allow UDP %d between the gateways, and check for packet loss", addr.Port()))
 	}
 }
 

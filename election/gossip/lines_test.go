@@ -27,7 +27,7 @@ func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 	} {
 		g := quiet(t)
 		g.addressBook.learn("n2", addrB, time.Now())
-		if !g.noteLine(line) {
+		if !g.reportKnownWarning(line) {
 			t.Errorf("not known: %s", line)
 		}
 		g.mu.Lock()
@@ -40,7 +40,7 @@ func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 			t.Errorf("%s\nis not noted as %v but as %v", line, want, g.problems)
 		}
 	}
-	if quiet(t).noteLine("handler queue full, dropping message (8) from=10.0.0.2:7946") {
+	if quiet(t).reportKnownWarning("handler queue full, dropping message (8) from=10.0.0.2:7946") {
 		t.Error("a warning nobody can cure is hidden")
 	}
 }
@@ -95,7 +95,7 @@ func FuzzLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		g := quiet(t)
 		_, text := splitLine(line)
-		g.noteLine(text)
+		g.reportKnownWarning(text)
 		kindOf(text)
 	})
 }
@@ -116,7 +116,7 @@ func TestAMembersEmptyStreamIsNoOtherProtocol(t *testing.T) {
 	for from, want := range map[string]int{"10.0.0.2:40000": 0, "10.0.0.9:40000": 1} {
 		g := quiet(t)
 		g.addressBook.learn("n2", addrB, time.Now())
-		if !g.noteLine(`discarding stream with unacceptable label "": from=`+from) || len(g.problems) != want {
+		if !g.reportKnownWarning(`discarding stream with unacceptable label "": from=`+from) || len(g.problems) != want {
 			t.Errorf("an empty stream from %s gives %d problems, want %d", from, len(g.problems), want)
 		}
 	}

@@ -17,8 +17,8 @@ func allThere(namedAddr, time.Time) (there, known bool) { return true, true }
 
 func TestTheElderKeepsTheName(t *testing.T) {
 	now := time.Now()
-	elder, younger := duplicate{addrB, now.Add(-time.Minute)}, duplicate{addrA, now.Add(-time.Second)}
-	for _, order := range [][]duplicate{{elder, younger}, {younger, elder}} {
+	elder, younger := claimant{addrB, now.Add(-time.Minute)}, claimant{addrA, now.Add(-time.Second)}
+	for _, order := range [][]claimant{{elder, younger}, {younger, elder}} {
 		n := newNames(addrA, now)
 		for _, who := range order {
 			n.admit("n1", who, nobodyAlive, allThere, now)
@@ -41,8 +41,8 @@ func TestDuplicatesOfOneAgeAgree(t *testing.T) {
 	for _, skew := range []time.Duration{-200 * time.Millisecond, 0, 200 * time.Millisecond} {
 		a.mutedUntil, b.mutedUntil = time.Time{}, time.Time{}
 		// Each sees the other as younger by the transit time.
-		a.noteDuplicate(duplicate{addrB, now.Add(skew + transit)}, true, now)
-		b.noteDuplicate(duplicate{addrA, now.Add(-skew + transit)}, true, now)
+		a.noteDuplicate(claimant{addrB, now.Add(skew + transit)}, true, now)
+		b.noteDuplicate(claimant{addrA, now.Add(-skew + transit)}, true, now)
 		if a.mutedUntil.After(now) == b.mutedUntil.After(now) {
 			t.Errorf("skew %s: muted are a: %v, b: %v; want one", skew, a.mutedUntil.After(now), b.mutedUntil.After(now))
 		}
@@ -52,8 +52,8 @@ func TestDuplicatesOfOneAgeAgree(t *testing.T) {
 func TestANameIsFreeOnceItsMemberIsSilentAndBuried(t *testing.T) {
 	now := time.Now()
 	n := newNames(addrA, now)
-	old := duplicate{addrA, now.Add(-time.Hour)}
-	moved := duplicate{addrB, now}
+	old := claimant{addrA, now.Add(-time.Hour)}
+	moved := claimant{addrB, now}
 	n.admit("n1", old, nobodyAlive, allThere, now)
 	if _, ok := n.admit("n1", moved, nobodyAlive, allThere, now.Add(nameBoundFor/2)); ok {
 		t.Error("taken over while just heard elsewhere")
@@ -74,13 +74,13 @@ func TestANameIsFreeOnceItsMemberIsSilentAndBuried(t *testing.T) {
 // Datagrams of a member that has gone may be sent again. Who is heard by its name is not lost for that.
 func TestTheElderHasToBeThere(t *testing.T) {
 	now := time.Now()
-	gone, here := duplicate{addrA, now.Add(-time.Hour)}, duplicate{addrB, now}
+	gone, here := claimant{addrA, now.Add(-time.Hour)}, claimant{addrB, now}
 	unknown := func(namedAddr, time.Time) (there, known bool) { return false, false }
 	known := func(c namedAddr, _ time.Time) (there, known bool) { return c.addr == addrB, true }
 	n := newNames(addrA, now)
 	for _, step := range []struct {
 		what  string
-		from  duplicate
+		from  claimant
 		there func(namedAddr, time.Time) (there, known bool)
 		ok    bool
 	}{

@@ -18,7 +18,7 @@ const (
 	// proves that it is not.
 	answerValidFor, silenceValidFor = muteFor, nameBoundFor
 	// pingTimeout is how long a member is pinged before it counts as silent.
-	proofTimeout = nameBoundFor
+	pingTimeout = nameBoundFor
 )
 
 // namedAddr is a member's name and an address that uses it.
@@ -29,60 +29,60 @@ type namedAddr struct {
 
 // pingResults records which addresses answer pings for a member name that several addresses seem to use (see names.go). A
 // received datagram is no proof that a member is there: somebody without the key may have recorded it earlier, and replayed it.
-type proofs struct {
-	asks  chan namedAddr
-	found map[namedAddr]proof
+type pingResults struct {
+	requests chan namedAddr
+	found    map[namedAddr]pingResult
 }
 
-type proof struct {
-	asking, there bool
-	until         time.Time // when the result expires
+type pingResult struct {
+	pending, answered bool
+	until             time.Time // when the result expires
 }
 
-func newProofs() proofs {
-	return proofs{asks: make(chan namedAddr, maxPeers), found: map[namedAddr]proof{}}
+func newPingResults() pingResults {
+	return pingResults{requests: make(chan namedAddr, maxPeers), found: map[namedAddr]pingResult{}}
 }
 
 // lookup reports whether a member is at the address, and whether that is known yet. If it is not known, lookup requests
 // a ping. It never blocks.
-func (p proofs) lookup(c namedAddr, now time.Time) (there, known bool) {
+func (p pingResults) lookup(c namedAddr, now time.Time) (answered, known bool) {
 	last := p.found[c]
 	if now.Before(last.until) {
-		return last.there, true
+		return last.answered, true
 	}
-	if !last.asking && len(p.found) < maxPeers {
+	if !last.pending && len(p.found) < maxPeers {
 		select {
-		case p.asks <- c:
-			p.found[c] = proof{asking: true}
+		case p.requests <- c:
+			p.found[c] = pingResult{pending: true}
 		default:
 		}
 	}
 	return false, false
 }
 
-func (p proofs) forget(now time.Time) {
+func (p pingResults) forget(now time.Time) {
 	for c, last := range p.found {
-		if !last.asking && !now.Before(last.until) {
+		if !last.pending && !now.Before(last.until) {
 			delete(p.found, c)
 		}
 	}
 }
 
 // runPings pings the members that lookup asks about, until ctx ends.
-func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
+func (g *Gossip) runPings(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case c := <-g.proofs.asks:
+		case c := <-g.pings.requests:
 			tasks.Go(func() {
-				found := proof{there: answers(ctx, list, c), until: time.Now().Add(silenceValidFor)}
-				if found.there {
+				found := pingResult{answered: answers(ctx, list, c), until: time.Now().Add(silenceValidFor)}
+				if found.answered {
 					found.until = time.Now().Add(answerValidFor)
 				}
 				g.mu.Lock()
 				defer g.mu.Unlock()
-				g.proofs.found[c] = found
+				g.pings.found[c] = found
 			})
 		}
 	}
@@ -90,7 +90,7 @@ func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *
 
 // answers reports whether a member of that name answers at the address. All versions answer memberlist's pings.
 func answers(ctx context.Context, list *memberlist.Memberlist, c namedAddr) bool {
-	for began := time.Now(); ctx.Err() == nil && time.Since(began) < proofTimeout; {
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < pingTimeout; {
 		randomizeSequence(list)
 		if _, err := list.Ping(c.name, net.UDPAddrFromAddrPort(c.addr)); err == nil {
 			return true

@@ -62,7 +62,7 @@ func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 	defer g.mu.Unlock()
 	g.addressBook.forget(now)
 	g.names.forget(now)
-	g.proofs.forget(now)
+	g.pings.forget(now)
 	var addrs []netip.AddrPort
 	for _, p := range g.addressBook.sorted() {
 		if !p.alive() && !p.joining {

@@ -21,7 +21,7 @@ const (
 	helloDelay = 2 * time.Second
 	// helloValidFor is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
 	// rules stay.
-	helloLasts = time.Minute
+	helloValidFor = time.Minute
 )
 
 // helloEvery returns the time between two hellos of an agent.
@@ -35,8 +35,8 @@ type hello struct {
 	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
 	// dropFaults has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire early, because
 	// an agent that restarts after the repair does not revoke them.
-	stopped      map[bool]cluster.Faults
-	stoppedUntil time.Time
+	dropFaults      map[bool]cluster.Faults
+	dropFaultsUntil time.Time
 }
 
 // Greeted implements holderapi.Nodes. It records an agent's hello, and returns the held VIPs and the time until the next hello.
@@ -47,12 +47,12 @@ func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcom
 		return holderapi.Welcome{}, err
 	}
 	again := helloEvery(len(snap.Nodes))
-	h := hello{until: time.Now().Add(again + helloLasts), vips: map[netip.Addr]uint16{}}
-	h.stopped = map[bool]cluster.Faults{}
-	h.stoppedUntil = time.Now().Add(2*again + helloDelay)
+	h := hello{until: time.Now().Add(again + helloValidFor), vips: map[netip.Addr]uint16{}}
+	h.dropFaults = map[bool]cluster.Faults{}
+	h.dropFaultsUntil = time.Now().Add(2*again + helloDelay)
 	for _, v := range p.env.VIPs {
 		if faults := said.Stopped[v.Addr]; faults != 0 {
-			h.stopped[v.Addr.Is6()] |= faults
+			h.dropFaults[v.Addr.Is6()] |= faults
 		}
 		if slices.Contains(said.VIPs, v.Addr) {
 			h.vips[v.Addr] = said.Blocks.ID(v.Addr)
@@ -63,7 +63,7 @@ func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcom
 }
 
 // confirmedByHello reports whether the node's last hello has the check's VIP and, for a check of a block, one of blockIDs.
-func (p *Probe) confirmed(q question, blockIDs []uint16) bool {
+func (p *Probe) confirmedByHello(q nodeCheck, blockIDs []uint16) bool {
 	last, _ := p.hellos.Load(q.node)
 	h, _ := last.(hello)
 	block, has := h.vips[q.vip]

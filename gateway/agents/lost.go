@@ -21,20 +21,20 @@ import (
 
 const (
 	// maxListed limits the answer to one node.
-	mostListed = 250_000
+	maxListed = 250_000
 	// listingPauseFactor is the pause after a listing, as a multiple of its duration. Many nodes may boot at once.
-	listingRest = 4
+	listingPauseFactor = 4
 )
 
 var errBusy = errors.New("the holder is listing another node's connections: try again")
 
 // Connections implements holderapi.Nodes. It lists the open connections through the held VIPs of the pods on the node at from.
 func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err error) {
-	if !p.listing.TryLock() {
+	if !p.listingConnections.TryLock() {
 		return nil, errBusy
 	}
 	began := time.Now()
-	defer func() { time.AfterFunc(listingRest*time.Since(began), p.listing.Unlock) }()
+	defer func() { time.AfterFunc(listingPauseFactor*time.Since(began), p.listingConnections.Unlock) }()
 	pods, err := p.podsAt(from)
 	if len(pods) == 0 {
 		return nil, err
@@ -43,7 +43,7 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 	anchors := conntrack.AnchorsOf(p.env.PolicyRoutes)
 	priority.Ordinary(func() {
 		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
-			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {
+			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < maxListed {
 				open = append(open, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 			}
 			return false
@@ -124,7 +124,7 @@ func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	if _, err := nodeAt(snap, node); err != nil {
 		return err
 	}
-	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.End(node.Is6()), node, ticket)
+	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.TunnelEndpoint(node.Is6()), node, ticket)
 }
 
 // podsAt returns the addresses of the selected pods on the node with the address.

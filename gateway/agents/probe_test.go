@@ -11,7 +11,7 @@ import (
 func TestAStoppingGatewayAsksNoFurtherNodes(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := new(Probe).askNode(ctx, question{topic: aboutCallbacks}, nil, netip.Addr{}, netip.Addr{}); !errors.Is(err, context.Canceled) {
+	if _, err := new(Probe).askNode(ctx, nodeCheck{topic: aboutCallbacks}, nil, netip.Addr{}, netip.Addr{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("the error is %v", err)
 	}
 }

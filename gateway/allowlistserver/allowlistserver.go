@@ -36,13 +36,13 @@ type List struct {
 	group    Group
 	listen   string
 	endpoint *endpoint.Endpoint
-	last     atomic.Pointer[func() learnt] // nil before the first view
+	last     atomic.Pointer[func() computedList] // nil before the first view
 }
 
 // computedList is the allowlist of one plan. vipOf maps each egress IP to its VIP, which differs for an address of a block.
-type learnt struct {
-	list     allowlist.List
-	carriers map[netip.Addr]netip.Addr
+type computedList struct {
+	list  allowlist.List
+	vipOf map[netip.Addr]netip.Addr
 }
 
 // New returns a List that has no addresses yet. If listen is not empty, the list is also served alone at that address.
@@ -69,21 +69,21 @@ func (l *List) Handlers() map[string]http.Handler {
 
 // Learn sets the plan from which the list is computed, and the view that the plan was built from.
 func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
-	l.last.Store(new(sync.OnceValue(func() learnt { return listOf(snap, plan) })))
+	l.last.Store(new(sync.OnceValue(func() computedList { return listOf(snap, plan) })))
 	l.endpoint.Changed()
 }
 
 // listOf computes the allowlist. Its cost grows with routes times hostnames, so it runs only when a client asks.
-func listOf(snap cluster.Snapshot, plan cluster.Plan) learnt {
-	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
-	carriers := map[netip.Addr]netip.Addr{}
+func listOf(snap cluster.Snapshot, plan cluster.Plan) computedList {
+	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Incomplete()}
+	vipOf := map[netip.Addr]netip.Addr{}
 	for _, route := range plan.Routes {
 		entry := allowlist.Entry{Name: route.Name, Addresses: route.EgressIPs()}
 		for i, addr := range entry.Addresses {
-			carriers[addr] = route.VIPs[i]
+			vipOf[addr] = route.VIPs[i]
 		}
 		for name, addrs := range snap.Names[route.VIP()] {
-			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostTakes(h, name) }) {
+			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostMatches(h, name) }) {
 				if entry.Hosts == nil {
 					entry.Hosts = map[string][]netip.Addr{}
 				}
@@ -92,7 +92,7 @@ func listOf(snap cluster.Snapshot, plan cluster.Plan) learnt {
 		}
 		list.Entries = append(list.Entries, entry)
 	}
-	return learnt{list, carriers}
+	return computedList{list, vipOf}
 }
 
 // current returns the list, or false before the first view. It leaves out the addresses that no gateway can hold,
@@ -105,10 +105,10 @@ func (l *List) current() (allowlist.List, bool) {
 	last := (*get)()
 	list := last.list
 	list.Entries = slices.Clone(list.Entries)
-	unheld := func(addr netip.Addr) bool { return !l.group.CanBeHeld(last.carriers[addr]) }
+	cannotBeHeld := func(addr netip.Addr) bool { return !l.group.CanBeHeld(last.vipOf[addr]) }
 	for i, entry := range list.Entries {
-		if slices.ContainsFunc(entry.Addresses, unheld) {
-			list.Entries[i].Addresses = slices.DeleteFunc(slices.Clone(entry.Addresses), unheld)
+		if slices.ContainsFunc(entry.Addresses, cannotBeHeld) {
+			list.Entries[i].Addresses = slices.DeleteFunc(slices.Clone(entry.Addresses), cannotBeHeld)
 			if !l.group.HasQuorum() {
 				list.Doubt = "this gateway cannot hold a VIP of the route " + entry.Name + ", and has not heard from the other gateways"
 			}

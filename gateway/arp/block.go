@@ -30,15 +30,15 @@ func (a *Announcer) Block(vip netip.Addr) *announce.Block { return a.blocks[vip]
 // Learn records which VIPs the plan's routes use, and which addresses of each block.
 func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
-		b.Name(plan.InBlock(vip))
+		b.SetRouteAddrs(plan.InBlock(vip))
 	}
-	a.spares.learn(plan.VIPs)
+	a.dad.learn(plan.VIPs)
 }
 
 // SetConnectedSources tells each block's announcer which source addresses have connections.
-func (a *Announcer) Count(sources []netip.Addr) {
+func (a *Announcer) SetConnectedSources(sources []netip.Addr) {
 	for _, b := range a.blocks {
-		b.Count(sources)
+		b.RecordConnected(sources)
 	}
 }
 
@@ -53,5 +53,5 @@ func (a *Announcer) BlockProblems() (problems []cluster.Problem) {
 // Announcing reports whether this gateway has taken the VIP so recently that it may not have announced the whole block yet.
 func (a *Announcer) Announcing(vip netip.Addr) bool {
 	since, held := a.env.Election.HeldSince(vip)
-	return held && boottime.Now()-since < a.blocks[vip].RoundTakes()
+	return held && boottime.Now()-since < a.blocks[vip].RoundDuration()
 }

@@ -29,8 +29,8 @@ type conflicts struct {
 	host *layer2.Host
 	vips []vip.VIP
 	// heldSince reports whether this replica holds the VIP of an address, and since when.
-	since func(addr netip.Addr) (since time.Duration, held bool)
-	now   func() time.Duration // CLOCK_BOOTTIME
+	heldSince func(addr netip.Addr) (heldSince time.Duration, held bool)
+	now       func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
 	// claimed is told of each conflict, and may be nil. It reports whether the VIP is spare (unused, and so not defended), and
@@ -48,15 +48,15 @@ type conflicts struct {
 // listen watches the VIP's interfaces for conflicts until the context ends. moved signals that the VIP may be on other
 // interfaces now.
 func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-chan struct{}) {
-	var ears *layer2.Conflicts
+	var listener *layer2.ConflictListener
 	var listening sync.WaitGroup
 	stop := func() {}
 	defer listening.Wait()
 	links := c.host.Changes(ctx, layer2.Links)
 	for check := true; ; {
-		if v := current(); check && v.Placed() && (ears == nil || !ears.Listens(v)) {
+		if v := current(); check && v.InterfacesKnown() && (listener == nil || !listener.Listens(v)) {
 			stop()
-			ears, stop = c.open(ctx, v, &listening)
+			listener, stop = c.open(ctx, v, &listening)
 		}
 		select {
 		case <-ctx.Done():
@@ -64,27 +64,27 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 		case <-moved:
 			check = true
 		case <-links: // each pod that starts changes a link
-			check = ears == nil || ears.Orphaned()
+			check = listener == nil || listener.Orphaned()
 		}
 	}
 }
 
 // open starts a listener, which ends with stop or with the context. It returns nil if it cannot: the rest of the gateway
 // works without one.
-func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGroup) (ears *layer2.Conflicts, stop func()) {
+func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGroup) (listener *layer2.ConflictListener, stop func()) {
 	failed := func(err error) {
 		if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) { // the owner reports a missing interface
 			c.log.Error("cannot watch for other hosts that claim the VIP", "vip", v.Addr, "error", err)
 		}
 	}
-	ears, err := c.host.ListenConflicts(v)
+	listener, err := c.host.ListenConflicts(v)
 	if err != nil {
 		failed(err)
 		return nil, func() {}
 	}
 	ctx, stop = context.WithCancel(ctx)
-	listening.Go(func() { failed(ears.Run(ctx, c.note)) })
-	return ears, stop
+	listening.Go(func() { failed(listener.Run(ctx, c.handleConflict)) })
+	return listener, stop
 }
 
 // probe checks whether another host replies for a VIP that this gateway has just announced. It first waits for the network to
@@ -93,20 +93,20 @@ func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
 	if !reconcile.Pause(ctx, vip.ProbeAfter) {
 		return
 	}
-	if _, held := c.since(v.Addr); !held {
+	if _, held := c.heldSince(v.Addr); !held {
 		return
 	}
 	found, answered, err := c.host.Probe(ctx, v, time.Second)
 	if err != nil {
 		c.log.Debug("probe for another owner", "vip", v.Addr, "error", err)
 	} else if answered {
-		c.note(found)
+		c.handleConflict(found)
 	}
 }
 
 // handleConflict records and logs a conflict for a held VIP, and may announce the VIP again to defend it.
-func (c *conflicts) note(found layer2.Conflict) {
-	since, held := c.since(found.Addr)
+func (c *conflicts) handleConflict(found layer2.Conflict) {
+	heldSince, held := c.heldSince(found.Addr)
 	if !held {
 		return
 	}
@@ -121,7 +121,7 @@ func (c *conflicts) note(found layer2.Conflict) {
 		if withheld {
 			continue
 		}
-		foreign, announce := c.judge(v, found, since)
+		foreign, announce := c.classify(v, found, heldSince)
 		announce = announce && !spare
 		if foreign {
 			c.log.Error("another host claims the VIP", "address", found.Addr, "mac", found.MAC.String(), "interface", found.Interface, "announced", announce)
@@ -134,13 +134,13 @@ func (c *conflicts) note(found layer2.Conflict) {
 
 // classify reports whether the packet counts as another host's, and if so records it. It also reports whether to announce the VIP
 // again.
-func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration) (foreign, announce bool) {
+func (c *conflicts) classify(v vip.VIP, found layer2.Conflict, heldSince time.Duration) (foreign, announce bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.defences[v.Addr] == nil {
 		c.defences[v.Addr] = &vip.Defence{}
 	}
-	foreign, announce = c.defences[v.Addr].Heard(c.now(), since)
+	foreign, announce = c.defences[v.Addr].OnConflict(c.now(), heldSince)
 	if foreign {
 		c.seen[found.Addr.String()+" "+found.MAC.String()] = found
 		c.counts[v.Addr]++

@@ -99,9 +99,9 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	var defended atomic.Int32
 	c := &conflicts{
 		host: h, vips: []vip.VIP{one}, now: func() time.Duration { return time.Duration(hand.Load()) }, log: log,
-		since:  func(netip.Addr) (time.Duration, bool) { return time.Hour, true },
-		defend: func(v vip.VIP) { say.Defend(v); defended.Add(1) },
-		seen:   map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+		heldSince: func(netip.Addr) (time.Duration, bool) { return time.Hour, true },
+		defend:    func(v vip.VIP) { say.Defend(v); defended.Add(1) },
+		seen:      map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
 	ears, err := h.ListenConflicts(one)
 	if err != nil {
@@ -112,7 +112,7 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	defer running.Wait()
 	defer cancel()
 	var heard atomic.Int32
-	running.Go(func() { _ = ears.Run(ctx, func(got layer2.Conflict) { c.note(got); heard.Add(1) }) })
+	running.Go(func() { _ = ears.Run(ctx, func(got layer2.Conflict) { c.handleConflict(got); heard.Add(1) }) })
 	n := &neighbour{}
 	if n.conn, err = packet.Listen(far, packet.Raw, 0x0806, nil); err != nil {
 		t.Fatal(err)
@@ -157,8 +157,8 @@ func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
 	defer h.Close()
 	c := &conflicts{
 		host: h, vips: []vip.VIP{one}, now: boottime.Now, log: slog.New(slog.DiscardHandler), defend: func(vip.VIP) {},
-		since: func(netip.Addr) (time.Duration, bool) { return -time.Hour, true },
-		seen:  map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+		heldSince: func(netip.Addr) (time.Duration, bool) { return -time.Hour, true },
+		seen:      map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -188,8 +188,8 @@ func TestAProbeWaitsForTheSegmentToLearnOfTheClaim(t *testing.T) {
 	claimed := time.Now()
 	c := &conflicts{
 		host: h, vips: []vip.VIP{one}, now: func() time.Duration { return time.Hour }, log: slog.New(slog.DiscardHandler), defend: func(vip.VIP) {},
-		since: func(netip.Addr) (time.Duration, bool) { return 0, true },
-		seen:  map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+		heldSince: func(netip.Addr) (time.Duration, bool) { return 0, true },
+		seen:      map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
 	await.True(t, "the other owner is found", func() bool {
 		c.probe(t.Context(), one)

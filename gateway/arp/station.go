@@ -18,7 +18,7 @@ import (
 
 // LocalAnnouncer does the layer 2 work for this host's VIPs. It adds their addresses, announces them, and announces them again if
 // another host uses them. The Announcers of this package and of package routed both embed it.
-type Station struct {
+type LocalAnnouncer struct {
 	env       holder.Env
 	announcer *announce.Announcer
 	conflicts *conflicts
@@ -27,11 +27,11 @@ type Station struct {
 }
 
 // NewLocalAnnouncer returns a LocalAnnouncer. The relay takes over an address's packets just before the address is removed.
-func NewStation(env holder.Env, r announce.Relay) *Station {
-	s := &Station{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
+func NewLocalAnnouncer(env holder.Env, r announce.Relay) *LocalAnnouncer {
+	s := &LocalAnnouncer{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
 	s.announcer.SetRelay(r)
 	s.conflicts = &conflicts{
-		host: env.Host, vips: env.VIPs, since: env.Election.HeldSince, now: boottime.Now, defend: s.announcer.Defend, log: env.Log,
+		host: env.Host, vips: env.VIPs, heldSince: env.Election.HeldSince, now: boottime.Now, defend: s.announcer.Defend, log: env.Log,
 		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
 	for _, v := range env.VIPs {
@@ -50,15 +50,15 @@ func NewStation(env holder.Env, r announce.Relay) *Station {
 }
 
 // Run watches for changes of the interfaces' MACs and for address conflicts until the context ends.
-func (s *Station) Run(ctx context.Context) error {
+func (s *LocalAnnouncer) Run(ctx context.Context) error {
 	defer s.announcer.Close()
 	return task.RunTasks(ctx, append(s.listeners,
-		task.Task{Name: "announcements", Priority: priority.Urgent, Run: s.announcer.Follow},
+		task.Task{Name: "announcements", Priority: priority.Urgent, Run: s.announcer.FollowMACChanges},
 		task.Task{Name: "probes", Priority: priority.Urgent, Run: task.Infallible(s.probeClaimed)},
 	))
 }
 
-func (s *Station) probeClaimed(ctx context.Context) {
+func (s *LocalAnnouncer) probeClaimed(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -70,15 +70,15 @@ func (s *Station) probeClaimed(ctx context.Context) {
 }
 
 // Claim calls AddAndAnnounce, and then lets the VIP's packets take the fast path.
-func (s *Station) Claim(v vip.VIP) error {
-	if err := s.Place(v); err != nil {
+func (s *LocalAnnouncer) Claim(v vip.VIP) error {
+	if err := s.AddAndAnnounce(v); err != nil {
 		return err
 	}
-	return s.env.Fence.AllowPass(v.Addrs(), true)
+	return s.env.Fence.AllowBypass(v.Addrs(), true)
 }
 
 // AddAndAnnounce adds the VIP's addresses and announces them.
-func (s *Station) Place(v vip.VIP) error {
+func (s *LocalAnnouncer) AddAndAnnounce(v vip.VIP) error {
 	if err := s.announcer.Claim(v); err != nil {
 		return err
 	}
@@ -90,12 +90,12 @@ func (s *Station) Place(v vip.VIP) error {
 }
 
 // Release implements holder.Announcer.
-func (s *Station) Release(v vip.VIP) error {
-	return errors.Join(s.env.Fence.AllowPass(v.Addrs(), false), s.announcer.Release(v))
+func (s *LocalAnnouncer) Release(v vip.VIP) error {
+	return errors.Join(s.env.Fence.AllowBypass(v.Addrs(), false), s.announcer.Release(v))
 }
 
 // Describe implements holder.Announcer.
-func (s *Station) Describe(status *status.Status) {
+func (s *LocalAnnouncer) Describe(status *status.Status) {
 	conflicts := s.conflicts.problems()
 	for _, v := range s.env.VIPs {
 		out := status.VIP(v.Addr)

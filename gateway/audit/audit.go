@@ -75,7 +75,7 @@ type Directory struct {
 	byAddr   map[netip.Addr]Pod   // an index of Pods, built on first use
 	routes   map[uint16]route     // by ID: the routes that are audited, or once were
 	// byName has the same routes. A route's ID can change, and can pass to another route.
-	named map[routeName]route
+	byName map[routeName]route
 }
 
 type routeName = unique.Handle[string]
@@ -89,24 +89,24 @@ type route struct {
 // NewDirectory returns the Directory of a plan. It keeps the routes that only before has, marked as gone, because their
 // connections outlive them.
 func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
-	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}, named: map[routeName]route{}}
+	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}, byName: map[routeName]route{}}
 	if before != nil {
 		for id, r := range before.routes {
 			r.gone = true
 			d.routes[id] = r
 		}
-		for name, r := range before.named {
+		for name, r := range before.byName {
 			r.gone = true
-			d.named[name] = r
+			d.byName[name] = r
 		}
 	}
 	for _, r := range plan.Routes {
 		name := unique.Make(r.Name)
 		_, knownID := d.routes[r.ID]
-		_, knownName := d.named[name]
+		_, knownName := d.byName[name]
 		if r.Audit || knownID || knownName {
 			d.routes[r.ID] = route{name: r.Name, key: name, audit: r.Audit}
-			d.named[name] = d.routes[r.ID]
+			d.byName[name] = d.routes[r.ID]
 		}
 	}
 	return d
@@ -116,7 +116,7 @@ func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 func (d *Directory) Audits() bool { return d != nil && len(d.routes) > 0 }
 
 // AuditsRoute reports whether the route is audited, or once was.
-func (d *Directory) Concerns(route uint16) bool {
+func (d *Directory) AuditsRoute(route uint16) bool {
 	if !d.Audits() {
 		return false
 	}

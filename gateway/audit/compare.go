@@ -33,7 +33,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		if known {
 			out = b.appendUnobserved(out, s.Key, e, at, d)
 		}
-		e = b.enter(s, d)
+		e = b.newEntry(s, d)
 		b.found++
 		if s.Over {
 			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
@@ -55,11 +55,11 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 
 // EndMissing appends end records for the missing connections that the tracker still has. Call it after all events from before the
 // dump were seen.
-func (b *Tracker) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
+func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
 		// While this gateway has lost the VIP and knows no new holder, Holder decides about the ends.
-		if known && e.id == m.id && !e.state.adrift {
+		if known && e.id == m.id && !e.state.successorUnknown {
 			delete(b.open, m.key)
 			out = b.appendUnobserved(out, m.key, e, at, d)
 		}
@@ -91,8 +91,8 @@ func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 // other gateway has taken over.
 func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
-		if p.adrift { // no other holder became known
-			p.held, p.adrift = true, false
+		if p.successorUnknown { // no other holder became known
+			p.held, p.successorUnknown = true, false
 			out = b.replayEnds(out, p, d)
 		}
 	}

@@ -147,7 +147,7 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 		if t.to.Before(from) {
 			continue
 		}
-		for _, s := range uncovered(t.from, t.to, h.vouching(t, holders)) {
+		for _, s := range uncovered(t.from, t.to, h.coveredSpans(t, holders)) {
 			add(Gap{From: s.From, To: s.To, VIP: t.vip, Gateway: t.holder})
 		}
 		for _, l := range h.Losses {
@@ -164,12 +164,12 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 	for _, s := range uncovered(time.Time{}, to, held) {
 		add(Gap{From: s.From, To: s.To})
 	}
-	return joined(gaps)
+	return mergeGaps(gaps)
 }
 
 // coveredSpans returns the time spans in which the holder's logs cover the term. Each begins at a record in which the holder
 // names itself. A gateway that has moved has a log on each of its nodes, and only the log with that record has the connections.
-func (h *History) vouching(t term, holders []Record) (spans []Span) {
+func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
 	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))
 	})
@@ -206,7 +206,7 @@ func uncovered(from, to time.Time, spans []Span) (parts []Span) {
 }
 
 // mergeGaps sorts the gaps by time, and joins those that overlap and differ only in their times.
-func joined(gaps []Gap) []Gap {
+func mergeGaps(gaps []Gap) []Gap {
 	slices.SortFunc(gaps, func(a, b Gap) int {
 		return cmp.Or(a.From.Compare(b.From), a.VIP.Compare(b.VIP), strings.Compare(a.Gateway, b.Gateway), strings.Compare(a.Cause, b.Cause))
 	})

@@ -35,7 +35,7 @@ type member struct {
 
 func (m *moves) see(g *member, kind Kind, port uint16, change ...func(*Observation)) {
 	s := sight(kind, port, append(change, func(s *Observation) { s.ID = g.table[port] })...)
-	g.written = g.tracker.See(g.written, &s, m.at, m.d)
+	g.written = g.tracker.Observe(g.written, &s, m.at, m.d)
 }
 
 func (m *moves) begin(g *member, port uint16) {
@@ -95,7 +95,7 @@ func (m *moves) lose() {
 	m.last, m.holder = m.holder, -1
 	h := m.members[m.last]
 	h.told = -1
-	h.tracker.Adrift(theVIP)
+	h.tracker.HolderUnknown(theVIP)
 }
 
 func (m *moves) take(i int) {
@@ -129,7 +129,7 @@ func (m *moves) follow(i int) {
 		}
 	}
 	g.inStep = true
-	g.tracker.Settled(theVIP, true)
+	g.tracker.SetSynced(theVIP, true)
 }
 
 // Whoever holds the VIP, forgets what it held, and learns late who has it now: each

@@ -29,7 +29,7 @@ type Row struct {
 }
 
 // maxRows bounds the memory for a route to the whole internet.
-const mostRows = 50_000
+const maxRows = 50_000
 
 // Summary counts the connections that a search of the audit log has found, with one Row for each Group.
 type Summary map[Group]*Row
@@ -41,7 +41,7 @@ func (s Summary) Add(r *Record) {
 		g.DestinationPort = 0
 	}
 	row := s[g]
-	if row == nil && len(s) >= mostRows {
+	if row == nil && len(s) >= maxRows {
 		g = Group{Route: g.Route, Namespace: g.Namespace, VIP: g.VIP}
 		row = s[g]
 	}

@@ -77,21 +77,21 @@ func told(t *testing.T, b Tracker, steps ...step) (lines []string) {
 		var out []Record
 		switch {
 		case s.see != nil:
-			out = b.See(nil, s.see, at, d)
+			out = b.Observe(nil, s.see, at, d)
 		case s.holder != "":
 			out = b.Holder(nil, theVIP, s.holder, at, d)
 		case s.in != nil:
-			b.Settled(theVIP, *s.in)
+			b.SetSynced(theVIP, *s.in)
 		case s.plan != nil:
 			d = s.plan
 		case s.adrift:
-			b.Adrift(theVIP)
+			b.HolderUnknown(theVIP)
 		case s.stop:
 			out = b.Stop(nil, at, d)
 		case s.miss:
 			var missing []Missing
 			out, missing = b.Compare(nil, s.table, s.first, at, d)
-			out = b.Miss(out, missing, at, d)
+			out = b.EndMissing(out, missing, at, d)
 		}
 		for _, r := range out {
 			if r.Event == HolderEvent {
@@ -131,7 +131,7 @@ func TestACallbackIsOnRecordWithItsCaller(t *testing.T) {
 	var written []byte
 	for i, kind := range []Kind{Began, Closed} {
 		s.Kind = kind
-		for _, r := range b.See(nil, &s, began.Add(time.Duration(i)*time.Second), d) {
+		for _, r := range b.Observe(nil, &s, began.Add(time.Duration(i)*time.Second), d) {
 			written = r.Append(written)
 		}
 	}
@@ -254,7 +254,7 @@ func TestAConnectionThatClosesDuringTheFirstComparisonIsRecorded(t *testing.T) {
 	b.Holder(nil, theVIP, "a", began, d)
 	out, _ := b.Compare(nil, []Observation{sight(Present, 1, over), sight(Present, 2, over)}, true, began, d)
 	for _, s := range []Observation{sight(Began, 2), sight(Closed, 2, over), sight(Gone, 2, over), sight(Gone, 1, over)} {
-		out = b.See(out, &s, began, d)
+		out = b.Observe(out, &s, began, d)
 	}
 	if len(out) != 1 || out[0].Port != 2 || out[0].Reason != Finished || out[0].TakenOver {
 		t.Errorf("the records are %+v, want only the end of the connection that began after the audit", out)
@@ -270,11 +270,11 @@ func TestWhatIsFoundIsCounted(t *testing.T) {
 		t.Errorf("%d are found, 2 were there", b.Found())
 	}
 	one.Kind = Began
-	if b.See(nil, &one, began, d); b.Found() != 1 {
+	if b.Observe(nil, &one, began, d); b.Found() != 1 {
 		t.Errorf("%d are found, the beginning of one was told", b.Found())
 	}
 	three := sight(Closed, 3, over)
-	if b.See(nil, &three, began, d); b.Found() != 2 {
+	if b.Observe(nil, &three, began, d); b.Found() != 2 {
 		t.Errorf("%d are found, with one whose end alone was told", b.Found())
 	}
 }
@@ -284,7 +284,7 @@ func TestAnEchoHasNoDestinationPort(t *testing.T) {
 	b, d := Tracker{Gateway: "a", Starts: true}, NewDirectory(planOf("web", audited), nil)
 	out := b.Holder(nil, theVIP, "a", began, d)
 	s := sight(Began, 9, func(s *Observation) { s.Protocol, s.DstPort = 1, 8<<8 })
-	if out = b.See(out, &s, began, d); len(out) != 2 || out[1].Protocol != "icmp" || out[1].DestinationPort != 0 {
+	if out = b.Observe(out, &s, began, d); len(out) != 2 || out[1].Protocol != "icmp" || out[1].DestinationPort != 0 {
 		t.Errorf("on record is %+v", out)
 	}
 }
@@ -295,7 +295,7 @@ func TestAChangeOfTheHolderIsOnRecord(t *testing.T) {
 	var out []Record
 	for _, holder := range []string{"b", "a", "", "a", "", "b"} {
 		if holder == "" {
-			b.Adrift(theVIP)
+			b.HolderUnknown(theVIP)
 			continue
 		}
 		out = b.Holder(out, theVIP, holder, began, d)
@@ -325,7 +325,7 @@ func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 		hear := func(s Observation) {
 			if !rapid.Bool().Draw(t, "lost") {
 				noticed[name(s)] = true
-				out = b.See(out, &s, at, d)
+				out = b.Observe(out, &s, at, d)
 			}
 		}
 		look := func() {
@@ -337,7 +337,7 @@ func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 			}
 			var missing []Missing
 			out, missing = b.Compare(out, present, false, at, d)
-			out = b.Miss(out, missing, at, d)
+			out = b.EndMissing(out, missing, at, d)
 		}
 		ends := map[uint16]int{}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -366,7 +366,7 @@ func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 			delete(table, port)
 			s.Kind, s.Expired = Gone, true
 			noticed[name(s)] = true
-			out = b.See(out, &s, at, d)
+			out = b.Observe(out, &s, at, d)
 		}
 		look()
 		for _, r := range out {
@@ -396,13 +396,13 @@ func TestARecordNamesItsRouteAlthoughTheIDHasChanged(t *testing.T) {
 	b := Tracker{Gateway: "gw1"}
 	b.Holder(nil, theVIP, "gw1", began, d)
 	first, second := sight(Began, 1), sight(Began, 2, ofOther)
-	b.See(nil, &first, began, d)
-	b.See(nil, &second, began, d)
+	b.Observe(nil, &first, began, d)
+	b.Observe(nil, &second, began, d)
 
 	other.ID = audited.ID
 	d = NewDirectory(planOf("web", other), d)
 	first, second = sight(Gone, 1), sight(Gone, 2, ofOther, expired)
-	records := b.See(b.See(nil, &first, began, d), &second, began, d)
+	records := b.Observe(b.Observe(nil, &first, began, d), &second, began, d)
 	if len(records) != 2 || records[0].Route != "payments" || records[0].Reason != RouteGone || records[1].Route != "other" || records[1].Reason != Timeout {
 		t.Errorf("records: %+v", records)
 	}

@@ -23,7 +23,7 @@ func TestOnlyLiveGatewaysWithAnotherBlockAreReported(t *testing.T) {
 		Planned: func() (cluster.Plan, cluster.Snapshot) { return cluster.Plan{}, cluster.Snapshot{} },
 	}
 	members := []gossip.Member{
-		{Name: "same", Alive: true, RTT: time.Millisecond, Advert: string(env.Blocks.Advert())},
+		{Name: "same", Alive: true, RTT: time.Millisecond, Advert: string(env.Blocks.Encode())},
 		{Name: "old", Alive: true, RTT: time.Millisecond},
 		{Name: "unasked", Alive: true},
 		{Name: "dead", RTT: time.Millisecond},
@@ -67,14 +67,14 @@ func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 			case '(':
 				before = now
 			case ')':
-				w.delivery.note(theVIP, deliveryTest{total: true, before: before, after: now, filtered: progress})
+				w.blockTests.record(theVIP, deliveryTest{allLost: true, before: before, after: now, filtered: progress})
 				progress = false
 			case '!':
-				w.delivery.note(theVIP, deliveryTest{passed: true})
+				w.blockTests.record(theVIP, deliveryTest{passed: true})
 			}
 		}
 		got := "nothing"
-		if w.delivery.last(theVIP).harms {
+		if w.blockTests.last(theVIP).impairs {
 			got = "harm"
 		} else if len(w.deliveryNotes()) > 0 {
 			got = "note"

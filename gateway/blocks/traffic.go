@@ -32,10 +32,10 @@ func counterNames(of string, vip netip.Addr) (sent, replies string) {
 
 // CounterChains returns the chains, for the gateway's table of one address family, that count the traffic of the blocks and of
 // the VIPs whose pings get no reply.
-func (w *Watch) Counting(v6 bool) []nf.Chain {
+func (w *Watch) CounterChains(v6 bool) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}
-	out.Rules, in.Rules = w.countingVIPs(v6)
+	out.Rules, in.Rules = w.vipCounterRules(v6)
 	zone := w.env.SNAT.Zone
 	for _, vip := range w.env.Blocks.VIPs() {
 		if vip.Is6() != v6 {
@@ -60,14 +60,14 @@ func (w *Watch) traffic(ctx context.Context, of string, vip netip.Addr) (traffic
 
 // progressWatch samples a block's TCP traffic while nothing has proved that this holder can carry it.
 type progressWatch struct {
-	sample      *layer2.Sample
-	connections layer2.Progress
+	sample      *layer2.TCPSampler
+	connections layer2.TCPProgress
 }
 
 func (p *progressWatch) start(h *layer2.Host, block netip.Prefix) (err error) {
 	if p.sample == nil {
 		p.sample, err = h.SampleTCP(block)
-		p.connections = layer2.Progress{}
+		p.connections = layer2.TCPProgress{}
 	}
 	return err
 }

@@ -31,7 +31,7 @@ import (
 )
 
 // pauseBetweenVIPs keeps the pings of many VIPs below a router's rate limit.
-const betweenVIPs = 50 * time.Millisecond
+const pauseBetweenVIPs = 50 * time.Millisecond
 
 // vipWatch is what the tests of one VIP remember.
 type vipWatch struct {
@@ -39,17 +39,17 @@ type vipWatch struct {
 	index    int  // of the router's interface
 	advanced bool // a connection has made progress since the last test
 	// latest has the last sampled segment of each connection, and newSegments counts those that differed from the one before.
-	latest map[[2]netip.AddrPort]layer2.Acknowledgement
-	fresh  uint64
+	latest      map[[2]netip.AddrPort]layer2.Acknowledgement
+	newSegments uint64
 }
 
 // maxSampled bounds the connections that a vipWatch remembers.
-const mostSampled = 10000
+const maxSampled = 10000
 
 // read takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
 // router's interface counts.
 func (v *vipWatch) read() {
-	if v.latest == nil || len(v.latest) > mostSampled {
+	if v.latest == nil || len(v.latest) > maxSampled {
 		v.latest = map[[2]netip.AddrPort]layer2.Acknowledgement{}
 	}
 	for _, a := range v.progress.read() {
@@ -59,7 +59,7 @@ func (v *vipWatch) read() {
 		v.advanced = v.progress.connections.Advances(a) || v.advanced
 		connection := [2]netip.AddrPort{a.From, a.To}
 		if before, known := v.latest[connection]; known && a != before {
-			v.fresh++
+			v.newSegments++
 		}
 		v.latest[connection] = a
 	}
@@ -72,7 +72,7 @@ func (v *vipWatch) stop() {
 }
 
 // inDoubt reports whether the VIP is in doubt after this test, so that its traffic must be counted.
-func (t deliveryTest) counted() bool { return t.total && !t.filtered }
+func (t deliveryTest) inDoubt() bool { return t.allLost && !t.filtered }
 
 // watchVIPs tests the held VIPs that routes use, until the context ends.
 func (w *Watch) watchVIPs(ctx context.Context) {
@@ -84,15 +84,15 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 		plan := w.env.Plan()
 		for i, v := range w.env.VIPs {
 			used := !v.Routed && slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return sendsAs(r, v.Addr) })
-			if used && w.env.Fence.Open(v.Addr) {
+			if used && w.env.Fence.IsOpen(v.Addr) {
 				time.Sleep(pause)
-				pause = betweenVIPs
+				pause = pauseBetweenVIPs
 				tests.Go(func() { w.testVIP(ctx, v.Addr, &watches[i]) })
 				continue
 			}
 			watches[i].stop()
-			if last := w.vips.last(v.Addr); !used || !last.harms || time.Since(last.at) > vip.RefusalLasts {
-				w.noteVIP(v.Addr, deliveryTest{})
+			if last := w.vipTests.last(v.Addr); !used || !last.impairs || time.Since(last.at) > vip.RefusalLasts {
+				w.recordVIPTest(v.Addr, deliveryTest{})
 			}
 		}
 	})
@@ -108,7 +108,7 @@ func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
 
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
-	t.filtered = t.total && watch.advanced
+	t.filtered = t.allLost && watch.advanced
 	switch reach := w.env.State(addr).Reach; {
 	case reach == election.Announced && t.passed:
 		w.env.Owner.SetReach(addr, election.Answered)
@@ -116,10 +116,10 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 		w.env.Owner.SetReach(addr, election.Announced)
 	}
 	t.answered = w.env.State(addr).Reach == election.Answered
-	if w.env.Fence.Open(addr) { // or a handover has cut the test short
-		w.noteVIP(addr, t)
+	if w.env.Fence.IsOpen(addr) { // or a handover has cut the test short
+		w.recordVIPTest(addr, t)
 	}
-	if !w.vips.last(addr).counted() {
+	if !w.vipTests.last(addr).inDoubt() {
 		watch.stop()
 	} else if err := watch.progress.start(w.env.Host, netip.PrefixFrom(addr, addr.BitLen())); err != nil {
 		w.env.Log.Debug("cannot sample a VIP's traffic", "vip", addr, "error", err)
@@ -132,15 +132,15 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 	if err != nil {
 		return deliveryTest{} // the status reports it
 	}
-	for _, router := range w.nextHops.RoutersOfBoth(addr) {
-		if lost, err := w.env.Host.Unanswered(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
+	for _, router := range w.nextHops.RoutersWithOwnAddr(addr) {
+		if lost, err := w.env.Host.UnansweredPings(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
 			return deliveryTest{passed: true}
 		}
-		if !t.total && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
-			if w.env.Host.Rejects(router.Hop, addr, routerTimeout) {
+		if !t.allLost && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
+			if w.env.Host.ElicitsICMPError(router.Hop, addr, routerTimeout) {
 				return deliveryTest{passed: true}
 			}
-			t = deliveryTest{at: time.Now(), router: router.Router, lost: addr, total: true, before: before}
+			t = deliveryTest{at: time.Now(), router: router.Router, lost: addr, allLost: true, before: before}
 			watch.index = router.Index
 		}
 	}
@@ -152,25 +152,25 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 
 // vipTraffic returns zeroes, from which new counters start, if the last test has asked for none.
 func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch) (traffic, error) {
-	if !w.vips.last(addr).counted() {
-		watch.fresh = 0
+	if !w.vipTests.last(addr).inDoubt() {
+		watch.newSegments = 0
 		return traffic{}, nil
 	}
 	t, err := w.traffic(ctx, ofVIP, addr)
 	watch.read()
-	t.replies += watch.fresh
+	t.replies += watch.newSegments
 	return t, err
 }
 
 // recordVIPTest records a test, and has the counting rules and the election follow it.
-func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
-	last := w.vips.last(addr)
-	w.vips.note(addr, t)
-	t = w.vips.last(addr)
-	if t.counted() != last.counted() {
+func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
+	last := w.vipTests.last(addr)
+	w.vipTests.record(addr, t)
+	t = w.vipTests.last(addr)
+	if t.inDoubt() != last.inDoubt() {
 		w.env.Reapply()
 	}
-	if t.harms != last.harms {
+	if t.impairs != last.impairs {
 		w.env.Reassess()
 	}
 }
@@ -178,11 +178,11 @@ func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
 // vipCounterRules returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
 // healthy site, after a firewall has forgotten an idle connection. So keepalives never count. Data, and the datagrams of
 // flows that have had a reply, count only if a router has answered the VIP's pings before, on any gateway.
-func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
+func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 	zone := w.env.SNAT.Zone
 	for _, v := range w.env.VIPs {
-		t := w.vips.last(v.Addr)
-		if v.Addr.Is6() != v6 || !t.counted() {
+		t := w.vipTests.last(v.Addr)
+		if v.Addr.Is6() != v6 || !t.inDoubt() {
 			continue
 		}
 		sent, replies := counterNames(ofVIP, v.Addr)
@@ -205,8 +205,8 @@ func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
 
 func (w *Watch) vipProblems() (problems []cluster.Problem) {
 	for _, v := range w.env.VIPs {
-		t := w.vips.last(v.Addr)
-		if !t.harms {
+		t := w.vipTests.last(v.Addr)
+		if !t.impairs {
 			continue
 		}
 		message := fmt.Sprintf("the router %s answers a ping from this host, but not from %s, whose connections get no replies either: "+
@@ -214,7 +214,7 @@ func (w *Watch) vipProblems() (problems []cluster.Problem) {
 		if v.LacksSubnet(w.env.Owner.Interfaces()) {
 			message += "; the VIP is in no subnet of " + v.Interface + ", so add node= to it if only other gateways are on its network"
 		}
-		if !w.env.Fence.Open(v.Addr) {
+		if !w.env.Fence.IsOpen(v.Addr) {
 			message += lastTested
 		}
 		problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unheard, Message: message, Harm: cluster.SwitchPort.Of(v.Addr)})

@@ -47,12 +47,12 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	a := &Announcer{env: env, routed: r, states: map[netip.Addr]*state{}}
 	a.loop = reconcile.New("delivery", env.Log, func(context.Context) error {
 		a.loop.Resync = time.Minute
-		if a.follow() {
-			a.loop.Resync = lookEvery
+		if a.syncMovers() {
+			a.loop.Resync = relayCheckEvery
 		}
 		return nil
 	})
-	a.loop.Settle = 0
+	a.loop.Debounce = 0
 	cfg.Changed = func(netip.Addr) {
 		a.loop.Kick()
 		r.Wake()
@@ -66,7 +66,7 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 		a.states[v.Addr] = &state{}
 	}
 	// Until the mover's check has passed, the cloud may map this host's private address to another public address.
-	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].Barred() == "" })
+	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].WhyIneligible() == "" })
 	return a
 }
 
@@ -90,11 +90,11 @@ func (a *Announcer) Run(ctx context.Context) error {
 
 // relayCheckEvery is how often a holder checks for relayed packets, which show that the cloud delivers the VIP elsewhere. If the
 // address is moved away, the holder's outgoing packets are lost until it notices.
-const lookEvery = 100 * time.Millisecond
+const relayCheckEvery = 100 * time.Millisecond
 
 // syncMovers tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
 // this gateway holds a VIP.
-func (a *Announcer) follow() (holds bool) {
+func (a *Announcer) syncMovers() (holds bool) {
 	counts, _ := a.routed.Counts() // the routed Announcer reports a failure
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -137,12 +137,12 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 
 // Unfit implements holder.Announcer. A fault of the host comes first, because it also fails the mover's check.
 func (a *Announcer) Unfit(v vip.VIP) string {
-	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].Barred())
+	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].WhyIneligible())
 }
 
 // Claim implements holder.Announcer. The VIP is unsettled at first.
 func (a *Announcer) Claim(v vip.VIP) error {
-	err := a.routed.Place(v)
+	err := a.routed.AddAndAnnounce(v)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.states[v.Addr].claimed = err == nil
@@ -167,7 +167,7 @@ func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err erro
 // Drain implements holder.Announcer. It delays the shutdown, and so a node's drain, until the cloud has moved the addresses
 // away. It does not wait if no other gateway holds a VIP.
 func (a *Announcer) Drain(ctx context.Context) {
-	a.follow()
+	a.syncMovers()
 	if slices.ContainsFunc(a.env.VIPs, func(v vip.VIP) bool {
 		s := a.env.Election.State(v.Addr)
 		return s.Holder != "" && s.Role != election.Holder

@@ -18,8 +18,8 @@ func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
 	policyRoute.VIP = vip
 	routes := New(part.Env{PolicyRoutes: []tunnel.PolicyRoute{policyRoute}}, "", nil)
 	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
-		routes.families[false] = family{own: map[netip.Addr]sourceroute.Own{vip: {}}, differ: differ}
-		if got := routes.FastMark(vip); got != want || routes.Mark(vip) != 0x100 {
+		routes.families[false] = family{own: map[netip.Addr]sourceroute.VIPTable{vip: {}}, sharedMisroutes: differ}
+		if got := routes.FastPathMark(vip); got != want || routes.Mark(vip) != 0x100 {
 			t.Errorf("the tables differ: %t; the fast path's fwmark is %#x, want %#x", differ, got, want)
 		}
 	}
@@ -35,7 +35,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 	}{
 		"no route":          {stray: sourceroute.Stray{}, problems: 1, impairs: true},
 		"a route to a part": {stray: sourceroute.Stray{Partly: true}, notes: 1},
-		"another interface": {stray: sourceroute.Stray{Interface: "eth1", Leaves: "eth0"}, problems: 1, astray: true},
+		"another interface": {stray: sourceroute.Stray{Interface: "eth1", OutInterface: "eth0"}, problems: 1, astray: true},
 	} {
 		c.stray.VIP = vip
 		c.stray.Dst = dst
@@ -44,11 +44,11 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		routes.families[false] = family{strays: []sourceroute.Stray{c.stray}}
 		var s status.Status
 		routes.Part().Describe(&s, cluster.Plan{})
-		s.Collect(routes.Part().Watched)
+		s.Collect(routes.Part().HealthChecks)
 		if len(s.Problems) != c.problems || len(s.Notes) != c.notes || (cluster.FaultsOf(s.Problems, vip) != 0) != c.impairs {
 			t.Errorf("%s: the problems are %+v, and the notes %+v", name, s.Problems, s.Notes)
 		}
-		if why := routes.Bypasses(vip); strings.Contains(why, "leaves through eth0") != c.astray {
+		if why := routes.WhyWrongInterface(vip); strings.Contains(why, "leaves through eth0") != c.astray {
 			t.Errorf("%s: Bypasses returns %q", name, why)
 		}
 	}

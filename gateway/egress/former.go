@@ -21,12 +21,12 @@ import (
 
 const (
 	// maxFormerPartners limits the former partners, because each costs a kernel route and its lookups.
-	mostFormer = 4096
+	maxFormerPartners = 4096
 	// pruneEvery is how often former partners without connections are removed. It also gives a standby the time to receive its
 	// conntrack entries after a boot.
 	pruneEvery = time.Minute
 	// heldPollEvery is how often recoverFormerPartners looks for a VIP that the gateway has begun to hold.
-	heldEvery = 250 * time.Millisecond
+	heldPollEvery = 250 * time.Millisecond
 )
 
 // former is a "former partner": an address that is no longer a destination of any route, but to which a VIP still has
@@ -37,7 +37,7 @@ type former struct {
 }
 
 // isDestinationOf reports whether one of the routes has the partner.
-func (f former) in(routes []cluster.PlannedRoute) bool {
+func (f former) isDestinationOf(routes []cluster.PlannedRoute) bool {
 	return slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
 	})
@@ -51,7 +51,7 @@ type formerPartners struct {
 	// connected returns the partners of the outbound connections.
 	connected func() (map[former]bool, error)
 
-	inherited sync.Map // the VIP's interface for each former partner that was found in conntrack since the last follow
+	recovered sync.Map // the VIP's interface for each former partner that was found in conntrack since the last follow
 
 	kept   []former
 	pruned time.Time
@@ -76,9 +76,9 @@ func (p *formerPartners) restore() error {
 func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Time) error {
 	lost := sourceroute.Lost(p.routes[v6], routes)
 	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
-	for f, iface := range p.inherited.Range {
+	for f, iface := range p.recovered.Range {
 		if addr := f.(former).Partner; addr.Is6() == v6 {
-			p.inherited.Delete(f)
+			p.recovered.Delete(f)
 			lost = append(lost, sourceroute.Route{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
 		}
 	}
@@ -92,7 +92,7 @@ func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Ti
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f former) bool { return prune && !connected[f] })
 	for f := range connected {
-		if len(kept) < mostFormer && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
+		if len(kept) < maxFormerPartners && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
 			kept = append(kept, f)
 		}
 	}
@@ -108,11 +108,11 @@ func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Ti
 }
 
 // addToPlan adds a route without a name for each former partner that no route has. The plan is of one address family.
-func (p *formerPartners) into(v6 bool, plan cluster.Plan) cluster.Plan {
+func (p *formerPartners) addToPlan(v6 bool, plan cluster.Plan) cluster.Plan {
 	current := plan.Routes
 	plan.Routes = slices.Clip(current)
 	for _, f := range p.kept {
-		if f.Partner.IsValid() && f.Partner.Is6() == v6 && !f.in(current) {
+		if f.Partner.IsValid() && f.Partner.Is6() == v6 && !f.isDestinationOf(current) {
 			to := cluster.Destination{CIDR: netip.PrefixFrom(f.Partner, f.Partner.BitLen())}
 			plan.Routes = append(plan.Routes, cluster.PlannedRoute{VIPs: []netip.Addr{f.VIP}, Destinations: []cluster.Destination{to}})
 		}
@@ -134,11 +134,11 @@ func (o *Routes) connected() (map[former]bool, error) {
 
 // recoverFormerPartners finds the partners whose destinations were removed before this gateway started. It looks when the gateway
 // first holds a VIP, because it then has the VIP's connections.
-func (o *Routes) inheritAll(ctx context.Context) {
+func (o *Routes) recoverFormerPartners(ctx context.Context) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	done := map[netip.Addr]bool{}
-	reconcile.Every(ctx, heldEvery, func(context.Context) {
+	reconcile.Every(ctx, heldPollEvery, func(context.Context) {
 		interfaces, held := map[netip.Addr]string{}, o.env.Held()
 		for _, v := range o.env.Owner.Holdable() {
 			if held[v.Addr] && !done[v.Addr] && v.Outside() != "" {
@@ -146,7 +146,7 @@ func (o *Routes) inheritAll(ctx context.Context) {
 			}
 		}
 		if len(interfaces) > 0 {
-			o.inherit(interfaces)
+			o.recoverFromConntrack(interfaces)
 		}
 		if len(done) == len(o.env.VIPs) {
 			end()
@@ -156,7 +156,7 @@ func (o *Routes) inheritAll(ctx context.Context) {
 
 // recoverFromConntrack finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a
 // partner that the host's routes send out of another interface needs a route.
-func (o *Routes) inherit(interfaces map[netip.Addr]string) {
+func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 	connected, err := o.connected()
 	if err != nil {
 		o.env.Log.Warn("cannot keep the ways to removed destinations", "error", err)
@@ -164,9 +164,9 @@ func (o *Routes) inherit(interfaces map[netip.Addr]string) {
 	plan, _ := o.env.Planned()
 	found := 0
 	for f := range connected {
-		if iface := interfaces[f.VIP]; iface != "" && found < mostFormer && !f.in(plan.Routes) {
+		if iface := interfaces[f.VIP]; iface != "" && found < maxFormerPartners && !f.isDestinationOf(plan.Routes) {
 			if way, err := o.env.Tunnel.Lookup(f.Partner, 0); err == nil && way.Device != iface {
-				o.former.inherited.Store(f, iface)
+				o.former.recovered.Store(f, iface)
 				found++
 			}
 		}

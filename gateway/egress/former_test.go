@@ -26,7 +26,7 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 		if err := p.follow(false, routes, time.Now().Add(after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := p.into(false, cluster.Plan{}).Routes; len(got) != want {
+		if got := p.addToPlan(false, cluster.Plan{}).Routes; len(got) != want {
 			t.Errorf("%s: the added routes are %+v, want %d", what, got, want)
 		}
 	}
@@ -34,7 +34,7 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 	step("with the destination", []sourceroute.Route{{Dst: removed, Interface: "eth0"}}, 0, 0)
 	step("without it", nil, 0, 1)
 	another := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "other", Destinations: []cluster.Destination{{CIDR: removed}}}}}
-	if got := p.into(false, another).Routes; len(got) != 1 {
+	if got := p.addToPlan(false, another).Routes; len(got) != 1 {
 		t.Errorf("a former partner overrides another route: %+v", got)
 	}
 	step("later", nil, pruneEvery, 1)

@@ -19,8 +19,8 @@ func newLookups(lookUpDevice func(netip.Addr) string) lookups {
 	return lookups{lookUpDevice: lookUpDevice, devices: map[netip.Addr]string{}, routers: map[netip.Addr][]netip.Addr{}}
 }
 
-// interfaceTo returns the interface by which the host routes to an address. It implements sourceroute.Host.Leaves.
-func (l lookups) leaves(to netip.Addr) string {
+// interfaceTo returns the interface by which the host routes to an address. It implements sourceroute.Host.OutInterface.
+func (l lookups) interfaceTo(to netip.Addr) string {
 	if _, known := l.devices[to]; !known {
 		l.devices[to] = l.lookUpDevice(to)
 	}

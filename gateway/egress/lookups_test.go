@@ -30,7 +30,7 @@ func TestAnotherInterfaceOrRouterOutdatesTheLookups(t *testing.T) {
 		{"another interface", func() { device = "eth1" }, true},
 	} {
 		asked := newLookups(func(netip.Addr) string { return device })
-		asked.leaves(partner)
+		asked.interfaceTo(partner)
 		asked.nextHops(partner)
 		c.make()
 		if got := asked.outdated(); got != c.outdated {

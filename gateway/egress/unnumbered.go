@@ -15,7 +15,7 @@ import (
 // (rp_filter) is strict on such an interface even in loose mode, so they need the special routes of
 // sourceroute.ThroughUnnumbered. It returns none if a sysctl makes any of the interfaces strict, because that needs the usual
 // routes in the table that the VIPs share.
-func (o *Routes) unnumbered(h sourceroute.Host) (names []string) {
+func (o *Routes) unnumberedInterfaces(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {
 		case vxlan.StrictBySysctl:

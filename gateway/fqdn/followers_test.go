@@ -29,11 +29,11 @@ func TestAHolderReportsTheNodesThatDoNotFollowItsNames(t *testing.T) {
 	if found := s.followerProblems(plan); len(found) > 0 {
 		t.Errorf("a new holder reports %v", found)
 	}
-	state.Since -= holderapi.Silence
+	state.Since -= holderapi.MaxPollGap
 	if found := s.followerProblems(plan); len(found) != 1 || !strings.Contains(found[0].Message, "on Node n2") {
 		t.Errorf("after a silence, the holder reports %v", found)
 	}
-	s.followers.heard(vip, node, holderapi.Report{})
+	s.followers.recordRequest(vip, node, holderapi.ProblemReport{})
 	if found := s.followerProblems(plan); len(found) > 0 {
 		t.Errorf("after the agent's request, the holder reports %v", found)
 	}

@@ -15,7 +15,7 @@ func (o *Owner) RunAlone(confirmed bool) (status.Alone, error) {
 	answer := status.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
 	machine := o.electionLoop.machine
 	err := errors.New("it is stopping")
-	o.electionLoop.ask(func(now time.Duration) election.Ready {
+	o.electionLoop.runOnLoop(func(now time.Duration) election.Ready {
 		ready := machine.Tick(now)
 		if err = machine.MayRunAlone(); confirmed {
 			err = machine.RunAlone()

@@ -68,12 +68,12 @@ type Env struct {
 }
 
 // Announce builds and registers an Announcer for the VIPs for which takes is true. Call it before Run.
-func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
-	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !takes(v) })
+func Announce[A Announcer](o *Owner, handles func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
+	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !handles(v) })
 	a, err := build(Env{
 		VIPs: vips, Current: o.watch.current, OnMove: o.OnMove,
 		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
-		Reclaim: func(vip netip.Addr) { o.leaseApplier.announce(vip.String()) },
+		Reclaim: func(vip netip.Addr) { o.leaseApplier.reannounce(vip.String()) },
 	})
 	if err != nil {
 		return a, err

@@ -7,59 +7,59 @@ const (
 	claimRetryMax = time.Second
 	// claimTimeout is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
 	// that time.
-	claimPatience = time.Second
+	claimTimeout = time.Second
 	// hangLeases is how many leases a Claim may take before it counts as hung, if that is longer than claimTimeout.
 	hangLeases = 3
 	// minIneligible and maxIneligible bound how long a gateway stays ineligible for a VIP that it has failed to add.
-	barMin = 2 * time.Second
-	barMax = time.Minute
+	minIneligible = 2 * time.Second
+	maxIneligible = time.Minute
 )
 
 // claimBackoff tracks the consecutive failures to add one VIP to this host (Announcer.Claim), across leases. It sets the retry
 // backoff, and when to leave the VIP to other gateways. All times are of one monotonic clock.
-type attempts struct {
-	begun time.Duration // time of the first failure in this lease
-	next  time.Duration // earliest time of the next try
-	pause time.Duration // between the last try and the next; 0: none failed on this lease
-	bar   time.Duration // the last result of giveUp
+type claimBackoff struct {
+	begun         time.Duration // time of the first failure in this lease
+	next          time.Duration // earliest time of the next try
+	pause         time.Duration // between the last try and the next; 0: none failed on this lease
+	ineligibleFor time.Duration // the last result of giveUp
 }
 
 // due reports whether to try now.
-func (a *attempts) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
+func (a *claimBackoff) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
 
 // fail records a failed try. Once claimTimeout has run out, it returns how long this gateway should stay ineligible for the
 // VIP, longer each time. Before that it returns 0.
-func (a *attempts) fail(now time.Duration) (bar time.Duration) {
+func (a *claimBackoff) fail(now time.Duration) (ineligibleFor time.Duration) {
 	if a.pause == 0 {
 		a.begun, a.pause = now, claimRetryMin
 	} else {
 		a.pause = min(2*a.pause, claimRetryMax)
 	}
 	a.next = now + a.pause
-	return a.barIfOverdue(now)
+	return a.giveUpIfOverdue(now)
 }
 
 // hang records that a try which began at since has not returned. Its result is like that of fail.
-func (a *attempts) hang(now, since time.Duration) (bar time.Duration) {
+func (a *claimBackoff) hang(now, since time.Duration) (ineligibleFor time.Duration) {
 	if a.pause == 0 {
 		a.begun, a.pause = since, claimRetryMin
 	}
-	return a.barIfOverdue(now)
+	return a.giveUpIfOverdue(now)
 }
 
-func (a *attempts) barIfOverdue(now time.Duration) time.Duration {
-	if now-a.begun < claimPatience {
+func (a *claimBackoff) giveUpIfOverdue(now time.Duration) time.Duration {
+	if now-a.begun < claimTimeout {
 		return 0
 	}
 	return a.giveUp(now)
 }
 
 // giveUp returns how long this gateway should stay ineligible for the VIP. The time doubles with each call, up to maxIneligible.
-func (a *attempts) giveUp(now time.Duration) time.Duration {
+func (a *claimBackoff) giveUp(now time.Duration) time.Duration {
 	a.begun = now // report only once, though the lease may take a moment to end
-	a.bar = min(max(barMin, 2*a.bar), barMax)
-	return a.bar
+	a.ineligibleFor = min(max(minIneligible, 2*a.ineligibleFor), maxIneligible)
+	return a.ineligibleFor
 }
 
 // endLease resets the retry pause, so that the next lease begins with an immediate try.
-func (a *attempts) endLease() { a.pause = 0 }
+func (a *claimBackoff) endLease() { a.pause = 0 }

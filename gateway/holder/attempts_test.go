@@ -8,7 +8,7 @@ import (
 
 // lease plays one that lasts for a time, looked at every 10 ms as heartbeats do, in
 // which every claim fails. It gives when it was tried, and when and how long to stand back.
-func (a *attempts) lease(from, lasts time.Duration) (tried []time.Duration, back map[time.Duration]time.Duration) {
+func (a *claimBackoff) lease(from, lasts time.Duration) (tried []time.Duration, back map[time.Duration]time.Duration) {
 	back = map[time.Duration]time.Duration{}
 	for now := from; now < from+lasts; now += 10 * time.Millisecond {
 		if !a.due(now) {
@@ -24,7 +24,7 @@ func (a *attempts) lease(from, lasts time.Duration) (tried []time.Duration, back
 }
 
 func TestAFailedClaimIsTriedMoreAndMoreRarely(t *testing.T) {
-	var a attempts
+	var a claimBackoff
 	tried, _ := a.lease(time.Hour, 4*time.Second)
 	ms := time.Millisecond
 	if want := []time.Duration{0, 50 * ms, 150 * ms, 350 * ms, 750 * ms, 1550 * ms, 2550 * ms, 3550 * ms}; !slices.Equal(tried, want) {
@@ -33,7 +33,7 @@ func TestAFailedClaimIsTriedMoreAndMoreRarely(t *testing.T) {
 }
 
 func TestAReplicaThatCannotClaimStandsBackLongerAndLonger(t *testing.T) {
-	var a attempts
+	var a claimBackoff
 	now := time.Hour
 	for _, want := range []time.Duration{2, 4, 8, 16, 32, 60, 60} {
 		tried, back := a.lease(now, 2*time.Second)
@@ -48,7 +48,7 @@ func TestAReplicaThatCannotClaimStandsBackLongerAndLonger(t *testing.T) {
 }
 
 func TestAShortTroubleDoesNotCostTheLease(t *testing.T) {
-	var a attempts
+	var a claimBackoff
 	for i := range 20 {
 		if _, back := a.lease(time.Duration(i)*time.Hour, 900*time.Millisecond); len(back) != 0 {
 			t.Fatalf("stands back %v within its patience", back)

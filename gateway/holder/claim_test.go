@@ -75,7 +75,7 @@ func TestAClaimIsTriedAgainUntilTheInterfaceIsThere(t *testing.T) {
 func TestALeaseApplierThatCannotClaimSaysSo(t *testing.T) {
 	unfit := make(chan string, 100)
 	k, _, v, _ := keep(t, func(k *leaseApplier) {
-		k.unfit = func(_ vip.VIP, why string, _ time.Duration) { unfit <- why }
+		k.giveUp = func(_ vip.VIP, why string, _ time.Duration) { unfit <- why }
 	})
 	sh(t, "ip link add cnisally-held type bridge")
 	heartbeats(t, k, v)

@@ -70,18 +70,18 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 // the relay; the successor gets the remaining connections; the fence closes; the successor is elected, announces itself, and
 // receives the waiting packets.
 func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
-	return o.grant(ctx, addr, wish{to: to})
+	return o.checkAndHandOver(ctx, addr, successorChoice{to: to})
 }
 
 // successorChoice has the constraints on the successor in a handover.
-type wish struct {
+type successorChoice struct {
 	to string // the name of a gateway; "": any
 	// leaving is true if this gateway stops, so that an impaired successor is better than none.
 	leaving bool
 }
 
 // checkAndHandOver checks that a requested handover is possible, and carries it out.
-func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done status.Handover, err error) {
+func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, w successorChoice) (done status.Handover, err error) {
 	done = status.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (status.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
 	v, known := o.electionLoop.vips[addr.String()]
@@ -114,7 +114,7 @@ func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done status
 }
 
 // handOver carries out a handover that handovers.begin has admitted.
-func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (status.Handover, error) {
+func (o *Owner) handOver(ctx context.Context, v vip.VIP, w successorChoice) (status.Handover, error) {
 	addr := v.Addr
 	done := status.Handover{VIP: addr, From: o.cfg.Name}
 	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
@@ -193,7 +193,7 @@ func (o *Owner) OtherGateways() []netip.Addr {
 }
 
 // awaitSuccessor waits for a gateway that is willing to take the VIP and has its connections.
-func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w wish) (string, error) {
+func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice) (string, error) {
 	began, selection := o.electionLoop.now(), o.selection(o.roster())
 	for {
 		o.electionLoop.offer(v.Addr)
@@ -205,7 +205,7 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w wish) (string, 
 		if !slices.ContainsFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool { return m.Alive && !m.Self }) {
 			return "", errAlone
 		}
-		var why, able []string
+		var why, suitable []string
 		willing := o.electionLoop.accepted(v.Addr, began)
 		waited := o.electionLoop.now() - began
 		// While the voters change, a gateway may be willing that has no vote here.
@@ -224,11 +224,11 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w wish) (string, 
 			case lack != "":
 				why = append(why, name+" "+lack)
 			default:
-				able = append(able, name)
+				suitable = append(suitable, name)
 			}
 		}
-		if len(able) > 0 {
-			return o.chooseSuccessor(v.Addr, able), nil
+		if len(suitable) > 0 {
+			return o.chooseSuccessor(v.Addr, suitable), nil
 		}
 		if why == nil && v.Nodes != nil {
 			why = []string{"no other gateway on a node that matches " + v.Nodes.String() + " is reachable"}

@@ -29,7 +29,7 @@ func TestASuccessorIsAskedAgain(t *testing.T) {
 	} else if other == first {
 		other = names[2]
 	}
-	elected[other].bar(one.Addr, "of the test")
+	elected[other].setIneligible(one.Addr, "of the test")
 	refused, cancel := context.WithTimeout(t.Context(), 10*offerEvery)
 	defer cancel()
 	if err := elected[first].handOver(refused, one.Addr, other); err == nil {
@@ -39,9 +39,9 @@ func TestASuccessorIsAskedAgain(t *testing.T) {
 		t.Errorf("%s holds, %s did", now, first)
 	}
 	// What it said while the other was asked is to be too old.
-	elected[successor].bar(one.Addr, "of the test")
+	elected[successor].setIneligible(one.Addr, "of the test")
 	await.True(t, "what was said before is too old", func() bool { return len(elected[first].State(one.Addr).Willing) == 0 })
-	elected[successor].ask(func(now time.Duration) election.Ready {
+	elected[successor].runOnLoop(func(now time.Duration) election.Ready {
 		return elected[successor].machine.SetEligible(now, one.Addr.String(), true, "")
 	})
 	if err := elected[first].handOver(t.Context(), one.Addr, successor); err != nil {

@@ -132,7 +132,7 @@ func (b *bars) of(v vip.VIP) []string {
 func keepBy(t *testing.T, host *kernel, now func() time.Duration) (*leaseApplier, *bars) {
 	k := newLeaseApplier(host, host, now, slog.New(slog.DiscardHandler))
 	b := &bars{why: map[string][]string{}}
-	k.unfit = b.unfit
+	k.giveUp = b.unfit
 	serve(t, k)
 	return k, b
 }
@@ -330,9 +330,9 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 		fit <- eligibility{vip: one.Addr.String(), ok: true}
 		e := &electionLoop{
 			messenger: plug{net, name}, leaseApplier: k, id: name, now: boottime.Now, log: log, vips: map[string]vip.VIP{one.Addr.String(): one},
-			eligibility: fit, turns: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
+			eligibility: fit, steps: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
 			machine: m, transitions: map[string]map[string]uint64{}, history: election.NewHistory([]string{one.Addr.String()}, 10, time.Now()),
-			records: map[string]*election.Record{}, strangers: map[string]time.Time{},
+			records: map[string]*election.Record{}, nonVoters: map[string]time.Time{},
 		}
 		elected[name] = e
 		running.Go(func() { _ = e.run(ctx) })

@@ -11,10 +11,10 @@ import (
 // CheckVotersReachable is a readiness check. It returns an error unless this gateway could form a quorum with each of the live
 // voters: they must count each other's votes, and gossip datagrams must pass both ways. Each voter has to reply only once.
 // Otherwise a gateway that later stops receiving would make all others unready.
-func (o *Owner) Heard() error {
+func (o *Owner) CheckVotersReachable() error {
 	e := o.electionLoop
 	e.mu.Lock()
-	theirs := e.machine.OthersVoters()
+	othersVoters := e.machine.OthersVoters()
 	e.mu.Unlock()
 	var recent []string
 	if states := e.states(); len(states) > 0 {
@@ -23,22 +23,22 @@ func (o *Owner) Heard() error {
 	live := slices.DeleteFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		return m.Self || m.Name == "" || (!m.Alive && !slices.Contains(recent, m.Name))
 	})
-	err := e.electors.heardBy(o.cfg.Name, live, theirs, func(m gossip.Member) bool { return o.heard.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
+	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
 	if err == nil && len(live) > 0 {
-		o.heard.Store(true)
+		o.votersReached.Store(true)
 	}
 	return err
 }
 
 // checkReachable implements CheckVotersReachable for the gateway named self. othersVoters are the voters that the others count,
 // or nil if that is not known. answers reports whether a member replies to datagrams.
-func (e electors) heardBy(self string, live []gossip.Member, theirs []string, answers func(gossip.Member) bool) error {
-	if theirs != nil && !slices.Contains(theirs, self) {
-		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(theirs, ", "), self, e.flag())
+func (e electors) checkReachable(self string, live []gossip.Member, othersVoters []string, answers func(gossip.Member) bool) error {
+	if othersVoters != nil && !slices.Contains(othersVoters, self) {
+		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(othersVoters, ", "), self, e.flag())
 	}
 	for _, m := range live {
 		switch votes := e.has(gossip.Message{From: m.Name, Addr: m.Addr}); {
-		case !votes && slices.Contains(theirs, m.Name):
+		case !votes && slices.Contains(othersVoters, m.Name):
 			return fmt.Errorf("%s lacks gateway %s at %s, whose vote the other gateways count: correct %[1]s", e.flag(), m.Name, m.Addr.Addr())
 		case votes && !answers(m):
 			return fmt.Errorf("gateway %s at %s does not answer this gateway's datagrams: allow UDP %d between the gateways in both directions", m.Name, m.Addr.Addr(), m.Addr.Port())

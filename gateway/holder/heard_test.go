@@ -26,7 +26,7 @@ func TestAGatewayIsHeardOnlyIfItCanVoteWithEveryLiveVoter(t *testing.T) {
 			live = append(live, gossip.Member{Name: string(letter), Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, letter}), 7964)})
 		}
 		theirs := append([]string(nil), strings.Split(c.theirs, "")...)
-		err := electors{names: strings.Split(c.members, "")}.heardBy("a", live, theirs, func(m gossip.Member) bool { return m.Name != c.deaf })
+		err := electors{names: strings.Split(c.members, "")}.checkReachable("a", live, theirs, func(m gossip.Member) bool { return m.Name != c.deaf })
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: the result is %v, want %s", name, err, c.want)
 		}

@@ -79,17 +79,17 @@ type Owner struct {
 	started time.Time
 	lease   time.Duration
 	// spreadSlot is the length of this replica's time slot for rebalancing the VIPs; 0: spreading is off.
-	spreadTurn time.Duration
+	spreadSlot time.Duration
 
-	announcers   announcers      // add the VIPs to this host and announce them
-	watch        *watch          // tracks whether this host is eligible for each VIP
-	electionLoop *electionLoop   // drives the election's state machine
-	leaseApplier *leaseApplier   // opens the fence and adds the address for each lease
-	handovers    handovers       // those in progress
-	retreats     *reconcile.Loop // hands VIPs over while this gateway is impaired
-	assessed     atomic.Bool     // SetFaults was called since the last confirmedImpairedMoves
-	listings     *nodeListings   // the Nodes that list a VIP as their address
-	heard        atomic.Bool     // all live voters have answered once
+	announcers    announcers      // add the VIPs to this host and announce them
+	watch         *watch          // tracks whether this host is eligible for each VIP
+	electionLoop  *electionLoop   // drives the election's state machine
+	leaseApplier  *leaseApplier   // opens the fence and adds the address for each lease
+	handovers     handovers       // those in progress
+	impairedMoves *reconcile.Loop // hands VIPs over while this gateway is impaired
+	assessed      atomic.Bool     // SetFaults was called since the last confirmedImpairedMoves
+	listings      *nodeListings   // the Nodes that list a VIP as their address
+	votersReached atomic.Bool     // all live voters have answered once
 }
 
 // periodsKept is how many periods, each with one holder or none, the status page shows of a VIP: some weeks of a healthy
@@ -103,14 +103,14 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 		return nil, err
 	}
 	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.longestLease(), announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
-	o.retreats = reconcile.New("retreat", log, nil)
+	o.impairedMoves = reconcile.New("retreat", log, nil)
 	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
-	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.NodeName, cfg.VoteOnly, o.guard, log); err != nil {
+	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.NodeName, cfg.VoteOnly, o.fenceInterface, log); err != nil {
 		return nil, err
 	}
 	o.announcers.current, o.announcers.claimed = o.watch.current, o.setAnnounced
 	o.watch.unannounceable = o.announcers.unfit
-	o.watch.occupied = occupied{addrs: vip.Addrs(cfg.VIPs), why: o.occupant, spare: cfg.Fence.Spare, changed: cfg.Reapply, log: log, spared: map[netip.Addr]bool{}}
+	o.watch.occupied = occupied{addrs: vip.Addrs(cfg.VIPs), why: o.occupant, exemptFromFence: cfg.Fence.SetExempt, changed: cfg.Reapply, log: log, exempt: map[netip.Addr]bool{}}
 	o.leaseApplier = newLeaseApplier(cfg.Fence, &o.announcers, boottime.Now, log)
 
 	names := make([]string, 0, len(cfg.VIPs))
@@ -120,25 +120,25 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
 	rules := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names,
-		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), Replicates: true, Earlier: cfg.recall(log), Slowest: cfg.Slowest,
-		Previous: electors.previous, Longest: cfg.Longest, Tick: boottime.Tick(),
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), Replicates: true, PreviousRun: cfg.loadElectionState(log), SlowestLease: cfg.Slowest,
+		PreviousVoters: electors.previous, LongestLease: cfg.Longest, Tick: boottime.Tick(),
 	}
-	o.spreadTurn = rules.SpreadTurn()
+	o.spreadSlot = rules.SpreadTurn()
 	machine, err := election.New(rules, boottime.Now())
 	if err != nil {
 		return nil, err
 	}
 	o.electionLoop = &electionLoop{
 		messenger: cfg.Gossip, leaseApplier: o.leaseApplier, now: boottime.Now, log: log, vips: o.watch.vips(),
-		eligibility: o.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
-		id: cfg.Name, electors: electors, examine: cfg.Examine, strangers: map[string]time.Time{},
+		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
+		id: cfg.Name, electors: electors, examine: cfg.Examine, nonVoters: map[string]time.Time{},
 		history: election.NewHistory(names, periodsKept, o.started),
 		records: map[string]*election.Record{}, metrics: cfg.Metrics,
 	}
-	o.leaseApplier.unfit = o.electionLoop.yield(o.watch.bar)
+	o.leaseApplier.giveUp = o.electionLoop.giveUpFunc(o.watch.setIneligibleFor)
 	for _, name := range names {
 		o.electionLoop.record(name)
-		cfg.Metrics.Holds(name)
+		cfg.Metrics.InitLeaseMargin(name)
 	}
 	return o, nil
 }
@@ -154,7 +154,7 @@ func digests(vips []vip.VIP) map[string]uint64 {
 
 // Start installs the fence, closed, and removes what an earlier run left.
 func (o *Owner) Start(ctx context.Context) (err error) {
-	all, anchors := o.watch.floating(), map[netip.Addr]netip.Addr{}
+	all, anchors := o.watch.fencedAddrs(), map[netip.Addr]netip.Addr{}
 	for _, v := range o.cfg.VIPs {
 		if v.Anchor.IsValid() {
 			anchors[v.Anchor] = v.Addr
@@ -198,7 +198,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			stop, end := either(stop, ctx)
 			defer end()
 			var moving sync.WaitGroup
-			moving.Go(func() { o.retreat(ctx, stop) })
+			moving.Go(func() { o.handOverWhileImpaired(ctx, stop) })
 			moving.Go(func() { o.spread(ctx, stop) })
 			moving.Go(func() { o.followSelection(ctx, stop) })
 			if moving.Wait(); ctx.Err() == nil {
@@ -215,7 +215,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
 		{Name: "addresses", Priority: priority.Urgent, Run: func(context.Context) error {
-			return o.cfg.Host.WatchGone(elected, o.watch.floating(), o.log, o.leaseApplier.reclaimMissing)
+			return o.cfg.Host.WatchRemovals(elected, o.watch.fencedAddrs(), o.log, o.leaseApplier.reclaimMissing)
 		}},
 		{Name: "interfaces", Priority: priority.Ordinary, Run: func(ctx context.Context) error {
 			if o.cfg.VoteOnly {
@@ -227,7 +227,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			defer endElection()
 			return o.electionLoop.run(ctx)
 		}},
-		{Name: "election state", Priority: priority.Ordinary, Run: o.remember},
+		{Name: "election state", Priority: priority.Ordinary, Run: o.keepElectionStateSaved},
 		{Name: "eligibility", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			ctx, end := either(ctx, stop)
 			defer end()
@@ -236,7 +236,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) {
 			o.electionLoop.follow(ctx, func() {
 				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
-				o.reselect(nil)
+				o.updateExclusions(nil)
 				o.cfg.Changed()
 			})
 		})},
@@ -266,14 +266,14 @@ func (o *Owner) leave(ctx context.Context) {
 	for _, s := range o.electionLoop.states() {
 		addr := o.electionLoop.vips[s.VIP].Addr
 		if s.Role != election.Holder {
-			o.electionLoop.bar(addr, "stopping")
+			o.electionLoop.setIneligible(addr, "stopping")
 			continue
 		}
 		all.Go(func() {
-			if _, err := o.grant(ctx, addr, wish{leaving: true}); err != nil {
+			if _, err := o.checkAndHandOver(ctx, addr, successorChoice{leaving: true}); err != nil {
 				o.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
 			}
-			o.electionLoop.bar(addr, "stopping")
+			o.electionLoop.setIneligible(addr, "stopping")
 		})
 	}
 	all.Wait()
@@ -285,14 +285,14 @@ func (o *Owner) leave(ctx context.Context) {
 
 // fenceInterface makes the fence also filter outgoing announcements on an interface. It runs at normal thread priority, so that
 // the nftables transaction does not take the CPU from packets.
-func (o *Owner) guard(ctx context.Context, iface string) (err error) {
+func (o *Owner) fenceInterface(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
 	return err
 }
 
 // Learn takes note of this Node's labels, of the Nodes that list a VIP as their address, and of the VIPs that routes use.
 func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
-	o.reselect(nodes)
+	o.updateExclusions(nodes)
 	for _, addr := range o.Occupied() {
 		if o.listings.isSpare(addr) { // a new route must not take it back
 			o.setAnnounced(addr, false)
@@ -308,4 +308,4 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
 
 // SetRulesApplied tells the Owner whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
-func (o *Owner) Translated(addr netip.Addr, is bool) { o.watch.translated(addr, is) }
+func (o *Owner) SetRulesApplied(addr netip.Addr, is bool) { o.watch.setRulesApplied(addr, is) }

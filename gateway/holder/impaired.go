@@ -19,9 +19,9 @@ import (
 
 const (
 	// impairedCheckEvery is how often an impaired gateway looks for VIPs to hand over.
-	retreatEvery = 100 * time.Millisecond
+	impairedCheckEvery = 100 * time.Millisecond
 	// waitForAllAnswers is how long a handover waits for the answers of all voters before it chooses an impaired successor.
-	answersDue = 500 * time.Millisecond
+	waitForAllAnswers = 500 * time.Millisecond
 )
 
 // SetFaults tells the election which faults harm each VIP's traffic on this host.
@@ -29,7 +29,7 @@ func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
 	changed := o.watch.setFaults(faults)
 	o.assessed.Store(true)
 	if changed || o.watch.impaired() {
-		o.retreats.Kick()
+		o.impairedMoves.Kick()
 	}
 }
 
@@ -62,21 +62,23 @@ func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 }
 
 // MarkSynced tells the election that this host has received the VIP's conntrack entries.
-func (o *Owner) Filled(addr netip.Addr) {
-	o.electionLoop.ask(func(now time.Duration) election.Ready { return o.electionLoop.machine.Filled(now, addr.String()) })
+func (o *Owner) MarkSynced(addr netip.Addr) {
+	o.electionLoop.runOnLoop(func(now time.Duration) election.Ready {
+		return o.electionLoop.machine.ConntrackSynced(now, addr.String())
+	})
 }
 
 // handOverWhileImpaired hands VIPs to healthier gateways while faults of this host harm their traffic. It returns when stop
 // ends, but first finishes the handovers that have begun.
-func (o *Owner) retreat(ctx, stop context.Context) {
+func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
-	o.retreats.Do = func(context.Context) error {
-		o.retreats.Resync = time.Minute
+	o.impairedMoves.Do = func(context.Context) error {
+		o.impairedMoves.Resync = time.Minute
 		if o.watch.impaired() {
-			o.retreats.Resync = retreatEvery
+			o.impairedMoves.Resync = impairedCheckEvery
 		}
-		for name, successors := range o.confirmedRetreats() {
+		for name, successors := range o.confirmedImpairedMoves() {
 			addr := o.electionLoop.vips[name].Addr
 			end, ok := o.handovers.begin(addr)
 			if !ok {
@@ -86,7 +88,7 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", successor, "faults", o.watch.faultsOf(addr).String())
 			moving.Go(func() {
 				defer end()
-				if _, err := o.handOver(ctx, o.electionLoop.vips[name], wish{to: successor}); err != nil {
+				if _, err := o.handOver(ctx, o.electionLoop.vips[name], successorChoice{to: successor}); err != nil {
 					o.log.Warn("cannot move the VIP away from this impaired gateway, will retry", "vip", addr, "error", err)
 					reconcile.Pause(stop, time.Second)
 				}
@@ -94,16 +96,16 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 		}
 		return nil
 	}
-	_ = o.retreats.RunNow(stop) // it has no error
+	_ = o.impairedMoves.RunNow(stop) // it has no error
 }
 
 // confirmedImpairedMoves returns the possible successors of each VIP to hand over now. It returns them only if SetFaults was
 // called since its last call, and otherwise requests a new health check. Routine checks are further apart than the time for
 // which the election tolerates a fault. Without this confirmation, a fault of a millisecond could move a VIP.
-func (o *Owner) confirmedRetreats() map[string][]string {
+func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}
-	for name, successors := range o.electionLoop.retreats() {
+	for name, successors := range o.electionLoop.impairedMoves() {
 		addr := o.electionLoop.vips[name].Addr
 		successors = slices.DeleteFunc(successors, func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" })
 		harmed := o.watch.faultsOf(addr).OfHolder() != 0 // the election learns of a fault's end a moment later
@@ -120,21 +122,21 @@ func (o *Owner) confirmedRetreats() map[string][]string {
 
 // tooImpaired returns why a gateway that has accepted an offer is not the successor yet, or "". The handover has waited for
 // the given time. own are the holder's faults, and voters counts the holder too.
-func (w wish) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
+func (w successorChoice) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
 	switch {
 	case faults == 0, w.leaving && waited > timeout/2:
 		return ""
 	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
 		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
-	case len(accepted) < voters-1 && waited < min(answersDue, timeout/2):
+	case len(accepted) < voters-1 && waited < min(waitForAllAnswers, timeout/2):
 		return fmt.Sprintf("is impaired (%s)", faults)
 	}
 	return ""
 }
 
 // impairedMoves returns the VIPs that the election wants moved off this impaired gateway, each with its possible successors.
-func (e *electionLoop) retreats() map[string][]string {
+func (e *electionLoop) impairedMoves() map[string][]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Retreats(e.now())

@@ -22,7 +22,7 @@ func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
 	names, _, elected := group(t, election.Profiles[election.ForTests])
 	log := slog.New(slog.DiscardHandler)
 	fault := map[netip.Addr]cluster.Faults{one.Addr: cluster.Forwarding}
-	o := &Owner{cfg: Config{Mirror: inSync{}}, watch: &watch{configured: []vip.VIP{one}, log: log}, retreats: reconcile.New("retreat", log, nil)}
+	o := &Owner{cfg: Config{Mirror: inSync{}}, watch: &watch{configured: []vip.VIP{one}, log: log}, impairedMoves: reconcile.New("retreat", log, nil)}
 	// lookAsHolder is one run of the loop that retreats. A stall may have changed the holder since the last one.
 	lookAsHolder := func() map[string][]string {
 		holder := elected[names[0]].State(one.Addr).Holder
@@ -31,13 +31,13 @@ func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
 			if name == holder {
 				o.electionLoop, faults = e, cluster.Forwarding
 			}
-			e.ask(func(now time.Duration) election.Ready { return e.machine.SetFaults(now, one.Addr.String(), faults) })
+			e.runOnLoop(func(now time.Duration) election.Ready { return e.machine.SetFaults(now, one.Addr.String(), faults) })
 		}
-		return o.confirmedRetreats()
+		return o.confirmedImpairedMoves()
 	}
 	o.electionLoop = elected[names[0]]
 	o.SetFaults(fault)
-	o.confirmedRetreats()
+	o.confirmedImpairedMoves()
 
 	asked := false
 	o.cfg.Reassess = func() { asked = true }
@@ -82,7 +82,7 @@ func TestAnImpairedSuccessorIsTheLastResort(t *testing.T) {
 		{"a healthy standby is catching up", true, 0, answers{"b": sick, "c": {}}, time.Second, false},
 		{"a healthy standby never catches up", true, 0, answers{"b": sick, "c": {}}, 6 * time.Second, true},
 	} {
-		why := wish{leaving: test.leaving}.tooImpaired("b", test.accepted, test.own, 3, test.waited, 10*time.Second)
+		why := successorChoice{leaving: test.leaving}.tooImpaired("b", test.accepted, test.own, 3, test.waited, 10*time.Second)
 		if (why == "") != test.chosen {
 			t.Errorf("%s: chosen is %t: %s", test.name, why == "", why)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // fenceOpener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
-type opener interface {
+type fenceOpener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
 }
@@ -32,13 +32,13 @@ type claimer interface {
 // VIP would be silent here while the lease kept it from all other gateways. Addresses are added and removed in the
 // background, in one goroutine per VIP.
 type leaseApplier struct {
-	fence   opener
+	fence   fenceOpener
 	claimer claimer
 	now     func() time.Duration // CLOCK_BOOTTIME
 	log     *slog.Logger
 	// giveUp is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
 	// gateways. It may be nil.
-	unfit func(v vip.VIP, why string, pause time.Duration)
+	giveUp func(v vip.VIP, why string, pause time.Duration)
 
 	mu     priority.Mutex
 	states map[string]*vipState
@@ -50,7 +50,7 @@ type leaseApplier struct {
 	fenceMu sync.Mutex
 }
 
-func newLeaseApplier(f opener, c claimer, now func() time.Duration, log *slog.Logger) *leaseApplier {
+func newLeaseApplier(f fenceOpener, c claimer, now func() time.Duration, log *slog.Logger) *leaseApplier {
 	return &leaseApplier{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: make(chan struct{}, 1)}
 }
 
@@ -68,7 +68,7 @@ func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
 	now := k.now()
 	defer k.kickUnlessSettled(p, now)
 	p.until = until
-	p.span = max(0, until-now)
+	p.leaseLength = max(0, until-now)
 	if until == 0 {
 		p.openUntil = 0
 	}
@@ -125,13 +125,13 @@ func (k *leaseApplier) run(ctx context.Context) error {
 // reconcile starts to add or remove the VIPs' addresses as their leases require. It gives up a VIP if renewing its fence fails,
 // or if a change of its address hangs. It reports whether an address is being added or removed.
 func (k *leaseApplier) reconcile() (busy bool) {
-	var told []func()
+	var giveUps []func()
 	k.mu.Lock()
 	now := k.now()
 	for _, name := range slices.Sorted(maps.Keys(k.states)) {
 		p := k.states[name]
-		if why, pause := p.mustYield(now); pause > 0 && k.unfit != nil {
-			told = append(told, func() { k.unfit(p.vip, why, pause) })
+		if why, pause := p.mustGiveUp(now); pause > 0 && k.giveUp != nil {
+			giveUps = append(giveUps, func() { k.giveUp(p.vip, why, pause) })
 		}
 		switch {
 		case p.busy:
@@ -146,8 +146,8 @@ func (k *leaseApplier) reconcile() (busy bool) {
 		busy = busy || p.busy
 	}
 	k.mu.Unlock()
-	for _, tell := range told {
-		tell()
+	for _, call := range giveUps {
+		call()
 	}
 	return busy
 }
@@ -176,8 +176,8 @@ func (k *leaseApplier) claim(p *vipState) {
 	case recovered:
 		k.log.Info("claimed the VIP after a retry", "vip", p.vip.Addr)
 	}
-	if pause > 0 && k.unfit != nil {
-		k.unfit(p.vip, err.Error(), pause)
+	if pause > 0 && k.giveUp != nil {
+		k.giveUp(p.vip, err.Error(), pause)
 	}
 }
 
@@ -257,7 +257,7 @@ func (k *leaseApplier) failures() map[string]string {
 	defer k.mu.Unlock()
 	failed := map[string]string{}
 	for name, p := range k.states {
-		if why := p.trouble(k.now()); why != "" {
+		if why := p.failureReason(k.now()); why != "" {
 			failed[name] = why
 		}
 	}

@@ -93,7 +93,7 @@ func TestALeaseIsHeldUntilItIsGivenBack(t *testing.T) {
 
 // watched notices a renewal while nothing is leased.
 type watched struct {
-	opener
+	fenceOpener
 	givenBack, reopened atomic.Bool
 }
 
@@ -101,14 +101,14 @@ func (w *watched) RenewUntil(addrs []netip.Addr, until time.Duration) error {
 	if w.givenBack.Load() {
 		w.reopened.Store(true)
 	}
-	return w.opener.RenewUntil(addrs, until)
+	return w.fenceOpener.RenewUntil(addrs, until)
 }
 
 // What is given back is silent at once and stays so, whatever is under way: the others
 // are told right after. The release of the last round may still close meanwhile.
 func TestGivenBackIsSilentAtOnce(t *testing.T) {
 	w := &watched{}
-	k, f, v, _ := keep(t, func(k *leaseApplier) { w.opener, k.fence = k.fence, w })
+	k, f, v, _ := keep(t, func(k *leaseApplier) { w.fenceOpener, k.fence = k.fence, w })
 	for i := range 500 {
 		w.givenBack.Store(false)
 		for range i % 4 {
@@ -162,7 +162,7 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 	done := make(chan error)
 	looks := make(chan int, 64)
 	go func() {
-		done <- h.WatchGone(ctx, v.Addrs(), k.log, func(present []netip.Addr) {
+		done <- h.WatchRemovals(ctx, v.Addrs(), k.log, func(present []netip.Addr) {
 			k.reclaimMissing(present)
 			looks <- len(present)
 		})

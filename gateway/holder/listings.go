@@ -106,7 +106,7 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 		if node := l.owner(addr); node != "" {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
-				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, ofNode(node)),
+				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, nodeAddressReason(node)),
 			})
 		} else if n := listed[addr]; hasOnly(n, addr) {
 			problems = append(problems, cluster.Problem{
@@ -119,7 +119,7 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 	return problems
 }
 
-func ofNode(node string) string {
+func nodeAddressReason(node string) string {
 	return "an address of Node " + node + ", so no gateway holds it (that would cut the node off)"
 }
 

@@ -34,10 +34,10 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 			r.listings.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr}, nil)
 			spared := map[netip.Addr]bool{}
 			w := &watch{resolved: map[string]vip.VIP{addr.String(): {Addr: addr}}, rulesApplied: map[netip.Addr]bool{addr: true}}
-			w.occupied = occupied{addrs: []netip.Addr{addr}, why: r.occupant, spare: func(netip.Addr, bool) error { return nil }, changed: func() {}, spared: spared}
+			w.occupied = occupied{addrs: []netip.Addr{addr}, why: r.occupant, exemptFromFence: func(netip.Addr, bool) error { return nil }, changed: func() {}, exempt: spared}
 			r.watch = w
 			w.occupied.update()
-			s := w.judge(addr.String())
+			s := w.eligibilityOf(addr.String())
 			if s.ok == c.keepsOff || strings.Contains(s.reason, "an address of Node "+c.node) != c.keepsOff {
 				t.Errorf("it would hold the VIP: %v, %q", s.ok, s.reason)
 			}
@@ -105,12 +105,12 @@ func TestWhichAddressesAreOccupied(t *testing.T) {
 		v := vip.VIP{Addr: addr, Via: via, Cloud: c.cloud}
 		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electionLoop: &electionLoop{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
 		if c.here.IsValid() {
-			o.watch.added = []layer2.Left{{Addr: c.here}}
+			o.watch.added = []layer2.ForeignAddr{{Addr: c.here}}
 		}
 		if c.used {
 			o.listings.used = []netip.Addr{addr}
 		}
-		o.watch.occupied = occupied{addrs: v.Addrs(), why: o.occupant, spare: func(netip.Addr, bool) error { return nil }, changed: func() {}, spared: map[netip.Addr]bool{}}
+		o.watch.occupied = occupied{addrs: v.Addrs(), why: o.occupant, exemptFromFence: func(netip.Addr, bool) error { return nil }, changed: func() {}, exempt: map[netip.Addr]bool{}}
 		o.updateOccupied()
 		if got := o.watch.occupied.of(v); !strings.Contains(got, c.want) || (len(o.Occupied()) > 0) != (c.want != "") {
 			t.Errorf("%s: the VIP is occupied by %q, want %q", name, got, c.want)

@@ -22,49 +22,49 @@ import (
 
 const (
 	// saveEvery is how often the election's state is compared with its file.
-	rememberEvery = time.Second
-	mostMemory    = 64 << 10 // bytes
+	saveEvery         = time.Second
+	maxStateFileBytes = 64 << 10 // bytes
 )
 
 // savedElection is the file's content: the state, with the name of its gateway.
-type memory struct {
+type savedElection struct {
 	Name string `json:"name"`
 	election.Memory
 }
 
-func (c Config) memoryFile() string { return filepath.Join(c.StateDir, "gateway-election.json") }
+func (c Config) electionStateFile() string { return filepath.Join(c.StateDir, "gateway-election.json") }
 
 // loadElectionState returns what the previous run of this gateway has stored.
-func (c Config) recall(log *slog.Logger) election.Memory {
-	var stored memory
-	text, err := safefile.Read(c.memoryFile(), mostMemory)
+func (c Config) loadElectionState(log *slog.Logger) election.Memory {
+	var stored savedElection
+	text, err := safefile.Read(c.electionStateFile(), maxStateFileBytes)
 	if err == nil {
 		err = json.Unmarshal(text, &stored)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("cannot read the saved election state, starting without it", "file", c.memoryFile(), "error", err)
+		log.Warn("cannot read the saved election state, starting without it", "file", c.electionStateFile(), "error", err)
 	}
 	if err != nil || stored.Name != c.Name {
 		return election.Memory{}
 	}
 	if stored.Promise < c.longestLease() { // after a crash, the next run must not trust it
-		if err := os.Remove(c.memoryFile()); err != nil {
+		if err := os.Remove(c.electionStateFile()); err != nil {
 			log.Warn("cannot remove the outdated election state: delete it before you shorten --timing", "error", err)
 		}
 	}
 	return stored.Memory
 }
 
-func (c Config) store(m election.Memory) error {
-	text, err := json.Marshal(memory{Name: c.Name, Memory: m})
+func (c Config) saveElectionState(m election.Memory) error {
+	text, err := json.Marshal(savedElection{Name: c.Name, Memory: m})
 	if err = errors.Join(err, os.MkdirAll(c.StateDir, 0o700)); err != nil {
 		return err
 	}
-	return atomicfile.Write(c.memoryFile(), 0o600, text)
+	return atomicfile.Write(c.electionStateFile(), 0o600, text)
 }
 
 // keepElectionStateSaved writes the election's state to its file whenever it has changed, until ctx ends.
-func (o *Owner) remember(ctx context.Context) error {
+func (o *Owner) keepElectionStateSaved(ctx context.Context) error {
 	var stored election.Memory
 	loop := reconcile.New("election state", o.log, func(context.Context) error {
 		o.electionLoop.mu.Lock()
@@ -73,13 +73,13 @@ func (o *Owner) remember(ctx context.Context) error {
 		if reflect.DeepEqual(current, stored) {
 			return nil
 		}
-		if err := o.cfg.store(current); err != nil {
+		if err := o.cfg.saveElectionState(current); err != nil {
 			return err
 		}
 		stored = current
 		return nil
 	})
-	loop.Resync = rememberEvery
+	loop.Resync = saveEvery
 	loop.MaxRetry = time.Minute
 	loop.Failure = "cannot save the election state, will retry"
 	loop.FailureLevel = slog.LevelWarn

@@ -28,12 +28,12 @@ type occupied struct {
 	// why returns what occupies an address, or "".
 	why func(netip.Addr) string
 	// exemptFromFence exempts an address from the fence, or ends the exemption.
-	spare   func(addr netip.Addr, spared bool) error
-	changed func() // must not block
-	log     *slog.Logger
+	exemptFromFence func(addr netip.Addr, exempt bool) error
+	changed         func() // must not block
+	log             *slog.Logger
 
 	updating sync.Mutex
-	spared   map[netip.Addr]bool
+	exempt   map[netip.Addr]bool
 
 	mu   sync.Mutex
 	list map[netip.Addr]string
@@ -47,10 +47,10 @@ func (o *occupied) update() {
 	list := map[netip.Addr]string{}
 	for _, addr := range o.addrs {
 		why := o.why(addr)
-		if spared := why != ""; spared != o.spared[addr] {
-			if err := o.spare(addr, spared); err == nil {
-				o.spared[addr] = spared
-			} else if spared {
+		if exempt := why != ""; exempt != o.exempt[addr] {
+			if err := o.exemptFromFence(addr, exempt); err == nil {
+				o.exempt[addr] = exempt
+			} else if exempt {
 				o.log.Error("cannot exempt another host's address from the fence: its packets may be dropped here", "address", addr, "error", err)
 			} else {
 				why = "not fenced: " + err.Error()
@@ -140,7 +140,7 @@ func (o *Owner) occupant(addr netip.Addr) string {
 	case slices.Contains(o.watch.routers, addr):
 		return "this host's router"
 	case node != "" && node != o.cfg.NodeName:
-		return ofNode(node)
+		return nodeAddressReason(node)
 	case ownedBy != "":
 		return "the host address of gateway " + ownedBy
 	case o.inService(addr):
@@ -155,13 +155,13 @@ func (o *Owner) occupant(addr netip.Addr) string {
 
 // inService reports whether a route uses the VIP, and the gateways have announced it.
 func (o *Owner) inService(addr netip.Addr) bool {
-	return o.listings.isUsed(addr) && o.electionLoop.State(addr).Reach != election.Withheld
+	return o.listings.isUsed(addr) && o.electionLoop.State(addr).Reach != election.Unannounced
 }
 
 func (o *Owner) setAnnounced(addr netip.Addr, announced bool) {
 	if !announced {
-		o.SetReach(addr, election.Withheld)
-	} else if o.State(addr).Reach == election.Withheld {
+		o.SetReach(addr, election.Unannounced)
+	} else if o.State(addr).Reach == election.Unannounced {
 		o.SetReach(addr, election.Announced)
 	}
 }
@@ -176,7 +176,7 @@ func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
 // occupiedProblems names this host's occupied addresses. It also returns the VIPs' other addresses.
 func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.Addr) {
 	own, floating := o.hostAddresses()
-	others = o.watch.floating()
+	others = o.watch.fencedAddrs()
 	for _, added := range o.watch.addedByOthers() {
 		p := cluster.Problem{Object: cluster.KindVIP.Named(added.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured}
 		switch {
@@ -201,7 +201,7 @@ func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.A
 
 // readAdded reads which of the VIPs' addresses other software has put on this host.
 func (w *watch) readAdded() error {
-	added, err := w.host.LeftBehind(vip.Addrs(w.configured))
+	added, err := w.host.ForeignAddrs(vip.Addrs(w.configured))
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (w *watch) readAdded() error {
 	return nil
 }
 
-func (w *watch) addedByOthers() []layer2.Left {
+func (w *watch) addedByOthers() []layer2.ForeignAddr {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.added

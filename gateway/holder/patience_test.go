@@ -45,7 +45,7 @@ func TestOnlyAVIPsOwnOverdueClaimBarsIt(t *testing.T) {
 				host := slowHost{turn: make(chan struct{}, 1), takes: c.takes}
 				k := newLeaseApplier(host, host, now, slog.New(slog.DiscardHandler))
 				barred := false
-				k.unfit = func(vip.VIP, string, time.Duration) { barred = true }
+				k.giveUp = func(vip.VIP, string, time.Duration) { barred = true }
 				for ; time.Since(began) < 10*time.Second; time.Sleep(c.lease / 5) {
 					for i := range c.vips {
 						k.lease(vip.VIP{Addr: netip.AddrFrom4([4]byte{192, 0, 2, 10 + i})}, now()+c.lease)

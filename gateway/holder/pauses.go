@@ -18,7 +18,7 @@ type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
 
-	lastTurn    time.Duration
+	lastStep    time.Duration
 	tolerated   time.Duration // between that step and the next
 	nextReading time.Duration
 	baseline    *priority.Counters // the latest reading at that step; a later one may include the pause
@@ -27,12 +27,12 @@ type pauseLog struct {
 }
 
 // noteStep records a step of the loop, and the lease that is in effect after it. Calls must not overlap.
-func (p *pauseLog) noteTurn(now, lease time.Duration) {
-	gap := now - p.lastTurn
+func (p *pauseLog) noteStep(now, lease time.Duration) {
+	gap := now - p.lastStep
 	before := p.baseline
 	p.baseline = p.latest.Load()
 	paused := before != nil && gap > p.tolerated
-	p.lastTurn = now
+	p.lastStep = now
 	p.tolerated = lease * 2 / 3 // an idle election takes two steps in a lease
 	if !paused && now < p.nextReading {
 		return
@@ -50,13 +50,13 @@ func (p *pauseLog) noteTurn(now, lease time.Duration) {
 }
 
 // maxPauses limits the pauses that a gateway remembers.
-const mostPauses = 64
+const maxPauses = 64
 
 // notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed. The
 // pause is extended by one lease, in which the gateway catches up. The caller holds e.mu.
 func (e *electionLoop) notePause(now time.Duration) {
-	gap := now - e.lastTurn
-	if e.lastTurn == 0 || gap < time.Second {
+	gap := now - e.lastStep
+	if e.lastStep == 0 || gap < time.Second {
 		return
 	}
 	lease := e.machine.Lease().Length
@@ -68,7 +68,7 @@ func (e *electionLoop) notePause(now time.Duration) {
 		e.paused[last].To = pause.To
 		return
 	}
-	e.paused = append(e.paused[max(0, len(e.paused)+1-mostPauses):], pause)
+	e.paused = append(e.paused[max(0, len(e.paused)+1-maxPauses):], pause)
 }
 
 // Pauses returns the last periods for which this gateway cannot tell who held the VIPs.

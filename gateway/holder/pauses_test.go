@@ -20,7 +20,7 @@ func TestOnlyAPauseThatEndangersTheLeaseIsLogged(t *testing.T) {
 	}}
 	turn := func(after, lease time.Duration) {
 		now += after
-		p.noteTurn(now, lease)
+		p.noteStep(now, lease)
 		p.readers.Wait()
 	}
 	for range 40 {

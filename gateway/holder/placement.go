@@ -34,7 +34,7 @@ func (w *watch) followHost(ctx context.Context) {
 				continue // each pod that starts changes a link
 			}
 		}
-		moved, err := w.place()
+		moved, err := w.resolveInterfaces()
 		if err = errors.Join(err, w.readAdded()); err != nil {
 			w.log.Warn("cannot read the host's interfaces", "error", err)
 			retry = time.After(time.Second)
@@ -71,7 +71,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 		}
 		// Fence the interface before the election can grant a VIP: it may have been recreated since it was last up.
 		if now.Fault == "" && guarded[name] {
-			w.guardOne(ctx, name)
+			w.tryFenceInterface(ctx, name)
 		}
 		w.mu.Lock()
 		w.links[name] = now
@@ -84,7 +84,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 
 // resolveInterfaces finds each VIP's interfaces, or the reason why this host cannot hold the VIP. It reports whether the result
 // has changed.
-func (w *watch) place() (changed bool, err error) {
+func (w *watch) resolveInterfaces() (changed bool, err error) {
 	if w.voteOnly {
 		return false, nil
 	}
@@ -104,8 +104,8 @@ func (w *watch) place() (changed bool, err error) {
 			fault = err.Error() + "; this gateway is not eligible to hold it"
 		}
 		moved := now.Interface != before.Interface || now.ViaInterface != before.ViaInterface
-		if moved && before.Placed() { // a holder must take its addresses off the former interface
-			w.bar(now, "its subnet has moved to another interface", barMin)
+		if moved && before.InterfacesKnown() { // a holder must take its addresses off the former interface
+			w.setIneligibleFor(now, "its subnet has moved to another interface", minIneligible)
 		}
 		w.mu.Lock()
 		faulted := (w.misconfigured[name] == "") != (fault == "")
@@ -128,7 +128,7 @@ func (w *watch) place() (changed bool, err error) {
 // resolve returns the VIP with its interfaces, or an error and the VIP as it was before. The VIP stays on its interface
 // while no interface has its subnet, because a network manager removes the addresses for a moment when it restarts.
 func (w *watch) resolve(configured, before vip.VIP, seen []vip.Interface) (vip.VIP, error) {
-	if err := w.host.Speaks(configured); err != nil {
+	if err := w.host.CheckFamily(configured); err != nil {
 		return before, err
 	}
 	now, err := vip.Resolve(configured, seen)
@@ -181,7 +181,7 @@ func (w *watch) holdable() (vips []vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
-		if v := w.resolved[name]; v.Placed() && !w.absent[name] && !w.exclusions.of(v) {
+		if v := w.resolved[name]; v.InterfacesKnown() && !w.absent[name] && !w.exclusions.of(v) {
 			vips = append(vips, v)
 		}
 	}
@@ -210,7 +210,7 @@ type Outdated struct {
 // OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the
 // election were set up without those addresses.
 func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
-	own, err := h.Own(vip.Addrs(o.cfg.VIPs))
+	own, err := h.PrimaryAddrs(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
 		return Outdated{}, err
 	}

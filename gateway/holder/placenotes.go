@@ -27,7 +27,7 @@ func (o *Owner) placementNotes() (notes []cluster.Problem) {
 		case v.Prefer == nil || o.State(v.Addr).Role != election.Holder:
 		case len(all.preferred(v)) == 0:
 			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
-		case o.spreadTurn == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
+		case o.spreadSlot == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
 			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread on", v.Prefer)
 		}
 		if state := o.State(v.Addr); state.Distrusted && state.Role != election.Holder && o.watch.faultsOf(v.Addr) == 0 {

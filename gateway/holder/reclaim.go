@@ -28,7 +28,7 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 }
 
 // reannounce has a held VIP added and announced again, unless it is withdrawn for a handover.
-func (k *leaseApplier) announce(name string) {
+func (k *leaseApplier) reannounce(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p := k.states[name]; p != nil && p.claimed && !p.withdrawn {

@@ -20,13 +20,13 @@ func TestReleasedElectionStatesOpenWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := Config{Name: fields["name"].(string), StateDir: t.TempDir()}
-		if err := os.WriteFile(cfg.memoryFile(), before, 0o600); err != nil {
+		if err := os.WriteFile(cfg.electionStateFile(), before, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := cfg.store(cfg.recall(slog.New(slog.DiscardHandler))); err != nil {
+		if err := cfg.saveElectionState(cfg.loadElectionState(slog.New(slog.DiscardHandler))); err != nil {
 			t.Fatal(err)
 		}
-		now, err := os.ReadFile(cfg.memoryFile())
+		now, err := os.ReadFile(cfg.electionStateFile())
 		if err != nil {
 			t.Fatal(err)
 		}

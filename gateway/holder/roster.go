@@ -12,10 +12,10 @@ import (
 
 // roster lists the gateways that could hold a VIP, alive or not, with their nodes. It serves to match gateways against two
 // options of --vip: node= restricts a VIP to some nodes, and prefer= names the preferred ones.
-type roster []stationed
+type roster []gatewayNode
 
 // gatewayNode is a gateway and the node that it runs on.
-type stationed struct {
+type gatewayNode struct {
 	name string // "" for a --join address that has never answered
 	node cluster.Node
 }
@@ -35,23 +35,23 @@ func (o *Owner) roster() roster {
 func newRoster(members []gossip.Member, own cluster.Node, nodes []cluster.Node, voteOnly []string) (all roster) {
 	slices.SortStableFunc(members, func(a, b gossip.Member) int { return b.LastHeard.Compare(a.LastHeard) })
 	for _, m := range members {
-		g := stationed{name: m.Name, node: cluster.Node{Name: m.Name}}
+		g := gatewayNode{name: m.Name, node: cluster.Node{Name: m.Name}}
 		if m.Self {
 			g.node = own
 		} else if i := slices.IndexFunc(nodes, func(n cluster.Node) bool { return slices.Contains(n.Addrs, m.Addr.Addr()) }); i >= 0 {
 			g.node = nodes[i]
 		}
-		if !slices.ContainsFunc(all, func(other stationed) bool {
+		if !slices.ContainsFunc(all, func(other gatewayNode) bool {
 			return other.node.Name == g.node.Name || g.name != "" && other.name == g.name
 		}) {
 			all = append(all, g)
 		}
 	}
-	return slices.DeleteFunc(all, func(g stationed) bool { return slices.Contains(voteOnly, g.node.Name) })
+	return slices.DeleteFunc(all, func(g gatewayNode) bool { return slices.Contains(voteOnly, g.node.Name) })
 }
 
 func (r roster) matching(terms cluster.NodeTerms) roster {
-	return slices.DeleteFunc(slices.Clone(r), func(g stationed) bool { return !terms.Match(g.node) })
+	return slices.DeleteFunc(slices.Clone(r), func(g gatewayNode) bool { return !terms.Match(g.node) })
 }
 
 func (r roster) names() (names []string) {
@@ -71,7 +71,7 @@ func (r roster) nodes() (names []string) {
 
 // checkSelector returns an error if the terms of a node= option match fewer than two gateways, unless they are the name of one
 // gateway's node.
-func (r roster) mistyped(terms cluster.NodeTerms) error {
+func (r roster) checkSelector(terms cluster.NodeTerms) error {
 	const cure = "correct node=, or run gateways on two nodes that match"
 	switch nodes := r.matching(terms).nodes(); {
 	case len(nodes) == 0:

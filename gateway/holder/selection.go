@@ -73,7 +73,7 @@ func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip
 }
 
 // ExcludedByNodeSelector reports whether node= keeps this gateway from the VIP.
-func (o *Owner) Excluded(addr netip.Addr) bool {
+func (o *Owner) ExcludedByNodeSelector(addr netip.Addr) bool {
 	return o.watch.exclusions.of(o.electionLoop.vips[addr.String()])
 }
 
@@ -84,7 +84,7 @@ func (o *Owner) KnowsLabels() bool {
 }
 
 // updateExclusions updates the exclusions, and tells all that depend on them.
-func (o *Owner) reselect(nodes []cluster.Node) {
+func (o *Owner) updateExclusions(nodes []cluster.Node) {
 	changed := o.watch.exclusions.update(nodes, o.cfg.Name, func(addr netip.Addr) string { return o.State(addr).Holder })
 	for _, v := range changed {
 		o.log.Info("node= has changed whether this gateway may hold the VIP", "vip", v.Addr, "excluded", o.watch.exclusions.of(v))
@@ -107,14 +107,14 @@ func (o *Owner) followSelection(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
 	reconcile.Every(stop, time.Second, func(context.Context) {
-		o.reselect(nil)
+		o.updateExclusions(nil)
 		selection := o.selection(o.roster())
 		o.electionLoop.mu.Lock()
 		o.electionLoop.machine.Select(selection)
 		o.electionLoop.mu.Unlock()
 		for _, v := range o.watch.exclusions.restricted {
 			if successors := selection[v.Addr.String()]; len(successors) > 1 && o.misplaced(v) {
-				moving.Go(func() { o.moveToItsNodes(ctx, v, successors) })
+				moving.Go(func() { o.moveToMatchingNode(ctx, v, successors) })
 			}
 		}
 	})
@@ -127,7 +127,7 @@ func (o *Owner) misplaced(v vip.VIP) bool {
 }
 
 // moveToMatchingNode hands the VIP to one of the successors, if one has its connections and is as healthy as this gateway.
-func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, successors []string) {
+func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []string) {
 	began := o.electionLoop.now()
 	o.electionLoop.offer(v.Addr)
 	reconcile.Pause(ctx, max(offerEvery, o.cfg.Timing.Spread))
@@ -145,7 +145,7 @@ func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, successors []stri
 	defer end()
 	successor := o.chooseSuccessor(v.Addr, election.Healthiest(accepted))
 	o.log.Info("moving a VIP because this node no longer matches its node=", "vip", v.Addr, "to", successor)
-	if _, err := o.handOver(ctx, v, wish{to: successor}); err != nil {
+	if _, err := o.handOver(ctx, v, successorChoice{to: successor}); err != nil {
 		o.log.Warn("cannot move the VIP to a node that matches its node=, will retry", "vip", v.Addr, "error", err)
 	}
 }
@@ -168,12 +168,12 @@ func (o *Owner) selection(all roster) election.Selection {
 
 // CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's
 // node.
-func (o *Owner) Mistyped(addr netip.Addr) error {
+func (o *Owner) CheckNodeSelector(addr netip.Addr) error {
 	terms := o.electionLoop.vips[addr.String()].Nodes
 	if terms == nil {
 		return nil
 	}
-	return o.roster().mistyped(terms)
+	return o.roster().checkSelector(terms)
 }
 
 // selectionProblems reports the VIPs that have too few gateways. A gateway that is down is not missing here.
@@ -189,7 +189,7 @@ func (o *Owner) selectionProblems() (problems []cluster.Problem) {
 			p.Message = fmt.Sprintf("Node %s no longer matches %s, and keeps the VIP until a healthy gateway that matches has its connections: "+
 				"restore the node's label, or run a gateway on a node that matches", o.cfg.NodeName, v.Nodes)
 		case len(matching) == 0:
-			p.Message = all.mistyped(v.Nodes).Error()
+			p.Message = all.checkSelector(v.Nodes).Error()
 		case slices.Contains(all.names(), holder) && holder != "" && !slices.Contains(matching.names(), holder):
 			p.Message = fmt.Sprintf("its holder %s runs on a node that does not match %s: give all gateways the same node=, or restore that node's label", holder, v.Nodes)
 		case len(matching) == 1 && o.cfg.Replicas > 1 && holder == o.cfg.Name:

@@ -77,7 +77,7 @@ func TestTheRosterKnowsWhereEachGatewayIs(t *testing.T) {
 		"n1 n22":                "only the gateway on n1 matches n1 or n22:",
 		"egress=shared":         "only the gateway on n1",
 	} {
-		if got := fmt.Sprint(all.mistyped(strings.Fields(terms))); !strings.Contains(got, want) {
+		if got := fmt.Sprint(all.checkSelector(strings.Fields(terms))); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", terms, got, want)
 		}
 	}

@@ -18,13 +18,13 @@ import (
 // spread hands VIPs over, one at a time, until the used ones are evenly spread. It returns when stop ends, but first
 // finishes a handover that has begun: an interrupted one loses the packets that wait.
 func (o *Owner) spread(ctx, stop context.Context) {
-	if o.spreadTurn == 0 {
+	if o.spreadSlot == 0 {
 		<-stop.Done()
 		return
 	}
 	var pools [][]string
 	var since time.Duration
-	reconcile.Every(stop, o.spreadTurn/4, func(context.Context) {
+	reconcile.Every(stop, o.spreadSlot/4, func(context.Context) {
 		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
 			pools, since = now, boottime.Now()
 		}
@@ -51,11 +51,11 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	}
 	if len(moves) > 0 {
 		roundTrip := o.cfg.Timing.Spread
-		time.Sleep(max(offerEvery, min(roundTrip, o.spreadTurn/4)))
+		time.Sleep(max(offerEvery, min(roundTrip, o.spreadSlot/4)))
 	}
 	for _, m := range moves {
 		addr := o.electionLoop.vips[m.VIP].Addr
-		if o.electionLoop.welcomes(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
+		if o.electionLoop.acceptsMove(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
 			return m, true
 		}
 	}
@@ -118,7 +118,7 @@ func (o *Owner) chooseSuccessor(addr netip.Addr, candidates []string) string {
 
 // wouldSpread reports whether spreading would take a VIP from the gateway.
 func (o *Owner) wouldSpread(holder string, voters []string) bool {
-	return o.spreadTurn > 0 && len(o.layout().Moves(holder, voters)) > 0
+	return o.spreadSlot > 0 && len(o.layout().Moves(holder, voters)) > 0
 }
 
 func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time.Duration) []election.Move {
@@ -129,10 +129,10 @@ func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time
 
 // acceptsMove reports whether the move's target has accepted an offer made at or after since, and is neither impaired nor
 // recovering.
-func (e *electionLoop) welcomes(move election.Move, since time.Duration) bool {
+func (e *electionLoop) acceptsMove(move election.Move, since time.Duration) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.machine.Welcomes(move, since)
+	return e.machine.SuccessorIsHealthy(move, since)
 }
 
 func (e *electionLoop) spreadFailed() {

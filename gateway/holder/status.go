@@ -44,7 +44,7 @@ func (o *Owner) Compare() election.Comparison {
 func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
 		state := o.State(addr)
-		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Withheld || state.Holder == "")
+		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Unannounced || state.Holder == "")
 	}
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()
@@ -70,7 +70,7 @@ func (o *Owner) TakenOver() map[string]time.Duration {
 	defer o.electionLoop.mu.Unlock()
 	taken := map[string]time.Duration{}
 	for name, record := range o.electionLoop.records {
-		if at, is := record.TakenBy(o.cfg.Name); is {
+		if at, is := record.TookOverAt(o.cfg.Name); is {
 			taken[name] = at
 		}
 	}
@@ -115,7 +115,7 @@ func (o *Owner) Describe(s *status.Status) {
 			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
 			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
-			Block: v.Block, Barred: state.Why, Unclaimed: unclaimed[state.VIP], Nodes: gateways.describe(v), Excluded: o.watch.exclusions.of(v),
+			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: unclaimed[state.VIP], Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.of(v),
 		}
 		if out.Since.Before(o.started) { // nothing was known before
 			out.Since = o.started
@@ -152,7 +152,7 @@ func (o *Owner) Notes() []cluster.Problem {
 	}
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()
-	if unchanged := o.electionLoop.machine.Unchanged(); len(unchanged) > 0 {
+	if unchanged := o.electionLoop.machine.UnchangedVoters(); len(unchanged) > 0 {
 		note("--previous-members", "the voters are changing: restart "+strings.Join(unchanged, ", ")+" with the same --members and --previous-members, one at a time")
 	} else if len(o.cfg.PreviousMembers) > 0 {
 		note("--previous-members", "the voters have changed: stop the gateways that are not in --members, and remove the flag from the others, one at a time")

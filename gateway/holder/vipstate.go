@@ -11,15 +11,15 @@ import (
 // vipState is the leaseApplier's state of one VIP: its lease, whether its fence is open, and how far its claim has got. A claim
 // adds the VIP's address to an interface and announces it. All times are of CLOCK_BOOTTIME.
 type vipState struct {
-	vip       vip.VIP
-	until     time.Duration // end of the lease; 0: no lease
-	span      time.Duration // length of the last lease
-	openUntil time.Duration // when the fence closes
+	vip         vip.VIP
+	until       time.Duration // end of the lease; 0: no lease
+	leaseLength time.Duration // length of the last lease
+	openUntil   time.Duration // when the fence closes
 
 	renewErr error // why renewing the fence fails; nil while it works
 	// giveUpAt is when to give the VIP up if renewing the fence still fails.
-	yieldAt       time.Duration
-	renewFailures attempts
+	giveUpAt      time.Duration
+	renewFailures claimBackoff
 
 	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
 	reclaim bool // the address must be put back
@@ -31,7 +31,7 @@ type vipState struct {
 	busy      bool
 	busySince time.Duration // when the change began, or the last change of another VIP that it may have waited for ended
 	failed    string        // why the last claim failed
-	tries     *attempts     // nil unless the last claim failed or hangs
+	tries     *claimBackoff // nil unless the last claim failed or hangs
 }
 
 // noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
@@ -41,11 +41,11 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool)
 		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
 		wasClosed := p.renewErr != nil || p.openUntil <= now
 		p.reclaim = p.reclaim || (p.claimed && wasClosed)
-		p.openUntil, p.renewErr, p.renewFailures = until, nil, attempts{}
+		p.openUntil, p.renewErr, p.renewFailures = until, nil, claimBackoff{}
 	case errors.Is(err, fence.ErrTooLate): // the lease is as good as over
 	case p.renewErr == nil:
 		// From the end of this lease on, another gateway could hold the VIP.
-		p.renewErr, p.yieldAt = err, until
+		p.renewErr, p.giveUpAt = err, until
 		return true
 	default:
 		p.renewErr = err
@@ -55,7 +55,7 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool)
 
 // mustGiveUp returns why and for how long to leave the VIP to another gateway. That is needed if the lease continues, but
 // renewing the fence fails or a change of the address hangs. Otherwise pause is 0.
-func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration) {
+func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duration) {
 	if p.until <= now {
 		p.renewErr = nil
 		if p.tries != nil {
@@ -63,13 +63,13 @@ func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration
 		}
 		return "", 0
 	}
-	if p.renewErr != nil && now >= p.yieldAt {
-		p.yieldAt = now + claimPatience // report only once, though the lease may take a moment to end
+	if p.renewErr != nil && now >= p.giveUpAt {
+		p.giveUpAt = now + claimTimeout // report only once, though the lease may take a moment to end
 		return p.renewErr.Error(), p.renewFailures.giveUp(now)
 	}
 	if p.hangs(now) {
 		if p.tries == nil {
-			p.tries = &attempts{}
+			p.tries = &claimBackoff{}
 		}
 		return hangReason, p.tries.hang(now, p.busySince)
 	}
@@ -78,7 +78,7 @@ func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration
 
 // hangs reports whether a change of the address is overdue. An operator who chose a long lease expects long stalls.
 func (p *vipState) hangs(now time.Duration) bool {
-	return p.busy && now-p.busySince >= max(claimPatience, hangLeases*p.span)
+	return p.busy && now-p.busySince >= max(claimTimeout, hangLeases*p.leaseLength)
 }
 
 const hangReason = "the kernel has not answered a request to add or remove the VIP for a second or more (rtnetlink): check this host's kernel log"
@@ -126,13 +126,13 @@ func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered boo
 	fresh = p.failed != err.Error()
 	p.failed = err.Error()
 	if p.tries == nil {
-		p.tries = &attempts{}
+		p.tries = &claimBackoff{}
 	}
 	return fresh, false, p.tries.fail(now)
 }
 
 // failureReason returns why the VIP is leased but not in place, or "".
-func (p *vipState) trouble(now time.Duration) string {
+func (p *vipState) failureReason(now time.Duration) string {
 	switch {
 	case p.renewErr != nil:
 		return p.renewErr.Error()

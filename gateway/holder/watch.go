@@ -24,8 +24,8 @@ type watch struct {
 	changes chan eligibility
 	log     *slog.Logger
 	// fenceInterface extends the fence to the announcements on an interface.
-	guard         func(ctx context.Context, iface string) error
-	warnUnguarded sync.Once // logs a failure of fenceInterface only once
+	fenceInterface func(ctx context.Context, iface string) error
+	warnUnfenced   sync.Once // logs a failure of fenceInterface only once
 
 	voteOnly   bool      // no VIP may be held here
 	configured []vip.VIP // as the flags give them
@@ -49,13 +49,13 @@ type watch struct {
 	unfit map[string]string
 	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
 	rulesApplied map[netip.Addr]bool
-	added        []layer2.Left                 // VIP addresses that other software has put on this host
+	added        []layer2.ForeignAddr          // VIP addresses that other software has put on this host
 	faults       map[netip.Addr]cluster.Faults // by VIP
 }
 
-func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, guard func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
+func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceInterface func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
 	w = &watch{
-		host: h, configured: vips, voteOnly: voteOnly, guard: guard, changes: make(chan eligibility), log: log, kick: make(chan struct{}, 1),
+		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface, changes: make(chan eligibility), log: log, kick: make(chan struct{}, 1),
 		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, absent: map[string]bool{}, links: map[string]layer2.Link{},
 		unfit: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
 	}
@@ -65,19 +65,19 @@ func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, guard 
 		}
 		w.resolved[v.Addr.String()] = v
 	}
-	if w.own, err = h.Own(vip.Addrs(vips)); err != nil {
+	if w.own, err = h.PrimaryAddrs(vip.Addrs(vips)); err != nil {
 		return nil, err
 	}
 	if w.routers, err = h.Routers(); err != nil {
 		return nil, err
 	}
-	_, err = w.place()
+	_, err = w.resolveInterfaces()
 	return w, errors.Join(err, w.readAdded())
 }
 
 // fencedAddrs returns the VIP addresses that are neither this host's own nor its router's. Only these are fenced, and
 // removed when an earlier run left them behind.
-func (w *watch) floating() []netip.Addr {
+func (w *watch) fencedAddrs() []netip.Addr {
 	all := slices.Collect(maps.Values(w.vips()))
 	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.own, a) || slices.Contains(w.routers, a) })
 }
@@ -94,7 +94,7 @@ func (w *watch) run(ctx context.Context, updateOccupied func()) error {
 	for {
 		updateOccupied()
 		for _, name := range names {
-			now := w.judge(name)
+			now := w.eligibilityOf(name)
 			now.faults = w.faultsOf(vips[name].Addr)
 			if before, told := last[name]; told && before == now {
 				continue
@@ -115,9 +115,9 @@ func (w *watch) run(ctx context.Context, updateOccupied func()) error {
 	}
 }
 
-func (w *watch) guardOne(ctx context.Context, iface string) {
-	if err := w.guard(ctx, iface); err != nil && ctx.Err() == nil {
-		w.warnUnguarded.Do(func() {
+func (w *watch) tryFenceInterface(ctx context.Context, iface string) {
+	if err := w.fenceInterface(ctx, iface); err != nil && ctx.Err() == nil {
+		w.warnUnfenced.Do(func() {
 			w.log.Warn("cannot fence outgoing ARP: a paused gateway may send one stale announcement", "error", err)
 		})
 	}
@@ -131,7 +131,7 @@ func (w *watch) changed() {
 }
 
 // setIneligibleFor makes this replica ineligible for the VIP for the length of the pause.
-func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
+func (w *watch) setIneligibleFor(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
 	w.setUnfit(name, why)
 	w.log.Warn("giving up the VIP so that another gateway can claim it", "vip", name, "for", pause.String(), "because", why)
@@ -139,7 +139,7 @@ func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
 }
 
 // setRulesApplied records whether a VIP's rules are in the kernel.
-func (w *watch) translated(addr netip.Addr, is bool) {
+func (w *watch) setRulesApplied(addr netip.Addr, is bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.rulesApplied[addr] != is {
@@ -156,7 +156,7 @@ func (w *watch) setUnfit(name, why string) {
 }
 
 // eligibilityOf returns whether this gateway is eligible for the named VIP now, and if not, why.
-func (w *watch) judge(name string) eligibility {
+func (w *watch) eligibilityOf(name string) eligibility {
 	w.mu.Lock()
 	v := w.resolved[name]
 	barred := w.misconfigured[name]

@@ -10,15 +10,15 @@ import (
 // giveUpFunc returns the callback for a held VIP that the leaseApplier cannot add to this host. The callback calls setIneligible,
 // which leaves the VIP to the other gateways for the length of the pause. If the kernel merely hangs, it does so only if another
 // gateway would take the VIP, because that host may be just as slow. The leaseApplier reports a hang again after claimTimeout.
-func (e *electionLoop) yield(bar func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
+func (e *electionLoop) giveUpFunc(setIneligible func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
 	return func(v vip.VIP, why string, pause time.Duration) {
 		if why != hangReason {
-			bar(v, why, pause)
+			setIneligible(v, why, pause)
 			return
 		}
 		go func() { // the lease applier must not wait
 			if e.hasSuccessor(v.Addr) {
-				bar(v, why, pause)
+				setIneligible(v, why, pause)
 			}
 		}()
 	}
@@ -26,7 +26,7 @@ func (e *electionLoop) yield(bar func(vip.VIP, string, time.Duration)) func(vip.
 
 // hasSuccessor reports whether another gateway says within claimTimeout that it would hold the VIP.
 func (e *electionLoop) hasSuccessor(addr netip.Addr) bool {
-	for began := e.now(); e.now()-began < claimPatience; {
+	for began := e.now(); e.now()-began < claimTimeout; {
 		e.offer(addr)
 		select {
 		case <-e.ended:

@@ -16,7 +16,7 @@ func TestTheLastEligibleGatewayHasNoSuccessor(t *testing.T) {
 	})
 	for _, name := range names {
 		if elected[name] != holder {
-			elected[name].bar(one.Addr, hangReason)
+			elected[name].setIneligible(one.Addr, hangReason)
 		}
 	}
 	if holder.hasSuccessor(one.Addr) {

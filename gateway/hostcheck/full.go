@@ -14,20 +14,20 @@ type fullTable struct {
 
 	mu sync.Mutex
 	// dropsWithRoom is the count of drops when the table last had room, or at the first reading.
-	withRoom *uint32
+	dropsWithRoom *uint32
 }
 
 // ignoreUnlessDropping clears the Harm of the problem about a full conntrack table, unless packets have been dropped since the
 // table filled. A problem without a Harm is still reported, but moves no VIP.
-func (f *fullTable) judge(problems []cluster.Problem) []cluster.Problem {
+func (f *fullTable) ignoreUnlessDropping(problems []cluster.Problem) []cluster.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	full := slices.IndexFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Conntrack })
 	drops, err := f.drops()
-	if err == nil && (full < 0 || f.withRoom == nil) {
-		f.withRoom = &drops
+	if err == nil && (full < 0 || f.dropsWithRoom == nil) {
+		f.dropsWithRoom = &drops
 	}
-	if full >= 0 && (err != nil || drops == *f.withRoom) {
+	if full >= 0 && (err != nil || drops == *f.dropsWithRoom) {
 		problems[full].Harm = cluster.Harm{}
 	}
 	return problems

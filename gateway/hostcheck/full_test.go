@@ -24,7 +24,7 @@ func TestAFullTableImpairsOnlyAfterADrop(t *testing.T) {
 		{"full and dropping within one reading", 100, 10, true},
 	} {
 		table.drops = func() (uint32, error) { return step.drops, nil }
-		problems := table.judge(doctor.Obstacles(doctor.Host{Kernel: doctor.Kernel{Connections: step.percent, Room: 100}}))
+		problems := table.ignoreUnlessDropping(doctor.Obstacles(doctor.Host{Kernel: doctor.Kernel{ConntrackCount: step.percent, ConntrackMax: 100}}))
 		reported := len(problems) == 1
 		if reported != (step.percent >= 95) || (reported && problems[0].Harm.Fault == cluster.Conntrack) != step.impaired {
 			t.Errorf("%s: the problems are %#v", step.name, problems)

@@ -18,20 +18,20 @@ import (
 
 // New returns the checks as a part (a feature) of the gateway. They cover rp_filter, arp_ignore, forwarding, and the general
 // checks of check.Obstacles. egressMark returns the fwmark with which a VIP's packets to partners are routed.
-func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
+func New(env part.Env, egressMark func(vip netip.Addr) uint32) part.Part {
 	rpFilter := func() []cluster.Problem {
 		plan, vips := env.Plan(), env.Owner.VIPs()
-		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.Excluded(v.Addr) })
-		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
+		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.ExcludedByNodeSelector(v.Addr) })
+		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, egressMark)...)
 	}
 	table := &fullTable{drops: conntrack.Drops}
-	obstacles := func() []cluster.Problem { return table.judge(check.Obstacles("gateway", nil)) }
-	mute := func() []cluster.Problem { return muteProblems(env) }
+	obstacles := func() []cluster.Problem { return table.ignoreUnlessDropping(check.Obstacles("gateway", nil)) }
+	arpIgnored := func() []cluster.Problem { return arpIgnoreProblems(env) }
 	forwarding := func() []cluster.Problem {
 		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Owner.Interfaces())
 	}
 	return part.Part{
-		Watched: []status.ProblemSource{rpFilter, obstacles, mute, forwarding},
+		HealthChecks: []status.ProblemSource{rpFilter, obstacles, arpIgnored, forwarding},
 		Outages: func(watched []cluster.Problem) []cluster.Outage {
 			return rpFilterOutages(env, env.Owner.Holdable(), env.Plan(), watched)
 		},
@@ -39,7 +39,7 @@ func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
 			if !out.View.Addr.IsValid() {
 				return
 			}
-			for _, p := range slices.Concat(rpFilter(), mute(), forwarding(), obstacles()) {
+			for _, p := range slices.Concat(rpFilter(), arpIgnored(), forwarding(), obstacles()) {
 				out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 			}
 		},

@@ -21,43 +21,43 @@ const (
 	countUnmarkedEvery = 5 * time.Second
 	// unmarkedReportFor is how long the problem is reported after the last drop. It keeps the VIP from returning at once, because
 	// only a holder can see the fault.
-	unmarkedLasts = 5 * time.Minute
+	unmarkedReportFor = 5 * time.Minute
 )
 
 // dropTrend watches a drop counter. A bad firewall rule makes it grow steadily, because retransmissions are dropped too. A
 // packet that was in flight during a change of the rules makes it grow only once.
-type lastingDrops struct {
-	read    bool // the first reading may have the drops of an earlier process
-	packets uint64
-	grew    bool
+type dropTrend struct {
+	hasReading bool // the first reading may have the drops of an earlier process
+	packets    uint64
+	grew       bool
 }
 
 // keepsGrowing takes in a reading, and reports whether the count has grown twice in a row.
-func (d *lastingDrops) last(packets uint64) bool {
+func (d *dropTrend) keepsGrowing(packets uint64) bool {
 	before := *d
-	*d = lastingDrops{read: true, packets: packets, grew: before.read && packets > before.packets}
+	*d = dropTrend{hasReading: true, packets: packets, grew: before.hasReading && packets > before.packets}
 	return before.grew && d.grew
 }
 
 // LostMarks returns the part that reports the connections that were dropped because the host had overwritten their ct mark.
 func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilter.Counts, error)) part.Part {
 	var lastDrop atomic.Pointer[time.Time]
-	var drops lastingDrops
+	var drops dropTrend
 	count := func(ctx context.Context) {
-		if drops.read && len(env.Held()) == 0 {
+		if drops.hasReading && len(env.Held()) == 0 {
 			return
 		}
 		counts, err := counters(ctx)
 		if err != nil {
 			return // the status reports it
 		}
-		if now := time.Now(); drops.last(counts[snat.RefusedUnmarked].Packets) {
+		if now := time.Now(); drops.keepsGrowing(counts[snat.RefusedUnmarked].Packets) {
 			lastDrop.Store(&now)
 			env.Reassess()
 		}
 	}
 	problems := func() []cluster.Problem {
-		if at := lastDrop.Load(); at == nil || time.Since(*at) > unmarkedLasts {
+		if at := lastDrop.Load(); at == nil || time.Since(*at) > unmarkedReportFor {
 			return nil
 		}
 		return []cluster.Problem{{
@@ -67,5 +67,5 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 		}}
 	}
 	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
-	return part.Part{Tasks: []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}}, Watched: []status.ProblemSource{problems}}
+	return part.Part{Tasks: []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}}, HealthChecks: []status.ProblemSource{problems}}
 }

@@ -16,7 +16,7 @@ import (
 // It asks about one pod of each other node. A pod of this node loses its route before it leaves the view, and then falls under
 // Calico's blackhole route for the node's block. A dead node's pods can lose their route too, so the gateway is impaired only if
 // no pod has one. egressMark returns the fwmark with which a VIP's packets to partners are routed.
-func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, outward func(vip netip.Addr) uint32) []cluster.Problem {
+func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMark func(vip netip.Addr) uint32) []cluster.Problem {
 	holdable := func(a netip.Addr) bool {
 		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })
 	}
@@ -37,7 +37,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, outward f
 				continue
 			}
 			asked[pod.Node] = true
-			if env.Tunnel.LacksRouteBack(pod.Addr, cluster.SampleAddr(r.Destinations[d].CIDR), outward(r.VIPs[v])) {
+			if env.Tunnel.LacksRouteBack(pod.Addr, cluster.SampleAddr(r.Destinations[d].CIDR), egressMark(r.VIPs[v])) {
 				unrouted = append(unrouted, pod)
 			}
 			break
@@ -52,7 +52,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, outward f
 			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
 	}
 	if len(unrouted) == len(asked) {
-		p.Harm = cluster.ReversePath.About("pods").OfFamily(false).Totally()
+		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()
 	}
 	return []cluster.Problem{p}
 }

@@ -27,7 +27,7 @@ func TestAMissingRouteToThePodsIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer applier.Close()
-	if err := applier.Apply(t.Context(), tunnel.DefaultConfig().Downward(addr("192.0.2.1"), nil)); err != nil {
+	if err := applier.Apply(t.Context(), tunnel.DefaultConfig().GatewayPlan(addr("192.0.2.1"), nil)); err != nil {
 		t.Fatal(err)
 	}
 	v := vip.VIP{Addr: addr("192.0.2.10")}

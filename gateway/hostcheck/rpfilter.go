@@ -19,32 +19,32 @@ const rpFilterSamples = 50
 func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
 	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
-	suspect := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
-	var checked netip.Addr                                      // the VIP
-	var unnumbered []string                                     // these harm only their own VIPs, so each VIP gets a problem
+	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
+	var checked netip.Addr                                         // the VIP
+	var unnumbered []string                                        // these harm only their own VIPs, so each VIP gets a problem
 	// check asks the kernel whether it would accept a packet on iface from the address from to end. to is the VIP to name in the
 	// problem, and who says whether from is a node or a partner.
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
-		if _, known := suspect[iface]; !known {
-			suspect[iface] = env.Tunnel.StrictnessOf(iface)
+		if _, known := strictness[iface]; !known {
+			strictness[iface] = env.Tunnel.StrictnessOf(iface)
 		}
-		if suspect[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !end.Is4() {
+		if strictness[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !end.Is4() {
 			return
 		}
-		if refused, err := env.Tunnel.Refused(iface, from, end, mark); err != nil || !refused {
+		if refused, err := env.Tunnel.RPFilterDrops(iface, from, end, mark); err != nil || !refused {
 			return
 		}
 		p := cluster.Problem{
 			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(false),
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
 		}
-		if suspect[iface] == vxlan.StrictWithoutAddress {
+		if strictness[iface] == vxlan.StrictWithoutAddress {
 			p.Harm = cluster.ReversePath.Of(checked)
 			unnumbered = append(unnumbered, iface)
 			p.Object = cluster.KindInterface.Named(iface)
 			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", who, from, to)
 		}
-		suspect[iface] = vxlan.NotStrict
+		strictness[iface] = vxlan.NotStrict
 		problems = append(problems, p)
 	}
 	for _, v := range env.VIPs {
@@ -54,10 +54,10 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		}
 		checked = v.Addr
 		for _, iface := range unnumbered {
-			suspect[iface] = vxlan.StrictWithoutAddress
+			strictness[iface] = vxlan.StrictWithoutAddress
 		}
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
-			check(towardsNodes(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
+			check(nodeFacingInterface(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
 		// Check partners' packets with a pod as their destination: only then does the kernel consult package sourceroute's
@@ -78,14 +78,14 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, route := range plan.Routes {
 			for _, d := range route.Destinations {
 				if slices.Contains(route.VIPs, v.Addr) && len(plan.Members) > 0 {
-					partner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.Down()))
+					partner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
 				}
 			}
 		}
-		if suspect[v.Outside()] != vxlan.NotStrict && len(plan.Members) > 0 {
+		if strictness[v.Outside()] != vxlan.NotStrict && len(plan.Members) > 0 {
 			asked = 0
-			for _, part := range contested(v, vips, plan) {
-				partner(part, plan.Members[0].Addr, marks.Value(marks.Down()))
+			for _, part := range overlappingDestinations(v, vips, plan) {
+				partner(part, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 }
 
 // nodeFacingInterface returns the interface on which the nodes' tunnel packets meet a filter, or "".
-func towardsNodes(v vip.VIP) string {
+func nodeFacingInterface(v vip.VIP) string {
 	switch {
 	case v.Via.IsValid():
 		return v.ViaInterface
@@ -113,7 +113,7 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 		check := func(route, iface, who string, from []netip.Addr, to netip.Addr, mark uint32) {
 			from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a.Is6() || a == env.NodeIP })
 			passes := func(a netip.Addr) bool {
-				refused, _ := env.Tunnel.Refused(iface, a, to, mark) // an error proves nothing
+				refused, _ := env.Tunnel.RPFilterDrops(iface, a, to, mark) // an error proves nothing
 				return !refused
 			}
 			if iface != "" && to.Is4() && len(from) > 0 && !slices.ContainsFunc(from[:min(len(from), rpFilterSamples)], passes) {
@@ -121,7 +121,7 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 				outages = append(outages, cluster.Outage{Harm: cluster.ReversePath.Of(v.Addr), Route: route, Cause: cause})
 			}
 		}
-		check("", towardsNodes(v), "nodes", slices.Clone(plan.Peers), v.Inside(), marks.Value(marks.Given[v.Addr]))
+		check("", nodeFacingInterface(v), "nodes", slices.Clone(plan.Peers), v.Inside(), marks.Value(marks.Given[v.Addr]))
 		for _, r := range plan.Routes {
 			if !slices.Contains(r.VIPs, v.Addr) {
 				continue
@@ -130,7 +130,7 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 			for _, d := range r.Destinations {
 				partners = append(partners, cluster.SampleAddr(d.CIDR))
 			}
-			check(r.Name, v.Outside(), "partners", partners, plan.Members[0].Addr, marks.Value(marks.Down()))
+			check(r.Name, v.Outside(), "partners", partners, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
 		}
 	}
 	return outages
@@ -138,7 +138,7 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 
 // overlappingDestinations returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter
 // accepts the replies from such a range on only one interface.
-func contested(v vip.VIP, vips map[string]vip.VIP, plan cluster.Plan) []netip.Prefix {
+func overlappingDestinations(v vip.VIP, vips map[string]vip.VIP, plan cluster.Plan) []netip.Prefix {
 	var own []cluster.Destination
 	var others []netip.Prefix
 	for _, r := range plan.RoutesByVIP() {

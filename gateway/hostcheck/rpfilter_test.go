@@ -38,13 +38,13 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	if _, err := applier.Reserve(t.Context(), env.SNAT.Tunnel.Marks, func(m tunnel.Marks) (_ tunnel.Plan, err error) {
 		env.SNAT.Tunnel.Marks = m
 		env.PolicyRoutes, err = env.SNAT.Tunnel.PolicyRoutes([]tunnel.Remote{{VIP: v.Addr, Inside: v.Inside()}})
-		return env.SNAT.Tunnel.Downward(env.NodeIP, nil, env.PolicyRoutes...), err
+		return env.SNAT.Tunnel.GatewayPlan(env.NodeIP, nil, env.PolicyRoutes...), err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	plan := cluster.Plan{Members: []cluster.Member{{Addr: pod, Node: node}}}
-	down := env.SNAT.Tunnel.Downward(env.NodeIP, plan.Nodes(), env.PolicyRoutes...)
-	env.SNAT.Tunnel.Callbacks(&down, env.PolicyRoutes[0], plan.Nodes())
+	down := env.SNAT.Tunnel.GatewayPlan(env.NodeIP, plan.Nodes(), env.PolicyRoutes...)
+	env.SNAT.Tunnel.AddCallbackRoutes(&down, env.PolicyRoutes[0], plan.Nodes())
 	if err := applier.Apply(t.Context(), down); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ type Failing struct {
 }
 
 // maxAdvertBytes leaves room in a datagram for memberlist's headers.
-const mostBytes = 1100
+const maxAdvertBytes = 1100
 
 // Board publishes this gateway's news.
 type Board struct {
@@ -47,7 +47,7 @@ type Board struct {
 
 // NewBoard returns a Board that has published nothing yet. publish receives the encoded blocks and news.
 func NewBoard(blocks cluster.Blocks, publish func(advert []byte)) *Board {
-	return &Board{blocks: blocks.Advert(), publish: publish}
+	return &Board{blocks: blocks.Encode(), publish: publish}
 }
 
 // Edit changes the news and publishes it, with as many of Failing as fit.
@@ -57,7 +57,7 @@ func (b *Board) Edit(change func(*News)) {
 	change(&b.own)
 	for told := b.own; ; told.Failing = told.Failing[:len(told.Failing)*3/4] {
 		encoded, _ := cbor.Marshal(told) // all its types can be encoded
-		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= mostBytes || len(told.Failing) == 0 {
+		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= maxAdvertBytes || len(told.Failing) == 0 {
 			b.publish(advert)
 			return
 		}
@@ -67,7 +67,7 @@ func (b *Board) Edit(change func(*News)) {
 // Of returns the news of another gateway.
 func Of(m gossip.Member) (n News) {
 	advert := []byte(m.Advert)
-	if rest := advert[len(cluster.AdvertisedBlocks(advert).Advert()):]; len(rest) > 1 && cbor.Unmarshal(rest[1:], &n) != nil {
+	if rest := advert[len(cluster.DecodeBlocks(advert).Encode()):]; len(rest) > 1 && cbor.Unmarshal(rest[1:], &n) != nil {
 		return News{}
 	}
 	return n

@@ -13,7 +13,7 @@ import (
 func TestNewsFollowsTheBlocksAndFitsADatagram(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
 	blocks := cluster.Blocks{vip: netip.MustParsePrefix("198.19.0.0/24")}
-	if n := Of(gossip.Member{Advert: string(blocks.Advert())}); n.Encrypts != "" {
+	if n := Of(gossip.Member{Advert: string(blocks.Encode())}); n.Encrypts != "" {
 		t.Errorf("blocks alone have the news %v", n)
 	}
 	var advert []byte
@@ -22,10 +22,10 @@ func TestNewsFollowsTheBlocksAndFitsADatagram(t *testing.T) {
 	board.Edit(func(n *News) { n.Encrypts = "0badcafe" })
 	board.Edit(func(n *News) { n.Failing = slices.Repeat([]Failing{failing}, 1000) })
 	n := Of(gossip.Member{Advert: string(advert)})
-	if len(advert) > mostBytes || n.Encrypts != "0badcafe" || len(n.Failing) < 30 || n.Failing[0] != failing {
+	if len(advert) > maxAdvertBytes || n.Encrypts != "0badcafe" || len(n.Failing) < 30 || n.Failing[0] != failing {
 		t.Errorf("%d bytes have %v", len(advert), n)
 	}
-	if got := cluster.AdvertisedBlocks(advert); !maps.Equal(got, blocks) {
+	if got := cluster.DecodeBlocks(advert); !maps.Equal(got, blocks) {
 		t.Errorf("the blocks are %v", got)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds. A
 // router with a frozen ARP entry does that, although it answers the VIP's ARP requests. IPv6 needs no ping: the answer to a
 // neighbour solicitation follows the entry, so it goes missing too. PingProblems takes up to two seconds.
-func (w *Watch) Astray(ctx context.Context) []cluster.Problem {
+func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
 	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.own.IsValid() || !w.holds(p.From) })
 	w.mu.Unlock()
@@ -20,10 +20,10 @@ func (w *Watch) Astray(ctx context.Context) []cluster.Problem {
 	var pinging sync.WaitGroup
 	for i, p := range paths {
 		pinging.Go(func() {
-			if replied, err := w.cfg.Host.Echoes(ctx, p.index, p.From, p.Hop); replied || err != nil {
+			if replied, err := w.cfg.Host.Ping(ctx, p.index, p.From, p.Hop); replied || err != nil {
 				return
 			}
-			if replied, _ := w.cfg.Host.Echoes(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
+			if replied, _ := w.cfg.Host.Ping(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
 				problems[i] = cluster.Problem{
 					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,
 					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: allow %[4]s on this gateway's switch port and in the router's filters, "+

@@ -80,10 +80,10 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		toRouters := f.paths(v, v.Addr, routers, true)
 		toPartners := toRouters
 		for _, p := range f.paths(v, v.Addr, partners, false) {
-			p.aside = len(toRouters) > 0
+			p.reportOnly = len(toRouters) > 0
 			toPartners = append(toPartners, p)
 		}
-		paths = append(paths, neededBy(f.needs(v), toPartners)...)
+		paths = append(paths, attachRouteHops(f.needs(v), toPartners)...)
 		if v.Via.IsValid() {
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
@@ -106,7 +106,7 @@ func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Ho
 			}
 		}
 	}
-	return first(maxRouters, routed), first(maxPartners, onLink)
+	return firstSorted(maxRouters, routed), firstSorted(maxPartners, onLink)
 }
 
 // flows returns one flow for each destination and each range of callers. A VIP without any uses the default route.
@@ -138,7 +138,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 // table into account. That lookup fails without a pod, or if the reverse-path filter rejects it. hopsOf then chooses as package
 // sourceroute does.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
-	to := uplink.Anywhere(v.Addr.Is6())
+	to := uplink.DefaultRouteProbe(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {
 		to = flow.to.Samples()[0]
 	}
@@ -168,7 +168,7 @@ func (f *finder) toNodes(v vip.VIP, index int) []uplink.Hop {
 			}
 		}
 	}
-	return first(maxRouters, routers)
+	return firstSorted(maxRouters, routers)
 }
 
 // lookUp returns the next hops on the lookup's interface.
@@ -186,7 +186,7 @@ func (f *finder) lookUp(l lookup) []uplink.Hop {
 	return f.hops[l]
 }
 
-func first(n int, set map[uplink.Hop]bool) []uplink.Hop {
+func firstSorted(n int, set map[uplink.Hop]bool) []uplink.Hop {
 	hops := slices.SortedFunc(maps.Keys(set), func(a, b uplink.Hop) int { return cmp.Or(a.Router.Compare(b.Router), a.Index-b.Index) })
 	return hops[:min(n, len(hops))]
 }

@@ -13,14 +13,14 @@ import (
 // "path" is one next hop of one VIP.
 
 // routeHops lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
-type need struct {
+type routeHops struct {
 	route string
 	hops  []uplink.Hop
 }
 
 // needs returns the next hops of each of the VIP's routes. A subnet on the link is a next hop without an address, which never
 // fails.
-func (f *finder) needs(v vip.VIP) (needs []need) {
+func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 	index := f.host.Link(v.Outside()).Index
 	for i, route := range f.plan.Routes {
 		if !slices.Contains(route.VIPs, v.Addr) {
@@ -39,16 +39,16 @@ func (f *finder) needs(v vip.VIP) (needs []need) {
 			}
 		}
 		if len(hops) > 0 {
-			needs = append(needs, need{route.Name, first(len(hops), hops)})
+			needs = append(needs, routeHops{route.Name, firstSorted(len(hops), hops)})
 		}
 	}
 	return needs
 }
 
 // attachRouteHops attaches each routeHops to the path of its first next hop, so that Outages checks it once. It returns paths.
-func neededBy(needs []need, paths []path) []path {
+func attachRouteHops(needs []routeHops, paths []path) []path {
 	for i, p := range paths {
-		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n need) bool { return n.hops[0] != p.hop() })
+		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n routeHops) bool { return n.hops[0] != p.hop() })
 	}
 	return paths
 }
@@ -81,7 +81,7 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 
 // isDown reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
 // next hop has a static neighbour entry, or if connections have recently worked despite them.
-func (w *Watch) fails(p path, verdict vip.Verdict) bool {
+func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
 	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)
 }

@@ -21,13 +21,13 @@ type path struct {
 	// and from the VIP.
 	answersOwn, answersVIP bool
 	// mustAnswer is true if no traffic passes unless the next hop answers one of the two.
-	needed bool
+	mustAnswer bool
 	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
-	aside  bool
-	static string // the MAC of the next hop's static neighbour entry, or ""
+	reportOnly bool
+	static     string // the MAC of the next hop's static neighbour entry, or ""
 
-	needs []need // of the routes whose first next hop this is; see attachRouteHops
+	needs []routeHops // of the routes whose first next hop this is; see attachRouteHops
 
 	sources []netip.Prefix // of the VIP's connections
 	subnets []netip.Prefix // of the interface
@@ -47,7 +47,7 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		sources = append(sources, v.Block)
 	}
 	for _, hop := range hops {
-		iface, resolves := f.host.Resolves(hop.Index)
+		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
 		if !resolves || slices.Contains(f.floating, hop.Router) {
 			continue
 		}
@@ -58,8 +58,8 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		f.chooseSource(&p)
 		p.static = f.staticMAC(hop)
 		// A partner may be listed before it exists. A static entry may be there because the next hop never answers.
-		p.needed = areRouters && p.static == ""
-		if !p.needed {
+		p.mustAnswer = areRouters && p.static == ""
+		if !p.mustAnswer {
 			p.answersOwn = false
 			p.answersVIP = false
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // This file turns the answers to the ARP and NDP requests into problems. A "path" is one next hop of one VIP, and a tick is one
-// round of requests (vip.AskEvery).
+// round of requests (vip.ProbeTick).
 
 // Problems returns a Problem for each next hop that does not reply to this gateway's ARP or NDP requests as it should.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
@@ -29,27 +29,27 @@ func (w *Watch) publish(problems []cluster.Problem) {
 
 // secondHopAfter is how many ticks a VIP must have had a problem before a second one is a further fault. A new fault makes
 // the election wait again, which must not delay the handover when one cut hits several next hops.
-const secondHopAfter = int(5 * time.Second / vip.AskEvery)
+const secondHopAfter = int(5 * time.Second / vip.ProbeTick)
 
 // evaluatePaths turns the state of each path into a problem or a note, and records the failed paths for Outages.
-func (w *Watch) judge() (problems, notes []cluster.Problem) {
+func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
 	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
-		message := p.explain(verdict, w.heardAt[neighbour{p.link, p.Hop}])
+		message := p.explain(verdict, w.replyMACs[neighbour{p.link, p.Hop}])
 		if message == "" {
 			continue
 		}
 		problem := cluster.Problem{Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: message}
-		if w.carries(p) {
+		if w.provenByTraffic(p) {
 			problem.Message = fmt.Sprintf("the next hop %s on %s leaves ARP or NDP requests unanswered, but the VIP's connections get replies: check for a filter or a rate limit", p.Hop, p.iface)
 			notes = append(notes, problem)
 			continue
 		}
-		if p.aside {
+		if p.reportOnly {
 			problems = append(problems, problem)
 			continue
 		}
@@ -62,7 +62,7 @@ func (w *Watch) judge() (problems, notes []cluster.Problem) {
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
-		if w.fails(p, verdict) {
+		if w.isDown(p, verdict) {
 			failures = append(failures, failure{p, problem})
 		}
 	}
@@ -79,13 +79,13 @@ func (w *Watch) Undecided(addr netip.Addr) bool {
 }
 
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.
-func (p path) explain(verdict vip.Verdict, heardAt string) string {
-	if verdict == vip.Heard {
-		if p.static == "" || heardAt == "" || heardAt == p.static {
+func (p path) explain(verdict vip.Verdict, replyMAC string) string {
+	if verdict == vip.Answering {
+		if p.static == "" || replyMAC == "" || replyMAC == p.static {
 			return ""
 		}
 		return fmt.Sprintf("the next hop %s on %s answers from the MAC %s, but this host has a static neighbour entry with %s: correct or delete that entry",
-			p.Hop, p.iface, heardAt, p.static)
+			p.Hop, p.iface, replyMAC, p.static)
 	}
 	protocol := "ARP requests"
 	if p.v6 {
@@ -103,7 +103,7 @@ func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if p.vip == addr && p.needed && p.v6 == addr.Is6() && (p.From == addr || !p.From.IsValid()) {
+		if p.vip == addr && p.mustAnswer && p.v6 == addr.Is6() && (p.From == addr || !p.From.IsValid()) {
 			routers = append(routers, uplink.Hop{Index: p.index, Router: p.Hop})
 		}
 	}
@@ -117,11 +117,11 @@ type Router struct {
 }
 
 // RoutersWithOwnAddr returns the routers that both the VIP and the host itself can ask. A routed VIP has none.
-func (w *Watch) RoutersOfBoth(addr netip.Addr) (routers []Router) {
+func (w *Watch) RoutersWithOwnAddr(addr netip.Addr) (routers []Router) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if own := cmp.Or(p.own, p.own6); p.vip == addr && p.needed && p.From == addr && own.IsValid() {
+		if own := cmp.Or(p.own, p.own6); p.vip == addr && p.mustAnswer && p.From == addr && own.IsValid() {
 			routers = append(routers, Router{p.hop(), own})
 		}
 	}

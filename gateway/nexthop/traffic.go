@@ -13,16 +13,16 @@ import (
 // segments for advancing acknowledgements. A "path" is one next hop of one VIP, and a tick is one round of requests.
 
 // progressLasts is for how many ticks an advancing TCP acknowledgement outweighs unanswered ARP or NDP requests.
-const progressLasts = int(2 * time.Second / vip.AskEvery)
+const progressLasts = int(2 * time.Second / vip.ProbeTick)
 
 // trustLasts is for how many ticks that progress keeps the routes Ready, so that they do not flap with sparse traffic.
-const trustLasts = int(time.Minute / vip.AskEvery)
+const trustLasts = int(time.Minute / vip.ProbeTick)
 
 // trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
 // VIP's next hops there answers.
-type traffic struct {
-	sample      *layer2.Sample
-	connections layer2.Progress
+type trafficProof struct {
+	sample      *layer2.TCPSampler
+	connections layer2.TCPProgress
 	provenFor   int // ticks left of progressLasts
 	trustedFor  int // ticks left of trustLasts
 	age         int // ticks since the sampling began
@@ -34,14 +34,14 @@ type vipLink struct {
 }
 
 // watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only Ask calls it, without mu.
-func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
+func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, t := range w.traffic {
-		if doubted[l] == nil {
+		if unansweredPaths[l] == nil {
 			w.closing.Go(t.sample.Close)
 			delete(w.traffic, l)
 		}
 	}
-	for l, paths := range doubted {
+	for l, paths := range unansweredPaths {
 		t := w.traffic[l]
 		if t == nil {
 			sample, err := w.cfg.Host.SampleTCP(paths[0].sources...)
@@ -49,7 +49,7 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
 				continue
 			}
-			t = &traffic{sample: sample, connections: layer2.Progress{}}
+			t = &trafficProof{sample: sample, connections: layer2.TCPProgress{}}
 			w.traffic[l] = t
 		}
 		t.provenFor = max(0, t.provenFor-1)
@@ -68,14 +68,14 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 
 // unansweredPaths returns the paths of the held VIPs on those links where no next hop replies. If one next hop of a link
 // replies, all sampled traffic may have come through it, and so proves nothing about the others.
-func (w *Watch) doubted() map[vipLink][]path {
+func (w *Watch) unansweredPaths() map[vipLink][]path {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	paths := map[vipLink][]path{}
 	var answered []vipLink
 	for _, p := range w.paths {
 		switch l := (vipLink{p.vip, p.index}); {
-		case p.aside:
+		case p.reportOnly:
 		case w.nextHopProbers[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
 			paths[l] = append(paths[l], p)
 		default:
@@ -89,9 +89,9 @@ func (w *Watch) doubted() map[vipLink][]path {
 }
 
 // provenByTraffic reports whether connections prove that the path works.
-func (w *Watch) carries(p path) bool {
+func (w *Watch) provenByTraffic(p path) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
-	return t != nil && t.provenFor > 0 && !p.aside
+	return t != nil && t.provenFor > 0 && !p.reportOnly
 }
 
 // leadsTo reports whether a partner's packets may come through the path: the partner is the next hop, or is not on the link.

@@ -41,15 +41,15 @@ type Watch struct {
 	notes    atomic.Pointer[[]cluster.Problem]
 	failures atomic.Pointer[[]failure]
 
-	traffic map[vipLink]*traffic // only the goroutine of Ask uses it
-	closing sync.WaitGroup       // the samples that are being closed
+	traffic map[vipLink]*trafficProof // only the goroutine of Ask uses it
+	closing sync.WaitGroup            // the samples that are being closed
 
 	mu             sync.Mutex
 	claimed        map[netip.Addr]bool // addresses of VIPs
 	paths          []path              // one for each next hop of each VIP
 	nextHopProbers map[link]*vip.NextHopProber
 	macs           map[neighbour]net.HardwareAddr // of the last answer, until the next request
-	heardAt        map[neighbour]string           // the MAC of the last ARP reply
+	replyMACs      map[neighbour]string           // the MAC of the last ARP reply
 	searched       bool                           // paths is the result of a search
 	// unheardFor counts the ticks for which each VIP has had a problem.
 	unheardFor map[netip.Addr]int
@@ -65,13 +65,13 @@ const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
 func New(cfg Config) *Watch {
-	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
+	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, macs: map[neighbour]net.HardwareAddr{}, replyMACs: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
 	w.notes.Store(new([]cluster.Problem))
 	w.failures.Store(new([]failure))
-	w.traffic = map[vipLink]*traffic{}
+	w.traffic = map[vipLink]*trafficProof{}
 	w.search = reconcile.New("next hops", cfg.Log, nil)
-	w.search.Settle = searchSettle
+	w.search.Debounce = searchSettle
 	w.search.Failure = "cannot read the host's interfaces"
 	w.search.FailureLevel = slog.LevelWarn
 	return w
@@ -85,7 +85,7 @@ func (w *Watch) Search(ctx context.Context) error {
 	}
 	defer reader.Close()
 	w.search.Do = func(context.Context) error {
-		return reader.Inside(func() error {
+		return reader.InNamespace(func() error {
 			paths, err := findPaths(reader, w.cfg.VIPs(), w.cfg.Plan(), w.cfg.Tunnel)
 			if err == nil {
 				w.found.Store(&paths)
@@ -108,7 +108,7 @@ func (w *Watch) Ask(ctx context.Context) error {
 	defer answers.Close()
 	defer w.closing.Wait()
 	defer w.watchTraffic(nil)
-	reconcile.Every(ctx, vip.AskEvery, func(context.Context) {
+	reconcile.Every(ctx, vip.ProbeTick, func(context.Context) {
 		w.publish(w.tick(answers))
 	})
 	return nil
@@ -125,7 +125,7 @@ func (w *Watch) Claim(v vip.VIP) {
 	for _, p := range w.paths {
 		if p.vip == v.Addr && w.holds(p.From) {
 			w.nextHopProbers[p.link].Claimed(p.Request)
-			_ = w.cfg.Host.Ask(p.index, p.From, p.Hop, nil) // the ticks repeat it
+			_ = w.cfg.Host.Solicit(p.index, p.From, p.Hop, nil) // the ticks repeat it
 		}
 	}
 }
@@ -143,23 +143,23 @@ func (w *Watch) Release(v vip.VIP) {
 // holds reports whether the address is on this host and its lease is valid. The caller holds mu.
 func (w *Watch) holds(addr netip.Addr) bool { return w.claimed[addr] && w.cfg.Leased(addr) }
 
-func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
+func (w *Watch) tick(answers *layer2.AnswerListener) []cluster.Problem {
 	w.exchange(answers)
-	w.watchTraffic(w.doubted())
-	problems, notes := w.judge()
+	w.watchTraffic(w.unansweredPaths())
+	problems, notes := w.evaluatePaths()
 	w.notes.Store(&notes)
 	return problems
 }
 
 // exchange takes in the answers, and sends the requests that are due.
-func (w *Watch) exchange(answers *layer2.Answers) {
+func (w *Watch) exchange(answers *layer2.AnswerListener) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if paths := w.found.Swap(nil); paths != nil {
-		w.follow(*paths)
+		w.setPaths(*paths)
 	}
 	for _, a := range answers.Read() {
-		w.note(a)
+		w.recordAnswer(a)
 	}
 	for l, nextHopProber := range w.nextHopProbers {
 		if r, due := nextHopProber.Tick(); due {
@@ -169,14 +169,14 @@ func (w *Watch) exchange(answers *layer2.Answers) {
 }
 
 // setPaths replaces the paths with the result of a new search, and updates the probers' requests.
-func (w *Watch) follow(paths []path) {
+func (w *Watch) setPaths(paths []path) {
 	w.paths = paths
 	w.searched = true
-	maps.DeleteFunc(w.heardAt, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
+	maps.DeleteFunc(w.replyMACs, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
 	requests := map[link]map[vip.Request]bool{}
 	needed := map[link][]netip.Addr{}
 	for _, p := range paths {
-		if p.needed {
+		if p.mustAnswer {
 			needed[p.link] = append(needed[p.link], p.Hop)
 		}
 		if requests[p.link] == nil {
@@ -202,7 +202,7 @@ func (w *Watch) pathTo(n neighbour) (p path, found bool) {
 	return w.paths[i], true
 }
 
-func (w *Watch) note(a layer2.Answer) {
+func (w *Watch) recordAnswer(a layer2.Answer) {
 	n := neighbour{link{a.Index, a.From.Is6()}, a.From}
 	p, found := w.pathTo(n)
 	switch {
@@ -216,18 +216,18 @@ func (w *Watch) note(a layer2.Answer) {
 		return
 	}
 	w.macs[n] = a.MAC
-	w.heardAt[n] = a.MAC.String()
+	w.replyMACs[n] = a.MAC.String()
 }
 
 // send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
-	if w.nextHopProbers[l].Struck(r) { // some routers answer only broadcasts
+	if w.nextHopProbers[l].HasStrikes(r) { // some routers answer only broadcasts
 		delete(w.macs, n)
 	}
 	if p, _ := w.pathTo(n); !r.From.IsValid() {
 		r.From = p.own
 	}
-	_ = w.cfg.Host.Ask(l.index, r.From, r.Hop, w.macs[n])
+	_ = w.cfg.Host.Solicit(l.index, r.From, r.Hop, w.macs[n])
 	delete(w.macs, n)
 }

@@ -31,7 +31,7 @@ type bench struct {
 	*Watch
 	t               *testing.T
 	gateway, router *ethernet.Station
-	answers         *layer2.Answers
+	answers         *layer2.AnswerListener
 }
 
 func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
@@ -58,7 +58,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 		Host: h, Tunnel: "tunnel", VIPs: func() []vip.VIP { return []vip.VIP{v} }, Plan: func() cluster.Plan { return plan },
 		Leased: func(netip.Addr) bool { return true }, Changed: func() {}, Log: slog.New(slog.DiscardHandler),
 	})
-	b.search.Settle = 0
+	b.search.Debounce = 0
 	b.answers, err = h.ListenAnswers()
 	ethernet.Must(t, err)
 	t.Cleanup(b.answers.Close)
@@ -232,7 +232,7 @@ func TestAPartnerThatIsOffDoesNotImpairAGatewayThatItsRouterHears(t *testing.T) 
 	b := newBench(t, vip4, "203.0.113.0/24 192.0.2.3/32", "ip route add default via 192.0.2.2")
 	await.True(t, "the partner answers", func() bool {
 		b.tick(b.answers)
-		return len(b.heardAt) == 2
+		return len(b.replyMACs) == 2
 	})
 	b.router.Sh(t, "ip addr del 192.0.2.3/24 dev eth0")
 	b.reports("192.0.2.3", "does not answer")
@@ -287,11 +287,11 @@ func TestAFrozenEntryAtTheRouterIsFound(t *testing.T) {
 	b := newBench(t, vip4, "203.0.113.0/24", `ip route add default via 192.0.2.2
 		nft 'table ip host { chain input { type filter hook input priority 0; policy drop; }; }'`)
 	b.claim(vip4)
-	await.True(t, "nothing is reported", func() bool { return len(b.Astray(t.Context())) == 0 })
+	await.True(t, "nothing is reported", func() bool { return len(b.PingProblems(t.Context())) == 0 })
 	b.router.Sends(t, vip4.Addr, "02:00:00:00:00:99")
-	await.True(t, "the entry is reported", func() bool { return len(b.Astray(t.Context())) == 1 })
+	await.True(t, "the entry is reported", func() bool { return len(b.PingProblems(t.Context())) == 1 })
 	b.router.Sh(t, "sysctl -qw net.ipv4.icmp_echo_ignore_all=1")
-	if found := b.Astray(t.Context()); len(found) > 0 {
+	if found := b.PingProblems(t.Context()); len(found) > 0 {
 		t.Errorf("a router that ignores all pings is reported: %v", found)
 	}
 }
@@ -334,7 +334,7 @@ func TestARouterThatIgnoresUnicastARPIsNoProblem(t *testing.T) {
 			if problems := b.tick(b.answers); cluster.FaultsOf(problems, vip4.Addr)&cluster.SwitchPort != 0 {
 				t.Fatalf("the gateway is impaired: %v", problems)
 			}
-			return b.nextHopProbers[b.paths[0].link].Struck(b.paths[0].Request) == struck
+			return b.nextHopProbers[b.paths[0].link].HasStrikes(b.paths[0].Request) == struck
 		})
 	}
 }

@@ -18,15 +18,15 @@ import (
 const (
 	// A destination is failing after minAttempts new connections without a reply, if the first and the last are failsAfter
 	// apart.
-	leastAttempts = 3
-	failsAfter    = 30 * time.Second
+	minAttempts = 3
+	failsAfter  = 30 * time.Second
 	// doubtAfter is how long an attempt may lack its answer before the route no longer counts as answered.
 	doubtAfter = 10 * time.Second
 	// idleAfter is how long a verdict lasts without a connection.
 	idleAfter = 10 * time.Minute
 	// A destination remembers the maxTargets that answered last, each for knownFor.
-	mostTargets = 16
-	knownFor    = 24 * time.Hour
+	maxTargets = 16
+	knownFor   = 24 * time.Hour
 )
 
 // target is what a route's connection goes to, and the egress IP that it comes from.
@@ -55,8 +55,8 @@ type history struct {
 	failing     bool
 }
 
-func (h *history) know(to netip.AddrPort, at time.Time) {
-	if h.known[to] = at; len(h.known) > mostTargets {
+func (h *history) recordKnown(to netip.AddrPort, at time.Time) {
+	if h.known[to] = at; len(h.known) > maxTargets {
 		delete(h.known, slices.MinFunc(slices.Collect(maps.Keys(h.known)), func(a, b netip.AddrPort) int { return h.known[a].Compare(h.known[b]) }))
 	}
 }
@@ -72,7 +72,7 @@ type ledger struct {
 }
 
 // setRoutes takes the current routes.
-func (l *ledger) follow(routes []cluster.PlannedRoute) {
+func (l *ledger) setRoutes(routes []cluster.PlannedRoute) {
 	l.routes = make(map[uint16]*cluster.PlannedRoute, len(routes))
 	for i := range routes {
 		l.routes[routes[i].ID] = &routes[i]
@@ -98,7 +98,7 @@ func (l *ledger) destinationOf(t target) (_ destination, found bool) {
 }
 
 // recordKnown records that the target has answered some gateway. The history is nil if no route has the target.
-func (l *ledger) know(t target, at time.Time) *history {
+func (l *ledger) recordKnown(t target, at time.Time) *history {
 	d, found := l.destinationOf(t)
 	if !found {
 		return nil
@@ -106,20 +106,20 @@ func (l *ledger) know(t target, at time.Time) *history {
 	if l.histories[d] == nil {
 		l.histories[d] = &history{known: map[netip.AddrPort]time.Time{}}
 	}
-	l.histories[d].know(t.to, at)
+	l.histories[d].recordKnown(t.to, at)
 	return l.histories[d]
 }
 
 // recordAnswer records that the target has answered a new connection of this holder.
-func (l *ledger) answer(t target, now time.Time) {
-	if h := l.know(t, now); h != nil {
+func (l *ledger) recordAnswer(t target, now time.Time) {
+	if h := l.recordKnown(t, now); h != nil {
 		h.answered = now
 		h.clear()
 	}
 }
 
 // recordAttempts records new connections to the target. Call it after recordAnswer for the same period.
-func (l *ledger) try(t target, n int, now time.Time) {
+func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	at, known := l.known[target{route: t.route, to: t.to}]
 	if !known {
 		return
@@ -127,7 +127,7 @@ func (l *ledger) try(t target, n int, now time.Time) {
 	d, _ := l.destinationOf(t)
 	h := l.histories[d]
 	if h == nil || h.known[t.to].IsZero() { // the route has another VIP or entry for it now
-		h = l.know(t, at)
+		h = l.recordKnown(t, at)
 	}
 	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
 		return
@@ -143,7 +143,7 @@ func (l *ledger) try(t target, n int, now time.Time) {
 
 // markFailing marks the destinations that are failing, and removes old records. Call it before recordAttempts, so that each
 // attempt has had time for its reply.
-func (l *ledger) judge(now time.Time) {
+func (l *ledger) markFailing(now time.Time) {
 	l.known = make(map[target]time.Time, len(l.known))
 	for d, h := range l.histories {
 		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
@@ -160,7 +160,7 @@ func (l *ledger) judge(now time.Time) {
 		if h.attempts == 0 {
 			continue
 		}
-		h.failing = h.failing || (h.attempts >= leastAttempts && h.last.Sub(h.first) >= failsAfter)
+		h.failing = h.failing || (h.attempts >= minAttempts && h.last.Sub(h.first) >= failsAfter)
 		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || h.known[h.tried].IsZero() || now.Sub(h.last) > idleAfter {
 			h.clear()
 		}
@@ -169,18 +169,18 @@ func (l *ledger) judge(now time.Time) {
 
 // adopt copies another gateway's list of failing partners, advertised, for the egress IPs for which holds is true. It replaces
 // this gateway's own results for those IPs.
-func (l *ledger) adopt(holds func(source netip.Addr) bool, told []news.Failing, now time.Time) {
+func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Failing, now time.Time) {
 	for d, h := range l.histories {
 		if holds(d.source) {
 			h.answered = time.Time{}
 			h.clear()
 		}
 	}
-	for _, f := range told {
+	for _, f := range advertised {
 		if !holds(f.Source) {
 			continue
 		}
-		if h := l.know(target{f.Route, f.Source, f.To}, time.Unix(f.Answered, 0)); h != nil {
+		if h := l.recordKnown(target{f.Route, f.Source, f.To}, time.Unix(f.Answered, 0)); h != nil {
 			h.attempts, h.first, h.last, h.tried, h.failing = 1, now, now, f.To, true
 		}
 	}

@@ -34,19 +34,19 @@ func (h *holder) route(cidrs ...string) {
 	for _, cidr := range cidrs {
 		r.Destinations = append(r.Destinations, cluster.Destination{CIDR: netip.MustParsePrefix(cidr)})
 	}
-	h.follow([]cluster.PlannedRoute{r})
+	h.setRoutes([]cluster.PlannedRoute{r})
 }
 
 // run lives through the periods of a span. In each, the targets are answered, or only tried.
 func (h *holder) run(span time.Duration, answered []target, unanswered ...target) {
-	for range max(1, span/judgeEvery) {
-		h.now = h.now.Add(judgeEvery)
+	for range max(1, span/evaluateEvery) {
+		h.now = h.now.Add(evaluateEvery)
 		for _, t := range answered {
-			h.answer(t, h.now)
+			h.recordAnswer(t, h.now)
 		}
-		h.judge(h.now)
+		h.markFailing(h.now)
 		for _, t := range append(unanswered, answered...) {
-			h.try(t, 1, h.now)
+			h.recordAttempts(t, 1, h.now)
 		}
 	}
 }
@@ -70,9 +70,9 @@ func TestWhichSilenceIsAFailure(t *testing.T) {
 		"no attempt":                      {func(h *holder) { h.run(time.Hour, nil) }, false},
 		"a port scan":                     {func(h *holder) { h.run(time.Hour, nil, closed) }, false},
 		"one answer":                      {func(h *holder) { h.run(time.Minute, nil, bank); h.run(0, []target{bank}) }, false},
-		"the clients have given up":       {func(h *holder) { h.run(time.Minute, nil, bank); h.run(idleAfter+judgeEvery, nil) }, false},
+		"the clients have given up":       {func(h *holder) { h.run(time.Minute, nil, bank); h.run(idleAfter+evaluateEvery, nil) }, false},
 		"the entry is removed":            {func(h *holder) { h.run(time.Minute, nil, bank); h.route("198.51.100.0/24"); h.run(0, nil) }, false},
-		"the route is deleted":            {func(h *holder) { h.run(time.Minute, nil, bank); h.follow(nil); h.run(0, nil) }, false},
+		"the route is deleted":            {func(h *holder) { h.run(time.Minute, nil, bank); h.setRoutes(nil); h.run(0, nil) }, false},
 		"an answer of two days ago":       {func(h *holder) { h.run(2*knownFor, nil); h.run(time.Minute, nil, bank) }, false},
 		"refusals for two days":           {func(h *holder) { h.run(2*knownFor, nil, bank) }, true},
 	} {

@@ -26,16 +26,16 @@ import (
 
 const (
 	// evaluateEvery is also how long the events of new connections wait in the kernel.
-	judgeEvery = 2 * time.Second
+	evaluateEvery = 2 * time.Second
 	// maxPending limits the targets of one period, which a crawler or a scan could make countless.
-	mostPending = 8192
+	maxPending = 8192
 )
 
 // tally counts connections by target.
 type tally map[target]int
 
 func (t tally) add(to target) {
-	if _, has := t[to]; has || len(t) < mostPending {
+	if _, has := t[to]; has || len(t) < maxPending {
 		t[to]++
 	}
 }
@@ -65,16 +65,16 @@ func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
 	if *in == nil {
 		*in = tally{}
 	}
-	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.As, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
+	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.BlockAddr, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
 }
 
 // Part returns what the watch adds to the gateway.
 func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
-	j := &judge{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
+	j := &evaluator{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
 	return part.Part{
 		Tasks: []task.Task{{Name: "partners", Priority: priority.Ordinary, Run: task.Infallible(func(ctx context.Context) {
 			defer j.attempts.Close()
-			reconcile.Every(ctx, judgeEvery, func(context.Context) { j.period(time.Now()) })
+			reconcile.Every(ctx, evaluateEvery, func(context.Context) { j.evaluate(time.Now()) })
 		})}},
 		Problems: []status.ProblemSource{w.problems},
 		Describe: w.describe,
@@ -111,19 +111,19 @@ func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
 }
 
 // evaluator has the state of the Watch's periodic task, which alone uses it.
-type judge struct {
+type evaluator struct {
 	*Watch
-	env      part.Env
-	board    *news.Board
-	members  func() []gossip.Member
-	anchors  conntrack.Anchors
-	ledger   ledger
-	attempts conntrack.Attempts
-	told     []news.Failing
+	env        part.Env
+	board      *news.Board
+	members    func() []gossip.Member
+	anchors    conntrack.Anchors
+	ledger     ledger
+	attempts   conntrack.Attempts
+	advertised []news.Failing
 }
 
 // evaluate feeds the connection attempts and answers since its last call to the ledger, and publishes the failing partners.
-func (j *judge) period(now time.Time) {
+func (j *evaluator) evaluate(now time.Time) {
 	held := j.env.Held()
 	holds := func(source netip.Addr) bool { return held[j.env.Blocks.VIP(source)] }
 	tried := j.drain(len(held) > 0)
@@ -133,22 +133,22 @@ func (j *judge) period(now time.Time) {
 	j.mu.Unlock()
 
 	l := &j.ledger
-	l.follow(j.env.Plan().Routes)
+	l.setRoutes(j.env.Plan().Routes)
 	for t := range replicated {
-		l.know(t, now)
+		l.recordKnown(t, now)
 	}
 	for t := range answers {
-		l.answer(t, now)
+		l.recordAnswer(t, now)
 	}
 	j.adopt(now)
-	l.judge(now)
+	l.markFailing(now)
 	for t, n := range tried {
 		if holds(t.source) {
-			l.try(t, n, now)
+			l.recordAttempts(t, n, now)
 		}
 	}
 	failures, answered := l.verdicts(now)
-	j.tell(failures, holds)
+	j.advertise(failures, holds)
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -169,7 +169,7 @@ func (j *judge) period(now time.Time) {
 }
 
 // drain returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
-func (j *judge) drain(holder bool) tally {
+func (j *evaluator) drain(holder bool) tally {
 	tried := tally{}
 	if !holder {
 		j.attempts.Close()
@@ -182,7 +182,7 @@ func (j *judge) drain(holder bool) tally {
 }
 
 // adopt copies the failing partners that the other holders have advertised.
-func (j *judge) adopt(now time.Time) {
+func (j *evaluator) adopt(now time.Time) {
 	holders := map[netip.Addr]string{}
 	for _, s := range j.env.States() {
 		if s.Role != election.Holder {
@@ -197,15 +197,15 @@ func (j *judge) adopt(now time.Time) {
 }
 
 // advertise advertises the failing partners of the held VIPs to the other gateways.
-func (j *judge) tell(failures []failure, holds func(netip.Addr) bool) {
+func (j *evaluator) advertise(failures []failure, holds func(netip.Addr) bool) {
 	var own []news.Failing
 	for _, f := range failures {
 		if holds(f.Source) {
 			own = append(own, f.Failing)
 		}
 	}
-	if !slices.Equal(own, j.told) {
-		j.told = own
+	if !slices.Equal(own, j.advertised) {
+		j.advertised = own
 		j.board.Edit(func(n *news.News) { n.Failing = own })
 	}
 }

@@ -18,9 +18,9 @@ import (
 //   - Any other deletion, such as a flush, is damage. The stream ends at once, so the holder knows that this standby is
 //     not in sync. The next stream waits until the last repair is repairEvery old, or ten times as old as it took.
 const (
-	routineEvery = 30 * time.Second
-	repairEvery  = 4 * time.Second
-	flushTakes   = 200 * time.Millisecond
+	routineEvery  = 30 * time.Second
+	repairEvery   = 4 * time.Second
+	flushDuration = 200 * time.Millisecond
 )
 
 // deletions tracks when other software has deleted a standby's conntrack entries, and when to fetch them again.
@@ -59,7 +59,7 @@ func (p *replicator) planRoutineResync() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if d := &p.deletions; time.Now().After(d.nextRoutine) {
-		wait := max(flushTakes, time.Until(d.nextRoutine.Add(routineEvery)))
+		wait := max(flushDuration, time.Until(d.nextRoutine.Add(routineEvery)))
 		d.nextRoutine = time.Now().Add(wait)
 		time.AfterFunc(wait, func() {
 			p.mu.Lock()
@@ -74,7 +74,7 @@ func (p *replicator) planRoutineResync() {
 func (p *replicator) noteDamage() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.whole = false
+	p.hadAllFlows = false
 	p.endStream()
 	d := &p.deletions
 	switch {
@@ -103,7 +103,7 @@ func (p *replicator) awaitRepair(ctx context.Context) bool {
 	d := p.deletions
 	p.mu.Unlock()
 	if d.damaged {
-		reconcile.Pause(ctx, max(flushTakes, time.Until(d.nextRepair)))
+		reconcile.Pause(ctx, max(flushDuration, time.Until(d.nextRepair)))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

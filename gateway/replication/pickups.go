@@ -25,7 +25,7 @@ func (m *Mirror) confirmPickups(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.arrived:
+		case <-m.becameHolder:
 			pauses = confirmPauses
 		case <-next:
 			if err := m.confirm(); err != nil {

@@ -19,8 +19,8 @@ type publisher struct {
 	feed atomic.Pointer[stream.Feed] // sends to the standbys; nil unless this gateway holds the VIP
 
 	// The current batch of events. Only the goroutine that reads the events uses these fields.
-	changes []flows.Change
-	asked   []bool // for each change, whether this process requested it
+	changes   []flows.Change
+	requested []bool // for each change, whether this process requested it
 
 	mu       sync.Mutex // locked while the feed is replaced or added to
 	early    []earlyBatch
@@ -34,8 +34,8 @@ type earlyBatch struct {
 }
 
 // add appends a change to the current batch.
-func (p *publisher) add(c flows.Change, asked bool) {
-	p.changes, p.asked = append(p.changes, c), append(p.asked, asked)
+func (p *publisher) add(c flows.Change, requested bool) {
+	p.changes, p.requested = append(p.changes, c), append(p.requested, requested)
 }
 
 // publish passes the current batch to the feed, or saves it as early if there is no feed. It never waits for a standby.
@@ -43,7 +43,7 @@ func (p *publisher) publish(now time.Duration) {
 	if len(p.changes) == 0 {
 		return
 	}
-	defer func() { p.changes, p.asked = p.changes[:0], p.asked[:0] }()
+	defer func() { p.changes, p.requested = p.changes[:0], p.requested[:0] }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f := p.feed.Load(); f != nil {
@@ -52,12 +52,12 @@ func (p *publisher) publish(now time.Duration) {
 	}
 	var changes []flows.Change
 	for i, c := range p.changes {
-		if !p.asked[i] {
+		if !p.requested[i] {
 			changes = append(changes, c)
 		}
 	}
 	if len(changes) > 0 {
-		p.forget(now - time.Second) // no gateway takes that long to begin its feed
+		p.dropEarly(now - time.Second) // no gateway takes that long to begin its feed
 		p.early = append(p.early, earlyBatch{now, changes})
 	}
 }
@@ -72,7 +72,7 @@ func (p *publisher) inject(changes []flows.Change) {
 }
 
 // dropEarly drops the early batches from before a time. If there were any, the table has diverged.
-func (p *publisher) forget(before time.Duration) {
+func (p *publisher) dropEarly(before time.Duration) {
 	n := 0
 	for n < len(p.early) && p.early[n].at < before {
 		n++
@@ -94,11 +94,11 @@ func (p *publisher) markLost() {
 
 // begin starts publishing, including the early events since electedAt, the time at which this gateway got the VIP. It calls
 // newFeed to create the feed, passing whether the table had diverged before that time.
-func (p *publisher) begin(came time.Duration, lead func(diverged bool) *stream.Feed) *stream.Feed {
+func (p *publisher) begin(electedAt time.Duration, newFeed func(diverged bool) *stream.Feed) *stream.Feed {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forget(came)
-	f := lead(p.diverged)
+	p.dropEarly(electedAt)
+	f := newFeed(p.diverged)
 	for _, e := range p.early {
 		f.Add(e.changes...)
 	}
@@ -123,7 +123,7 @@ func (p *publisher) hasDiverged() bool {
 }
 
 // markSynced records that the table equals the holder's again.
-func (p *publisher) markInStep() {
+func (p *publisher) markSynced() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.early, p.diverged = nil, false

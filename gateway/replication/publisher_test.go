@@ -49,7 +49,7 @@ func TestTellingFromTheMomentThatTheVIPCame(t *testing.T) {
 			p.add(change, false)
 			p.publish(came - 1)
 			p.markLost()
-			p.markInStep()
+			p.markSynced()
 		}, false, 0},
 	} {
 		var p publisher

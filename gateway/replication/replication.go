@@ -26,17 +26,17 @@ import (
 )
 
 // Election gives replication access to the election: who holds each VIP.
-type Holds interface {
+type Election interface {
 	State(vip netip.Addr) election.Status
 	// Changed returns a channel that is closed when the holder or term of any VIP changes.
 	Changed() <-chan struct{}
 	// MarkSynced is called whenever this standby has caught up with the VIP's holder.
-	Filled(vip netip.Addr)
+	MarkSynced(vip netip.Addr)
 	// TookOver reports whether this gateway holds the VIP because its last holder has failed.
 	TookOver(vip netip.Addr) bool
 	// ExcludedByNodeSelector reports whether this gateway may not hold the VIP, and so needs none of its connections. sure is
 	// false while the answer depends on Node labels that are not known yet.
-	Excluded(vip netip.Addr) (excluded, sure bool)
+	ExcludedByNodeSelector(vip netip.Addr) (excluded, sure bool)
 }
 
 // Config of a Mirror.
@@ -52,8 +52,8 @@ type Config struct {
 	// OwnEnd returns this node's VXLAN endpoint address in an address family.
 	OwnEnd func(v6 bool) netip.Addr
 
-	Holds   Holds
-	Members func() []gossip.Member
+	Election Election
+	Members  func() []gossip.Member
 	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
 	// Unplanned is called with the pod of a replicated connection if the plan has no route to that pod. It must not block.
@@ -76,11 +76,11 @@ type Mirror struct {
 	tombstones  tombstones         // the deleted pods, routes and callbacks
 	audit       *recorder.Recorder // nil: nothing is recorded
 
-	replicators []*replicator
-	byVIP       map[netip.Addr]*replicator
-	anchors     conntrack.Anchors // the private addresses that stand for cloud VIPs in conntrack
-	overruns    atomic.Uint64     // how often the kernel has dropped conntrack events
-	arrived     chan struct{}     // signals that this gateway has become the holder of a VIP
+	replicators  []*replicator
+	byVIP        map[netip.Addr]*replicator
+	anchors      conntrack.Anchors // the private addresses that stand for cloud VIPs in conntrack
+	overruns     atomic.Uint64     // how often the kernel has dropped conntrack events
+	becameHolder chan struct{}     // signals that this gateway has become the holder of a VIP
 
 	listener atomic.Pointer[conntrack.Listener]
 }
@@ -99,7 +99,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{
 		Config: cfg, log: log, credentials: credentials,
 		server: stream.NewServer(credentials, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), arrived: make(chan struct{}, 1),
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), becameHolder: make(chan struct{}, 1),
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
@@ -160,7 +160,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		reconcile.Every(ctx, readTimeoutsEvery, func(ctx context.Context) {
 			m.readTimeouts(ctx)
 			for _, p := range m.replicators {
-				p.refill()
+				p.refetchIfRoom()
 			}
 		})
 		return nil
@@ -178,7 +178,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 
 // dispatch passes a batch of kernel events to the audit and to the publishers. It never waits for a standby.
 func (m *Mirror) dispatch(batch []conntrack.Event) {
-	m.audit.Hear(batch)
+	m.audit.QueueEvents(batch)
 	for i := range batch {
 		ev := &batch[i]
 		if ev.Kind == conntrack.New {
@@ -193,11 +193,11 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 		}
 		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
-				p.publisher.add(c, ev.Asked)
-				if (c.Opened || ev.Probed()) && !ev.Foreign {
+				p.publisher.add(c, ev.ByThisProcess)
+				if (c.Opened || ev.ResetAfterSYNACK()) && !ev.ByOtherProcess {
 					m.Answered(p.scope.VIP, c.Flow)
 				}
-				if ev.Kind == conntrack.Destroyed && ev.Foreign && p.publisher.feed.Load() == nil {
+				if ev.Kind == conntrack.Destroyed && ev.ByOtherProcess && p.publisher.feed.Load() == nil {
 					p.noteDeletion(c.Flow)
 				}
 			}
@@ -225,7 +225,7 @@ const maxHandOverLag = 100 * time.Millisecond
 // WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
 func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
 	if f := m.byVIP[addr].publisher.feed.Load(); f != nil {
-		for _, s := range f.Feedback().Standbys {
+		for _, s := range f.Stats().Standbys {
 			switch {
 			case s.Name != standby:
 			case !s.Complete:
@@ -289,7 +289,7 @@ func (m *Mirror) Problems() []cluster.Problem {
 
 // StandbyFaults returns a Problem with only a Harm for each VIP whose replicated entries this standby's kernel rejects, so that
 // no handover chooses this gateway. Problems has the message for the user.
-func (m *Mirror) Unfit() (problems []cluster.Problem) {
+func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
 		refuses := p.refuses()
@@ -309,15 +309,15 @@ func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
 // End records what has gone since the previous view: routes, callbacks, and the addresses of deleted pods, which are in
 // deletedPods. When it returns, no write of their connections to the kernel is in progress, and none will follow.
-func (m *Mirror) End(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
-	if m.tombstones.update(over, now, before, plan) {
-		m.Compare()
+func (m *Mirror) End(deletedPods []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
+	if m.tombstones.update(deletedPods, now, before, plan) {
+		m.Resync()
 	}
 }
 
 // Resync resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
 // still have, because the holder would not send them again.
-func (m *Mirror) Compare() {
+func (m *Mirror) Resync() {
 	for _, p := range m.replicators {
 		p.resync()
 	}

@@ -40,10 +40,10 @@ type replicator struct {
 	failingSince time.Time      // since when streamError has been set
 	have         flows.Position // this kernel's position in the holders' streams
 	exact        bool           // this kernel has nothing beyond that position
-	whole        bool           // this kernel had all flows of the last holder
-	crowded      bool           // it refused some for lack of room, and has not fetched them since
-	lacking      bool           // this kernel refused some flows
-	keptAt       time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
+	hadAllFlows  bool           // this kernel had all flows of the last holder
+	tableWasFull bool           // it refused some for lack of room, and has not fetched them since
+	rejectedSome bool           // this kernel refused some flows
+	extendedAt   time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
 	refused      uint64         // entries that this kernel did not take
 	refusal      string         // the last reason
 	refusedAt    time.Time
@@ -61,41 +61,41 @@ type role struct {
 // run follows the election until the context ends.
 func (p *replicator) run(ctx context.Context) error {
 	var now role
-	adrift := false // this gateway knew a holder, and knows none now
+	holderUnknown := false // this gateway knew a holder, and knows none now
 	end := func() {}
 	defer func() { end() }()
 	// The election signals its changes, but not the expiry of a lease, which needs polling.
 	for {
-		changed := p.mirror.Holds.Changed()
-		s := p.mirror.Holds.State(p.scope.VIP)
-		excluded, sure := p.mirror.Holds.Excluded(p.scope.VIP)
+		changed := p.mirror.Election.Changed()
+		s := p.mirror.Election.State(p.scope.VIP)
+		excluded, sure := p.mirror.Election.ExcludedByNodeSelector(p.scope.VIP)
 		elected := role{s.Holder, s.Term, s.Since, excluded && s.Holder != p.mirror.Name}
 		switch feed := p.publisher.feed.Load(); {
 		case !sure: // a gateway that restarts keeps its entries
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
 			// This gateway knows no holder now.
-			if now.holder != "" && !adrift {
-				adrift = true
-				p.mirror.audit.Adrift(p.scope.VIP)
+			if now.holder != "" && !holderUnknown {
+				holderUnknown = true
+				p.mirror.audit.HolderUnknown(p.scope.VIP)
 			}
 		case elected.holder != now.holder || elected.excluded != now.excluded:
 			end()
-			failed := now.holder != "" && elected.holder == p.mirror.Name && p.mirror.Holds.TookOver(p.scope.VIP)
-			end, now, adrift = p.begin(ctx, elected), elected, false
+			failed := now.holder != "" && elected.holder == p.mirror.Name && p.mirror.Election.TookOver(p.scope.VIP)
+			end, now, holderUnknown = p.begin(ctx, elected), elected, false
 			if failed {
-				p.mirror.audit.Inherited()
+				p.mirror.audit.TookOver()
 			}
 		case elected.term > now.term && feed != nil:
-			feed.Raise(elected.term)
+			feed.RaiseTerm(elected.term)
 			now = elected
 			select {
 			case p.reelected <- struct{}{}:
 			default:
 			}
 		}
-		if adrift && elected.holder == now.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
-			adrift = false
-			p.mirror.audit.Holds(p.scope.VIP, elected.holder)
+		if holderUnknown && elected.holder == now.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
+			holderUnknown = false
+			p.mirror.audit.SetHolder(p.scope.VIP, elected.holder)
 		}
 		select {
 		case <-ctx.Done():
@@ -108,12 +108,12 @@ func (p *replicator) run(ctx context.Context) error {
 
 // begin starts the goroutines of a role. end stops them, and returns when they are gone.
 func (p *replicator) begin(ctx context.Context, r role) (end func()) {
-	p.mirror.audit.Holds(p.scope.VIP, r.holder)
+	p.mirror.audit.SetHolder(p.scope.VIP, r.holder)
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	if r.holder == p.mirror.Name {
 		wait := time.Duration(0)
-		if p.clearKept() { // no hurry: a standby's entries already skip TCP window checks, only their timeouts are too long
+		if p.clearExtended() { // no hurry: a standby's entries already skip TCP window checks, only their timeouts are too long
 			wait = restoreDelay
 		}
 		// Events are published from here on; snapshots cover the earlier ones.
@@ -122,13 +122,13 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
 		})
 		select {
-		case p.mirror.arrived <- struct{}{}:
+		case p.mirror.becameHolder <- struct{}{}:
 		default:
 		}
 		running.Go(func() {
 			for reconcile.Pause(ctx, wait) {
 				next := time.Now().Add(restoreDelay)
-				priority.Ordinary(func() { p.takeOver(ctx) })
+				priority.Ordinary(func() { p.restoreTimeouts(ctx) })
 				select {
 				case <-ctx.Done():
 					return
@@ -146,7 +146,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 			p.mirror.server.Retire(p.scope.VIP.String())
 			cancel()
 			running.Wait()
-			b, have := feed.Feedback(), feed.Position()
+			b, have := feed.Stats(), feed.Position()
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.have, p.exact = have, err == nil
@@ -156,12 +156,12 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	}
 	work := p.follow
 	if r.excluded {
-		work = p.forget
+		work = p.deleteEntries
 	}
 	running.Go(func() { priority.Ordinary(func() { work(ctx, r) }) })
 	return func() {
 		p.mu.Lock()
-		p.whole = p.whole && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
+		p.hadAllFlows = p.hadAllFlows && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
 		p.mu.Unlock()
 		cancel()
 		running.Wait()
@@ -169,11 +169,11 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 }
 
 // deleteEntries deletes the entries of a former standby, which would otherwise stay for a day.
-func (p *replicator) forget(ctx context.Context, _ role) {
+func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 	p.mu.Lock()
-	p.have, p.exact, p.whole, p.keptAt = flows.Position{}, false, false, time.Time{}
+	p.have, p.exact, p.hadAllFlows, p.extendedAt = flows.Position{}, false, false, time.Time{}
 	p.mu.Unlock()
-	p.mirror.audit.Unsettled(p.scope.VIP)
+	p.mirror.audit.Unsynced(p.scope.VIP)
 	if !reconcile.Pause(ctx, restoreDelay) {
 		return
 	}
@@ -189,20 +189,20 @@ func (p *replicator) position() (have flows.Position, exact bool) {
 	if p.deletions.damaged { // if this gateway is elected now, it adopts another standby's table
 		return flows.Position{}, false
 	}
-	return p.have, p.exact && !p.lacking
+	return p.have, p.exact && !p.rejectedSome
 }
 
 // clearExtended records that the entries no longer have a standby's long timeouts, and reports whether they had them until now.
-func (p *replicator) clearKept() bool {
+func (p *replicator) clearExtended() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	keptAt := p.keptAt
-	p.keptAt = time.Time{}
-	return !keptAt.IsZero()
+	extendedAt := p.extendedAt
+	p.extendedAt = time.Time{}
+	return !extendedAt.IsZero()
 }
 
 // restoreTimeouts gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
-func (p *replicator) takeOver(ctx context.Context) {
+func (p *replicator) restoreTimeouts(ctx context.Context) {
 	began := time.Now()
 	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
 	case err == nil:
@@ -214,19 +214,19 @@ func (p *replicator) takeOver(ctx context.Context) {
 
 // extendTimeouts gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
 // that.
-func (p *replicator) keep(ctx context.Context) {
+func (p *replicator) extendTimeouts(ctx context.Context) {
 	w, err := conntrack.NewWriter()
 	n := 0
 	if err == nil {
 		defer w.Close()
 		defer context.AfterFunc(ctx, w.Close)()
-		n, err = p.scope.Keep(w, *p.mirror.timeouts.Load())
+		n, err = p.scope.KeepAsStandby(w, *p.mirror.timeouts.Load())
 	}
 	switch {
 	case err == nil:
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.keptAt = time.Now()
+		p.extendedAt = time.Now()
 		p.log.Debug("connections kept for another holder", "changed", n)
 	case ctx.Err() == nil:
 		p.log.Error("cannot extend the timeouts of all conntrack entries for the new holder", "error", err)
@@ -240,7 +240,7 @@ const (
 	followDelay  = 50 * time.Millisecond
 	restoreDelay = time.Second
 	// extendAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
-	keepAgainAfter = 6 * time.Hour
+	extendAgainAfter = 6 * time.Hour
 )
 
 const (
@@ -251,13 +251,13 @@ const (
 // follow runs one stream from the holder after another, with backoff, until the role ends.
 func (p *replicator) follow(ctx context.Context, r role) {
 	p.mu.Lock()
-	whole := p.whole && !p.lacking
-	p.exact, p.lacking, p.crowded = p.exact && !p.lacking, false, false
-	p.streamError, p.failingSince, p.whole = "the first snapshot has not arrived", time.Now(), false
+	hadAllFlows := p.hadAllFlows && !p.rejectedSome
+	p.exact, p.rejectedSome, p.tableWasFull = p.exact && !p.rejectedSome, false, false
+	p.streamError, p.failingSince, p.hadAllFlows = "the first snapshot has not arrived", time.Now(), false
 	p.mu.Unlock()
 	reconcile.Pause(ctx, followDelay)
-	var keeping sync.WaitGroup
-	defer keeping.Wait()
+	var extending sync.WaitGroup
+	defer extending.Wait()
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -274,30 +274,30 @@ func (p *replicator) follow(ctx context.Context, r role) {
 	}
 	defer w.Close()
 	loop := reconcile.New("replication", p.log, nil)
-	loop.Settle = 0
+	loop.Debounce = 0
 	loop.Retry = minRetryDelay
 	loop.MaxRetry = maxRetryDelay
 	loop.Failure = ""
 	loop.Do = func(context.Context) error {
 		if p.awaitRepair(ctx) {
-			whole = false
+			hadAllFlows = false
 		}
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
 			have, exact := p.position()
 			s := &stream.Follower{
 				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
-				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
+				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: hadAllFlows, InStep: func(snapshot bool) {
 					loop.Recovered()
-					p.mirror.Holds.Filled(p.scope.VIP)
-					if p.inStep(r.holder, snapshot) {
-						keeping.Go(func() {
+					p.mirror.Election.MarkSynced(p.scope.VIP)
+					if p.markSynced(r.holder, snapshot) {
+						extending.Go(func() {
 							if reconcile.Pause(ctx, restoreDelay) {
-								priority.Ordinary(func() { p.keep(ctx) })
+								priority.Ordinary(func() { p.extendTimeouts(ctx) })
 							}
 						})
 					}
-					p.mirror.audit.Settled(ctx, p.scope.VIP)
+					p.mirror.audit.Synced(ctx, p.scope.VIP)
 				},
 			}
 			streamCtx, interrupt := context.WithCancel(ctx)
@@ -312,7 +312,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		}
 		if ctx.Err() == nil {
 			p.failed(r.holder, err)
-			p.mirror.audit.Unsettled(p.scope.VIP)
+			p.mirror.audit.Unsynced(p.scope.VIP)
 		}
 		return err
 	}
@@ -335,19 +335,19 @@ func (p *replicator) resync() {
 
 // markSynced records that this kernel has the holder's connections, and reports whether the entries still need a standby's
 // timeouts.
-func (p *replicator) inStep(holder string, snapshot bool) (keep bool) {
+func (p *replicator) markSynced(holder string, snapshot bool) (extendTimeouts bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.repaired(snapshot) {
 		return false
 	}
 	p.log.Info("in sync with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
-	p.streamError, p.whole = "", true
+	p.streamError, p.hadAllFlows = "", true
 	if snapshot {
-		p.keptAt = time.Now()
-		p.publisher.markInStep()
+		p.extendedAt = time.Now()
+		p.publisher.markSynced()
 	}
-	return time.Since(p.keptAt) > keepAgainAfter
+	return time.Since(p.extendedAt) > extendAgainAfter
 }
 
 func (p *replicator) failed(holder string, err error) {
@@ -381,17 +381,17 @@ func (p *replicator) problem() string {
 // refuses reports whether the kernel has just rejected entries, or still lacks those for which it had no room. The caller
 // holds p.mu.
 func (p *replicator) refuses() bool {
-	return p.crowded && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
+	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
 }
 
 // refetchIfRoom fetches the entries for which the table had no room, once it is less than 80% full.
-func (p *replicator) refill() {
+func (p *replicator) refetchIfRoom() {
 	p.mu.Lock()
-	due := p.crowded
+	due := p.tableWasFull
 	if due {
 		count, most, err := conntrack.Size()
 		due = err == nil && count < most*8/10
-		p.crowded = !due
+		p.tableWasFull = !due
 	}
 	p.mu.Unlock()
 	if due {
@@ -404,7 +404,7 @@ func (p *replicator) refuse(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.refused += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
-	p.lacking, p.crowded = true, p.crowded || errors.Is(err, conntrack.ErrNoRoom)
+	p.rejectedSome, p.tableWasFull = true, p.tableWasFull || errors.Is(err, conntrack.ErrNoRoom)
 	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
 	if time.Since(p.refusedAt) > problemWindow {
 		p.log.Warn("the kernel rejects replicated conntrack entries", "error", p.refusal)
@@ -416,15 +416,15 @@ func (p *replicator) replication() status.Replication {
 	p.mu.Lock()
 	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.refused}
 	if p.follower != nil {
-		r.InStep = p.follower.Synced()
+		r.InSync = p.follower.Synced()
 		r.Bytes += p.follower.Bytes()
 	}
 	p.mu.Unlock()
 	if f := p.publisher.feed.Load(); f != nil {
-		b := f.Feedback()
+		b := f.Stats()
 		r.Bytes, r.Snapshots = r.Bytes+b.Bytes, r.Snapshots+b.Snapshots
 		for _, s := range b.Standbys {
-			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InStep: s.Complete, LagSeconds: s.Lag.Seconds(), Callbacks: true})
+			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InSync: s.Complete, LagSeconds: s.Lag.Seconds(), Callbacks: true})
 		}
 		slices.SortFunc(r.Standbys, func(a, b status.Standby) int { return strings.Compare(a.Name, b.Name) })
 	}

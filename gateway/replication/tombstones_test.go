@@ -107,12 +107,12 @@ func TestAFlowOfARenamedRouteIsTakenOver(t *testing.T) {
 	})
 	endpoint := netip.AddrPortFrom(pod, 8443)
 	for f, passes := range map[flows.Flow]bool{
-		{Key: flows.Key{Src: pod, Dst: partner.Addr()}}:                      true,
-		{Key: flows.Key{Src: pod, Dst: partner.Addr()}, As: vip.Next()}:      false,
-		{Key: flows.Key{Src: pod, Dst: partner.Addr().Next()}}:               false,
-		{Key: flows.Key{Src: pod.Next(), Dst: partner.Addr()}}:               false,
-		{Key: flows.Key{Src: partner.Addr(), Dst: vip}, To: endpoint}:        true,
-		{Key: flows.Key{Src: partner.Addr().Next(), Dst: vip}, To: endpoint}: false,
+		{Key: flows.Key{Src: pod, Dst: partner.Addr()}}:                        true,
+		{Key: flows.Key{Src: pod, Dst: partner.Addr()}, BlockAddr: vip.Next()}: false,
+		{Key: flows.Key{Src: pod, Dst: partner.Addr().Next()}}:                 false,
+		{Key: flows.Key{Src: pod.Next(), Dst: partner.Addr()}}:                 false,
+		{Key: flows.Key{Src: partner.Addr(), Dst: vip}, To: endpoint}:          true,
+		{Key: flows.Key{Src: partner.Addr().Next(), Dst: vip}, To: endpoint}:   false,
 	} {
 		f.Protocol = 6
 		f.DstPort = 443

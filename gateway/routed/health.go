@@ -25,7 +25,7 @@ func (a *Announcer) newHealthLoop(v vip.VIP) *reconcile.Loop {
 	loop.MaxRetry = healthRetry
 	loop.Failure = "cannot listen for --health-port, will retry"
 	loop.Do = func(ctx context.Context) error {
-		if a.env.Host.Speaks(v) != nil {
+		if a.env.Host.CheckFamily(v) != nil {
 			return nil
 		}
 		listener, err := freebind.Listen(ctx, netip.AddrPortFrom(v.Source(), a.cfg.HealthPort))

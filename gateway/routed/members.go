@@ -23,10 +23,10 @@ const (
 // members tracks which other hosts are on the segment, the VXLAN network on which routed and cloud VIPs live. These are the
 // other gateways, and with a cloud VIP all nodes too.
 type members struct {
-	cfg      Config
-	gateways map[netip.Addr]*gateway
-	nodes    []netip.Addr // as an earlier process left them, until there is a view
-	inCloud  cluster.Memo[cloudMembers]
+	cfg        Config
+	gateways   map[netip.Addr]*gateway
+	nodes      []netip.Addr // as an earlier process left them, until there is a view
+	cloudCache cluster.Memo[cloudMembers]
 }
 
 // cloudMembers are the members with a cloud VIP, which include the nodes.
@@ -55,7 +55,7 @@ func newMembers(cfg Config, former segment.Members, now time.Time) members {
 }
 
 // current returns the members as gossip and the view have them now.
-func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (segment.Members, nodeMACs) {
+func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (segment.Members, nodeMACs) {
 	alive := map[netip.Addr]bool{}
 	for _, member := range m.cfg.Members() {
 		addr := member.Addr.Addr()
@@ -81,14 +81,14 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
 		return all, nil
 	}
-	c := m.inCloud.Of(func() cloudMembers { return m.withNodes(all, snap, viewed) }, all, snap.Nodes, viewed)
+	c := m.cloudCache.Of(func() cloudMembers { return m.withNodes(all, snap, hasView) }, all, snap.Nodes, hasView)
 	return c.Members, c.macs
 }
 
 // withNodes adds the cluster's nodes to all, and computes the MAC of each member.
-func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, viewed bool) cloudMembers {
+func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView bool) cloudMembers {
 	macs := nodeMACs{}
-	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; viewed {
+	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; hasView {
 		var ends map[netip.Addr]netip.Addr
 		all.Nodes, all.Sources, ends = segment.NodesOf(snap, m.cfg.NodeName, m.cfg.NodeIP)
 		for addr, end := range ends {

@@ -49,7 +49,7 @@ type Config struct {
 // Announcer implements holder.Announcer for routed VIPs, whose packets the network may deliver to any gateway. It maintains the
 // segment, the VXLAN network between the gateways, and the relay rules that pass those packets over it to the holder.
 type Announcer struct {
-	*arp.Station
+	*arp.LocalAnnouncer
 	cfg     Config
 	env     holder.Env
 	relay   *relay.RoutedRelay
@@ -63,31 +63,31 @@ type Announcer struct {
 	members members
 	exits   map[netip.Addr]*relay.Exit // the interface and router of each cloud VIP
 
-	mu        sync.Mutex
-	nodes     []cluster.Node
-	underlays []string               // the interfaces that carry the segment's packets
-	viewed    bool                   // nodes is of a view
-	ready     bool                   // the relay has been installed
-	failure   string                 // of the last attempt to bring the kernel up to date
-	unfit     map[netip.Addr]string  // by VIP
-	silent    []string               // gateways that are alive, but not heard on the segment
-	detours   map[netip.Addr]*detour // the packets that other gateways relay here, by VIP
+	mu           sync.Mutex
+	nodes        []cluster.Node
+	underlays    []string               // the interfaces that carry the segment's packets
+	hasView      bool                   // nodes is of a view
+	ready        bool                   // the relay has been installed
+	failure      string                 // of the last attempt to bring the kernel up to date
+	uplinkFaults map[netip.Addr]string  // by VIP
+	silent       []string               // gateways that are alive, but not heard on the segment
+	detours      map[netip.Addr]*detour // the packets that other gateways relay here, by VIP
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
 func New(env holder.Env, cfg Config) (a *Announcer, err error) {
 	a = &Announcer{cfg: cfg, env: env, exits: map[netip.Addr]*relay.Exit{}, detours: map[netip.Addr]*detour{}}
 	a.loop = reconcile.New("segment", env.Log, func(context.Context) error {
-		defer time.Sleep(tendPause)
-		return a.tend()
+		defer time.Sleep(syncPause)
+		return a.syncSegment()
 	})
-	a.loop.Settle = 0
-	a.loop.Resync = tendEvery
+	a.loop.Debounce = 0
+	a.loop.Resync = syncEvery
 	a.loop.Failure = "cannot set up the gateways' segment, will retry"
 	if a.relay, err = relay.NewRoutedRelay(env.Host); err != nil {
 		return nil, err
 	}
-	a.Station = arp.NewStation(env, a.relay)
+	a.LocalAnnouncer = arp.NewLocalAnnouncer(env, a.relay)
 	if len(cfg.VIPs) == 0 {
 		return a, nil
 	}
@@ -110,8 +110,8 @@ func (a *Announcer) Start(context.Context) error {
 	if a.segment == nil {
 		return errors.Join(a.relay.Remove(), segment.Remove(segment.Gateway))
 	}
-	a.members = newMembers(a.cfg, a.segment.Former(), time.Now())
-	priority.Ordinary(func() { _ = a.tend() }) // the loop logs a failure that lasts
+	a.members = newMembers(a.cfg, a.segment.PreviousMembers(), time.Now())
+	priority.Ordinary(func() { _ = a.syncSegment() }) // the loop logs a failure that lasts
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 	defer a.segment.Close()
 	defer a.hello.Close()
 	return task.RunTasks(ctx, []task.Task{
-		{Name: "station", Priority: priority.Urgent, Run: a.Station.Run},
+		{Name: "station", Priority: priority.Urgent, Run: a.LocalAnnouncer.Run},
 		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
 		{Name: "segment watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) }},
 		{Name: "relay watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) }},
@@ -141,7 +141,7 @@ func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = ma
 func (a *Announcer) Learn(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.viewed = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
+	if a.hasView = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
 		a.nodes = nodes
 		a.Wake()
 	}
@@ -154,19 +154,19 @@ func (a *Announcer) Stuck() error { return a.loop.Stuck() }
 func (a *Announcer) Wake() { a.loop.Kick() }
 
 const (
-	tendEvery = time.Second
+	syncEvery = time.Second
 	// syncPause is the least time between two rounds. Every pod that starts changes a link.
-	tendPause = 20 * time.Millisecond
+	syncPause = 20 * time.Millisecond
 )
 
 // syncSegment brings the segment's device and the relay rules up to date. It records the relayed packets, the silent gateways
 // and the faults of the uplinks.
-func (a *Announcer) tend() error {
+func (a *Announcer) syncSegment() error {
 	now := time.Now()
 	a.mu.Lock()
-	snap, viewed := cluster.Snapshot{Nodes: a.nodes}, a.viewed
+	snap, hasView := cluster.Snapshot{Nodes: a.nodes}, a.hasView
 	a.mu.Unlock()
-	members, nodes := a.members.current(snap, viewed, now)
+	members, nodes := a.members.current(snap, hasView, now)
 	device, err := a.segment.Apply(members)
 	installed, alone := false, len(members.Gateways) == 0
 	if device.Index != 0 {
@@ -181,9 +181,9 @@ func (a *Announcer) tend() error {
 	if installed {
 		err = errors.Join(err, a.resolveHolders(device), a.countDetours(now))
 	}
-	unfit, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
+	uplinkFaults, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
 	for _, v := range a.env.VIPs {
-		unfit[v.Addr] = a.uplinkFault(v, defaults[v.Addr.Is6()])
+		uplinkFaults[v.Addr] = a.uplinkFault(v, defaults[v.Addr.Is6()])
 	}
 	failure := ""
 	if err != nil {
@@ -191,7 +191,7 @@ func (a *Announcer) tend() error {
 	}
 	a.mu.Lock()
 	a.underlays = device.Underlays
-	a.ready, a.failure, a.unfit, a.silent = a.ready || installed, failure, unfit, a.members.silent(now)
+	a.ready, a.failure, a.uplinkFaults, a.silent = a.ready || installed, failure, uplinkFaults, a.members.silent(now)
 	a.mu.Unlock()
 	a.env.Changed()
 	return err
@@ -240,7 +240,7 @@ func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 
 // defaultUplinks returns the interfaces of the default route that the kernel uses now.
 func defaultUplinks(v6 bool) (names []string) {
-	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
 		if link, err := netlink.LinkByIndex(hop.Index); err == nil {
 			names = append(names, link.Attrs().Name)
 		}
@@ -281,7 +281,7 @@ func (a *Announcer) Unfit(v vip.VIP) string {
 	if !a.ready {
 		return "the gateways' segment is not set up: " + a.failure
 	}
-	return cmp.Or(a.unfit[v.Addr], a.healthFault(v))
+	return cmp.Or(a.uplinkFaults[v.Addr], a.healthFault(v))
 }
 
 // Relay implements holder.Announcer. The relay is always up.
@@ -293,7 +293,7 @@ func (a *Announcer) Drain(context.Context) {}
 // Settle stops or restarts copying a cloud VIP's outgoing packets to the other gateways. The copies are needed until the cloud
 // delivers the VIP here. The fast path makes no copies, so the VIP may use it only when settled is true.
 func (a *Announcer) Settle(v vip.VIP, settled bool) error {
-	return errors.Join(a.env.Fence.AllowPass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
+	return errors.Join(a.env.Fence.AllowBypass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
 }
 
 // Counts returns how many packets of each VIP have been relayed.

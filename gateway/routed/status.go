@@ -65,7 +65,7 @@ func (a *Announcer) Describe(s *status.Status) {
 	if a.segment == nil {
 		return
 	}
-	a.Station.Describe(s)
+	a.LocalAnnouncer.Describe(s)
 	if refused, err := a.segment.Refused(); err == nil {
 		s.Dropped[segment.Refused] = netfilter.Counts(refused)
 	}

@@ -16,7 +16,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-p.readers }()
 	default:
 		w.Header().Set("Retry-After", "5")
-		http.Error(w, fmt.Sprintf("%d status pages are already open on this gateway: use another gateway, or close a page", mostReaders), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("%d status pages are already open on this gateway: use another gateway, or close a page", maxReaders), http.StatusServiceUnavailable)
 		return
 	}
 	h := w.Header()
@@ -30,7 +30,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	defer tick.Stop()
 	var sent []byte
 	for {
-		news := p.nextChange()
+		changed := p.nextChange()
 		view, err := p.currentView(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -54,7 +54,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			return
-		case <-news:
+		case <-changed:
 		case <-tick.C:
 		}
 	}
@@ -68,7 +68,7 @@ func (p *Page) currentView(ctx context.Context) ([]byte, error) {
 	if p.cached != nil && changes == p.cachedChanges && time.Since(p.cachedAt) < refreshEvery*9/10 {
 		return p.cached, nil
 	}
-	view, err := json.Marshal(p.see(context.WithoutCancel(ctx))) // other readers share the result
+	view, err := json.Marshal(p.buildView(context.WithoutCancel(ctx))) // other readers share the result
 	if err != nil {
 		return nil, fmt.Errorf("encode the page's data: %w", err)
 	}

@@ -67,7 +67,7 @@ func routes(s status.Status) List[Route] {
 	}
 	alphabet := func(a, b Route) int { return strings.Compare(a.Name, b.Name) }
 	slices.SortFunc(all, func(a, b Route) int { return cmp.Or(min(len(b.Faults), 1)-min(len(a.Faults), 1), alphabet(a, b)) })
-	list := first(all, mostRoutes)
+	list := truncate(all, mostRoutes)
 	slices.SortFunc(list.First, alphabet)
 	return list
 }
@@ -103,5 +103,5 @@ func outage(vips []status.VIP, gateways []status.Gateway) *Outage {
 		return nil
 	}
 	slices.Sort(routes)
-	return &Outage{Routes: first(slices.Compact(routes), mostOfOutage), Missing: missing}
+	return &Outage{Routes: truncate(slices.Compact(routes), mostOfOutage), Missing: missing}
 }

@@ -33,12 +33,12 @@ func hash(element string) string {
 
 // Page is the status page of one gateway. It costs nothing while it has no reader.
 type Page struct {
-	see     func(context.Context) View
-	readers chan struct{} // semaphore, one slot for each reader
+	buildView func(context.Context) View
+	readers   chan struct{} // semaphore, one slot for each reader
 
 	changes atomic.Uint64 // counts the calls of Changed
 	mu      sync.Mutex
-	news    chan struct{} // closed by the next call of Changed
+	changed chan struct{} // closed by the next call of Changed
 
 	cacheMu       sync.Mutex
 	cached        []byte // the last view
@@ -48,7 +48,7 @@ type Page struct {
 
 const (
 	// maxReaders limits the concurrent readers.
-	mostReaders = 32
+	maxReaders = 32
 	// refreshEvery is how often the view is rebuilt while Changed is not called. A reader hears of it even if the view has
 	// not changed, and takes a longer silence for the gateway's loss.
 	refreshEvery = time.Second
@@ -57,8 +57,8 @@ const (
 )
 
 // New returns a Page that calls buildView for the view while it has readers: about once a second, and after Changed.
-func New(see func(context.Context) View) *Page {
-	return &Page{see: see, readers: make(chan struct{}, mostReaders), news: make(chan struct{})}
+func New(buildView func(context.Context) View) *Page {
+	return &Page{buildView: buildView, readers: make(chan struct{}, maxReaders), changed: make(chan struct{})}
 }
 
 // Changed makes all readers get a new view immediately. It never blocks.
@@ -66,14 +66,14 @@ func (p *Page) Changed() {
 	p.changes.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	close(p.news)
-	p.news = make(chan struct{})
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
 func (p *Page) nextChange() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.news
+	return p.changed
 }
 
 // Document serves the page's HTML, which has no data in it.

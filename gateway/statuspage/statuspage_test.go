@@ -54,7 +54,7 @@ func TestAViewNamesNoPodsAndIsSmall(t *testing.T) {
 	}
 	s.VIPs = []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replication: &status.Replication{
 		Standbys: []status.Standby{{Name: "gw-1", LagSeconds: .00149}}}}}
-	v := See(s, Site{Periods: func(netip.Addr) []election.Period { return nil }, Nodes: []string{"n1", "n2", "n3"}})
+	v := BuildView(s, Site{Periods: func(netip.Addr) []election.Period { return nil }, Nodes: []string{"n1", "n2", "n3"}})
 	text, err := json.Marshal(v)
 	if err != nil || len(text) > 10_000 || strings.Contains(string(text), "secret-name") {
 		t.Errorf("%d bytes: %v", len(text), err)
@@ -183,7 +183,7 @@ func TestReadersAreBounded(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(p.Events))
 	t.Cleanup(server.Close) // after those who read have gone
 	var conns []net.Conn
-	for range mostReaders {
+	for range maxReaders {
 		status, _, conn := get(t, server.URL)
 		if status != http.StatusOK {
 			t.Fatal(status)

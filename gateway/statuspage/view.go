@@ -130,13 +130,13 @@ type Site struct {
 }
 
 // BuildView builds the page's data from a gateway's status.
-func See(s status.Status, site Site) View {
+func BuildView(s status.Status, site Site) View {
 	faults := summary.Faults(s)
 	v := View{
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
-		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: first(s.Problems, mostProblems),
-		Faults: len(faults), Causes: first(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
-		Blocks: summary.Blocks(s), Doubt: summary.Doubt(s.Notes), Notes: first(summary.Causes(summary.Notes(s.Notes)), mostProblems),
+		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: truncate(s.Problems, mostProblems),
+		Faults: len(faults), Causes: truncate(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
+		Blocks: summary.Blocks(s), Doubt: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(summary.Notes(s.Notes)), mostProblems),
 	}
 	var free []netip.Addr
 	for _, x := range s.VIPs {
@@ -144,22 +144,22 @@ func See(s status.Status, site Site) View {
 			free = append(free, x.Addr)
 		}
 		out := VIP{
-			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred, Nodes: x.Nodes.String(), Excluded: x.Excluded,
-			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
+			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.WhyIneligible, Nodes: x.Nodes.String(), Excluded: x.ExcludedByNode,
+			Routes: truncate(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
 		}
 		if len(x.Ports) > 0 {
 			out.Worst = &x.Ports[0].Ports
 		}
 		if r := x.Replication; r != nil {
-			out.Replicated, out.InStep = true, r.InStep
+			out.Replicated, out.InStep = true, r.InSync
 			for _, b := range r.Standbys {
-				out.Standbys = append(out.Standbys, Standby{Name: b.Name, InStep: b.InStep, LagMilliseconds: math.Round(b.LagSeconds * 1000)})
+				out.Standbys = append(out.Standbys, Standby{Name: b.Name, InStep: b.InSync, LagMilliseconds: math.Round(b.LagSeconds * 1000)})
 			}
 		}
 		v.VIPs = append(v.VIPs, out)
 	}
 	v.Free = summary.Ranges(free)
-	v.Routes, v.Nodes = routes(s), first(steered(status.Distinct(s.Pods), site.Nodes), mostNodes)
+	v.Routes, v.Nodes = routes(s), truncate(podsPerNode(status.Distinct(s.Pods), site.Nodes), mostNodes)
 	v.Outage, v.Gateways = outage(s.VIPs, site.Gateways), []Gateway{}
 	for _, g := range site.Gateways {
 		out := Gateway{Gateway: g}
@@ -171,10 +171,10 @@ func See(s status.Status, site Site) View {
 	hosts := make([]Host, 0, len(s.Names))
 	for _, e := range s.Names {
 		now, before := e.Split()
-		some := first(now, mostAddresses)
-		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, More: some.More, Before: len(before), Trouble: e.Trouble})
+		some := truncate(now, mostAddresses)
+		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, More: some.More, Before: len(before), Trouble: e.Failure})
 	}
-	v.Hosts = first(hosts, mostHosts)
+	v.Hosts = truncate(hosts, mostHosts)
 	for _, reason := range slices.Sorted(maps.Keys(s.Dropped)) {
 		v.Dropped = append(v.Dropped, Dropped{Reason: reason, Packets: s.Dropped[reason].Packets})
 	}
@@ -182,7 +182,7 @@ func See(s status.Status, site Site) View {
 }
 
 // podsPerNode counts the pods of each node, and sorts the nodes with the most pods first.
-func steered(pods []status.Pod, names []string) []Node {
+func podsPerNode(pods []status.Pod, names []string) []Node {
 	counts := make(map[string]int, len(names))
 	for _, name := range names {
 		counts[name] = 0
@@ -198,7 +198,7 @@ func steered(pods []status.Pod, names []string) []Node {
 	return nodes
 }
 
-func first[T any](all []T, most int) List[T] {
+func truncate[T any](all []T, most int) List[T] {
 	n := min(len(all), most)
 	return List[T]{First: append([]T{}, all[:n]...), More: len(all) - n}
 }

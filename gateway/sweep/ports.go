@@ -22,7 +22,7 @@ func (f freedPorts) add(e *conntrack.Entry) {
 
 // reassign deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to moved. The
 // next datagram of such a flow then gets the port.
-func (f freedPorts) offer(zone uint16, moved map[netip.Addr]bool) error {
+func (f freedPorts) reassign(zone uint16, moved map[netip.Addr]bool) error {
 	if len(f) == 0 {
 		return nil
 	}

@@ -40,7 +40,7 @@ type remapped struct {
 }
 
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
-func (s *Sweeper) remember(e *conntrack.Entry) {
+func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
 		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
@@ -48,7 +48,7 @@ func (s *Sweeper) remember(e *conntrack.Entry) {
 }
 
 // restoreRemapped writes the remembered entries that the plan admits again.
-func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
+func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var admitted []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
 		if time.Since(r.deleted) > returnsWithin || s.change.Owners[r.entry.Pod()] != r.pod {
@@ -74,7 +74,7 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 		return err
 	}
 	defer table.Close()
-	defer s.mirror.Compare() // replication ignores the events of this process's own writes
+	defer s.mirror.Resync() // replication ignores the events of this process's own writes
 	return table.Put(admitted)
 }
 
@@ -84,10 +84,10 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 // has restarted or handed the VIP over since.
 
 // deletedRouteKeptFor is how long a deleted route is remembered.
-const goneFor = 24 * time.Hour
+const deletedRouteKeptFor = 24 * time.Hour
 
 // deletedRoute is a route whose open connections were deleted.
-type goneRoute struct {
+type deletedRoute struct {
 	Created time.Time `json:"created"`
 	Deleted time.Time `json:"deleted"`
 	// Held are the route's VIPs that this gateway held then. Their standbys have deleted the connections too.
@@ -95,47 +95,47 @@ type goneRoute struct {
 }
 
 // loadDeletedRoutes loads the deleted routes that the previous gateway process has saved.
-func (s *Sweeper) restoreGone() {
-	text, err := safefile.Read(s.goneFile, savedview.Most)
+func (s *Sweeper) loadDeletedRoutes() {
+	text, err := safefile.Read(s.deletedRoutesFile, savedview.Most)
 	if err == nil {
-		err = json.Unmarshal(text, &s.gone)
+		err = json.Unmarshal(text, &s.deletedRoutes)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
 	}
-	s.savedGone = text
+	s.savedDeletedRoutes = text
 }
 
-func (s *Sweeper) saveGone() {
-	if s.goneFile == "" || s.gone == nil {
+func (s *Sweeper) saveDeletedRoutes() {
+	if s.deletedRoutesFile == "" || s.deletedRoutes == nil {
 		return
 	}
-	if text, _ := json.Marshal(s.gone); !bytes.Equal(text, s.savedGone) || atomicfile.Failed(s.goneFile) {
-		_ = atomicfile.WriteUnsynced(s.goneFile, 0o600, text) // the status reports a failure
-		s.savedGone = text
+	if text, _ := json.Marshal(s.deletedRoutes); !bytes.Equal(text, s.savedDeletedRoutes) || atomicfile.Failed(s.deletedRoutesFile) {
+		_ = atomicfile.WriteUnsynced(s.deletedRoutesFile, 0o600, text) // the status reports a failure
+		s.savedDeletedRoutes = text
 	}
 }
 
 // recordDeletedRoutes records the deleted routes that had open connections. orphaned has their IDs.
-func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
-	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.Deleted) > goneFor })
+func (s *Sweeper) recordDeletedRoutes(orphaned map[uint16]bool) {
+	maps.DeleteFunc(s.deletedRoutes, func(_ string, g deletedRoute) bool { return time.Since(g.Deleted) > deletedRouteKeptFor })
 	for _, r := range s.routes {
 		if !orphaned[r.ID] {
 			continue
 		}
-		if s.gone == nil {
-			s.gone = map[string]goneRoute{}
+		if s.deletedRoutes == nil {
+			s.deletedRoutes = map[string]deletedRoute{}
 		}
 		held := s.held()
-		s.gone[r.Name] = goneRoute{r.Created, time.Now(), slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return !held[vip] })}
+		s.deletedRoutes[r.Name] = deletedRoute{r.Created, time.Now(), slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return !held[vip] })}
 	}
 }
 
 // reportReturns notifies the agents of each deleted route that is back unchanged, so that they prompt its connections.
 func (s *Sweeper) reportReturns(plan cluster.Plan) {
 	for _, r := range plan.Routes {
-		g, was := s.gone[r.Name]
-		delete(s.gone, r.Name)
+		g, was := s.deletedRoutes[r.Name]
+		delete(s.deletedRoutes, r.Name)
 		if was && g.Created.Equal(r.Created) {
 			for _, vip := range r.VIPs {
 				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
@@ -144,5 +144,5 @@ func (s *Sweeper) reportReturns(plan cluster.Plan) {
 			}
 		}
 	}
-	s.saveGone()
+	s.saveDeletedRoutes()
 }

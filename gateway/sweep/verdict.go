@@ -39,12 +39,12 @@ type Change struct {
 // concernsAll reports whether the change can end connections of pods that it has not changed.
 func (c *Change) concernsAll() bool {
 	return c.Former == nil || c.Revokes || c.Abandoned != nil || len(c.LostIDs)+len(c.Readdressed) > 0 ||
-		!cluster.SameConsent(c.Before.Callbacks, c.After.Callbacks)
+		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
 }
 
 // verdictFunc returns a pure function that gives an entry its verdict and its route's ID. The entry must have the VIP in place
 // of the private address that a cloud maps it to.
-func (c *Change) judge() func(*conntrack.Entry) (verdict, uint16) {
+func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 	names := map[uint16]string{}
 	if c.Revokes || c.Former == nil {
 		for _, r := range c.After.Routes {
@@ -62,11 +62,11 @@ func (c *Change) judge() func(*conntrack.Entry) (verdict, uint16) {
 		}
 		switch {
 		case e.Zone != c.Zone:
-		case revoked && !hasRoute, stranded(c.After.Callbacks, e), c.abandoned(e), hasFormerSource(e, c.Readdressed[route]):
+		case revoked && !hasRoute, blocksServiceCaller(c.After.Callbacks, e), c.abandoned(e), hasRemovedSource(e, c.Readdressed[route]):
 			return restart, route
 		case !hasRoute:
 			return orphan, route
-		case c.Owners.Ended(c.Former, e.Pod()), c.ofFormerVIP(e), c.lostConsent(e, route):
+		case c.Owners.Ended(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
@@ -80,18 +80,18 @@ func (c *Change) abandoned(e *conntrack.Entry) bool {
 }
 
 // hasRemovedVIP reports whether only an earlier run had the entry's VIP. The rules refuse its packets.
-func (c *Change) ofFormerVIP(e *conntrack.Entry) bool {
+func (c *Change) hasRemovedVIP(e *conntrack.Entry) bool {
 	return c.Former == nil && !slices.Contains(c.VIPs, c.After.Blocks.VIP(e.VIP()))
 }
 
 // callerRevoked reports whether a callback's caller is no longer allowed, or its port has another Service or none.
-func (c *Change) lostConsent(e *conntrack.Entry, route uint16) bool {
+func (c *Change) callerRevoked(e *conntrack.Entry, route uint16) bool {
 	if !e.Callback() {
 		return false
 	}
 	o := e.Original
 	answering := func(p cluster.Plan, route uint16) string {
-		return p.StillAnswering(route, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
+		return p.ServiceForEstablished(route, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
 	}
 	before, now := answering(c.Before, snat.RouteOf(e.Mark)), answering(c.After, route)
 	return now == "" || before != "" && before != now
@@ -109,17 +109,17 @@ func connectionOf(e *conntrack.Entry) cluster.Connection {
 // blocksServiceCaller reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a
 // callback to a pod that no longer answers at the port, or an outbound flow that uses the Service's port of the VIP and
 // so receives the caller's datagrams as its replies.
-func stranded(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
+func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, r, protocol := e.Original, e.Reply, cluster.Protocol(e.Original.Protocol)
 	if e.Callback() {
-		return cluster.Stranded(callbacks, protocol, netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(r.Src, r.SrcPort))
+		return cluster.HasStaleEndpoint(callbacks, protocol, netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(r.Src, r.SrcPort))
 	}
 	at := netip.AddrPortFrom(r.Dst, r.DstPort)
-	return cluster.Stranded(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.Answering(callbacks, protocol, o.Dst, at) != ""
+	return cluster.HasStaleEndpoint(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.ServiceFor(callbacks, protocol, o.Dst, at) != ""
 }
 
 // hasRemovedSource reports whether an unanswered UDP flow has an address that its route has lost. Such a flow may never end
 // by itself. An agent ends it only if the route's VIP changes too.
-func hasFormerSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
+func hasRemovedSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
 	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
 }

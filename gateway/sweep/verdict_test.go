@@ -40,13 +40,13 @@ func TestWhatAnEditDoesToAConnectionAtTheGateway(t *testing.T) {
 	} {
 		s := newSweeper(51, vips)
 		snap, before := view(func(*cluster.Snapshot) {})
-		s.follow(snap, before)
+		s.accumulate(snap, before)
 		s.change.Before, s.change.Former, s.routes = before, cluster.Owners{}, before.Routes
-		s.follow(view(c.edit))
+		s.accumulate(view(c.edit))
 		out := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: pod, SrcPort: 40000, Dst: partner, DstPort: 443}
 		e := conntrack.Entry{Original: out, Reply: out.Inverse(), Zone: 51, Mark: snat.WithRoute(0, before.Routes[0].ID), Status: conntrack.SeenReply}
 		e.Reply.Dst = vips[0]
-		if got, _ := s.change.judge()(&e); got != c.want {
+		if got, _ := s.change.verdictFunc()(&e); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
 	}

@@ -14,11 +14,11 @@ import (
 )
 
 // dropsAveragedOver is the least time over which drops are averaged.
-const excessOver = 4 * time.Second
+const dropsAveragedOver = 4 * time.Second
 
 // bandwidthDrops finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
 // a note. A route that drops more than its bandwidth is a problem.
-type excess struct {
+type bandwidthDrops struct {
 	mu              sync.Mutex
 	at              time.Duration // when counts were read
 	counts          map[string]netfilter.Counts
@@ -26,13 +26,13 @@ type excess struct {
 }
 
 // review reads the counters if that is due, and returns the latest findings.
-func (e *excess) review(now time.Duration, routes []cluster.PlannedRoute, read func() map[string]netfilter.Counts) (problems, notes []cluster.Problem) {
+func (e *bandwidthDrops) review(now time.Duration, routes []cluster.PlannedRoute, read func() map[string]netfilter.Counts) (problems, notes []cluster.Problem) {
 	if !slices.ContainsFunc(routes, cluster.PlannedRoute.HasBandwidth) {
 		return nil, nil
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if now-e.at < excessOver {
+	if now-e.at < dropsAveragedOver {
 		return e.problems, e.notes
 	}
 	counts := read()
@@ -58,8 +58,8 @@ func (e *excess) review(now time.Duration, routes []cluster.PlannedRoute, read f
 	return problems, notes
 }
 
-func (c *Census) reviewExcess() (problems, notes []cluster.Problem) {
-	return c.excess.review(boottime.Now(), c.env.Plan().Routes, func() map[string]netfilter.Counts {
+func (c *Census) checkBandwidthDrops() (problems, notes []cluster.Problem) {
+	return c.bandwidth.review(boottime.Now(), c.env.Plan().Routes, func() map[string]netfilter.Counts {
 		counts, _ := c.cfg.Counters(context.Background()) // Status reports the error
 		return counts
 	})
@@ -67,7 +67,7 @@ func (c *Census) reviewExcess() (problems, notes []cluster.Problem) {
 
 // bandwidthProblems returns the routes that drop far more than their bandwidth limit. It must be in Part.HealthChecks, whose
 // periodic calls keep the counter readings recent.
-func (c *Census) excessProblems() []cluster.Problem {
-	problems, _ := c.reviewExcess()
+func (c *Census) bandwidthProblems() []cluster.Problem {
+	problems, _ := c.checkBandwidthDrops()
 	return problems
 }

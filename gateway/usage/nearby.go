@@ -22,14 +22,14 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 }
 
 // maxAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
-const mostAdvised = 4
+const maxAdvised = 4
 
 // adviceForNodes returns advice for the note about unresponsive partners. It names those that are in one of this host's
 // subnets, and so may be floating addresses of nodes. A gateway's node cannot pass a VIP's packets on to a published port: a
 // standby's fence drops them, and a holder can miss the replies.
 func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
 	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
-	for _, partner := range near[:min(len(near), mostAdvised)] {
+	for _, partner := range near[:min(len(near), maxAdvised)] {
 		advice += fmt.Sprintf("; if a node has %s, add %s to the destination's except", partner, netip.PrefixFrom(partner, partner.BitLen()))
 	}
 	return advice

@@ -19,21 +19,21 @@ import (
 const (
 	// On a quiet gateway, the next count may wait for quietCPUFactor times the CPU time of the last, and at most for
 	// maxCountDelay.
-	calmFactor  = 300
-	longestRest = time.Minute
+	quietCPUFactor = 300
+	maxCountDelay  = time.Minute
 	// A gateway is no longer quiet once maxQuietConnections have begun since the last count. That is an eighth of the upper
 	// range of SNAT source ports.
-	fewConnections = 4096
+	maxQuietConnections = 4096
 )
 
 // countDelay returns how long the next count may be put off. It returns 0 if connections are being restricted, or if so many have
 // begun that a namespace or pod may be near its limit. cost is the CPU time of the last count, and newConnections is an upper
 // bound of those that have begun since.
-func (v verdict) calmFor(cost time.Duration, begun int) time.Duration {
-	if len(v.restrictions) > 0 || begun >= min(v.shareRoom, v.limitRoom, fewConnections) {
+func (v countResult) countDelay(cost time.Duration, newConnections int) time.Duration {
+	if len(v.restrictions) > 0 || newConnections >= min(v.shareRoom, v.limitRoom, maxQuietConnections) {
 		return 0
 	}
-	return min(calmFactor*cost, longestRest)
+	return min(quietCPUFactor*cost, maxCountDelay)
 }
 
 // routePackets returns the sum of the routes' nftables packet counters. They count the first packet of each connection, so their
@@ -49,13 +49,13 @@ func (c *Census) routePackets(ctx context.Context) (sum uint64, known bool) {
 
 // packetsFromNow returns a function that reports how much routePackets has grown since this call, up to maxQuietConnections. It
 // also reports that maximum if the counters cannot be read.
-func (c *Census) watchPackets(ctx context.Context) func() int {
+func (c *Census) packetsFromNow(ctx context.Context) func() int {
 	before, knownBefore := c.routePackets(ctx)
 	return func() int {
 		if now, known := c.routePackets(ctx); known && knownBefore {
-			return int(min(now-before, fewConnections)) // the difference wraps if the counters were reset
+			return int(min(now-before, maxQuietConnections)) // the difference wraps if the counters were reset
 		}
-		return fewConnections
+		return maxQuietConnections
 	}
 }
 
@@ -66,19 +66,19 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 
 // dumpAndRefresh dumps the conntrack entries of the gateway's zone and passes each to visit. It also refreshes their timeouts if
 // half of the refresh interval has passed, or if the gateway is exiting.
-func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) error {
+func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*conntrack.Entry)) error {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
-	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, Last: last}
+	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, BeforeExit: exiting}
 	for _, w := range c.env.PolicyRoutes {
 		refresh.Marks = append(refresh.Marks, w.Mark)
 	}
 	every := timeouts.RefreshEvery()
-	refreshes := refreshErr == nil && (last || now-c.refreshed >= every/2 || c.nextRefresh == 0)
+	refreshes := refreshErr == nil && (exiting || now-c.refreshed >= every/2 || c.nextRefresh == 0)
 	if _, err := (conntrack.Filter{Zone: c.env.SNAT.Zone}).Dump(func(e *conntrack.Entry) bool {
 		if refreshes {
 			refresh.See(e)
 		}
-		see(e)
+		visit(e)
 		return false
 	}); err != nil {
 		return err
@@ -96,7 +96,7 @@ func (c *Census) walk(now time.Duration, last bool, see func(*conntrack.Entry)) 
 
 // refreshAtExit refreshes the timeouts once more, because the next process may start only after short ones have expired.
 func (c *Census) refreshAtExit() {
-	if err := c.walk(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
+	if err := c.dumpAndRefresh(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
 	}
 }

@@ -21,12 +21,12 @@ import (
 // trace.
 
 // repeatEventAfter is the least time between two Events about one restriction, which may come and go every second.
-const retellAfter = 10 * time.Minute
+const repeatEventAfter = 10 * time.Minute
 
 // restrictions returns the restrictions that affect a VIP which this gateway holds: those that reject all new connections, and
 // those that only limit their rate.
-func (c *Census) restrictions() (rejecting, pacing []snat.Restriction) {
-	all := c.tenants.verdict().restrictions
+func (c *Census) restrictions() (rejecting, rateLimiting []snat.Restriction) {
+	all := c.tenants.countResult().restrictions
 	if len(all) == 0 {
 		return nil, nil
 	}
@@ -41,21 +41,21 @@ func (c *Census) restrictions() (rejecting, pacing []snat.Restriction) {
 		case one.PerSecond == 0:
 			rejecting = append(rejecting, one)
 		case !nft.LacksRates():
-			pacing = append(pacing, one)
+			rateLimiting = append(rateLimiting, one)
 		}
 	}
-	return rejecting, pacing
+	return rejecting, rateLimiting
 }
 
 // reportRestrictions logs the new restrictions, and records an Event on their pods. The census calls it after each count.
-func (c *Census) tellRestrictions() {
-	maps.DeleteFunc(c.told, func(_ snat.Restriction, at time.Time) bool { return time.Since(at) > retellAfter })
+func (c *Census) reportRestrictions() {
+	maps.DeleteFunc(c.reportedAt, func(_ snat.Restriction, at time.Time) bool { return time.Since(at) > repeatEventAfter })
 	rejecting, _ := c.restrictions()
 	for _, one := range rejecting {
-		if _, told := c.told[one.Scope()]; told {
+		if _, told := c.reportedAt[one.Scope()]; told {
 			continue
 		}
-		c.told[one.Scope()] = time.Now()
+		c.reportedAt[one.Scope()] = time.Now()
 		p := one.Problem()
 		c.env.Log.Warn("rejecting new connections", "object", p.Object, "reason", p.Reason, "message", p.Message)
 		if c.cfg.Tell != nil {
@@ -86,13 +86,13 @@ func (c *Census) restrictionProblems() (problems []cluster.Problem) {
 func (c *Census) describeUsage(s *status.Status, plan cluster.Plan) {
 	c.describe(s.VIPs, s.Routes, plan.Routes)
 	s.Notes = append(s.Notes, c.notes(plan.Routes)...)
-	last := c.tenants.verdict()
+	last := c.tenants.countResult()
 	s.Namespaces = last.namespaces
 	s.TopPods = last.pods
-	_, dropping := c.reviewExcess()
+	_, dropping := c.checkBandwidthDrops()
 	s.Notes = append(s.Notes, dropping...)
-	_, pacing := c.restrictions()
-	for _, one := range pacing {
+	_, rateLimiting := c.restrictions()
+	for _, one := range rateLimiting {
 		s.Notes = append(s.Notes, one.Problem())
 	}
 }

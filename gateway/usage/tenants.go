@@ -19,7 +19,7 @@ import (
 
 const (
 	// fastPollEvery is how often the size of a growing conntrack table is read while a share or a limit could be reached.
-	glanceEvery = 100 * time.Millisecond
+	fastPollEvery = 100 * time.Millisecond
 	// reviewEvery is how often connections are counted while some are rejected, and how often the size of a steady table is
 	// read.
 	reviewEvery = time.Second
@@ -34,16 +34,16 @@ type tenants struct {
 	fair bool          // see Config.FairShares
 	wake chan struct{} // tells a waiting Census that the tenants have changed
 
-	mu      sync.Mutex
-	plan    cluster.Plan
-	known   snat.Tenants
-	watched bool // a share or a limit could be reached
-	stale   bool // knownTenants has changed since the last count
-	last    verdict
+	mu           sync.Mutex
+	plan         cluster.Plan
+	knownTenants snat.Tenants
+	limitsApply  bool // a share or a limit could be reached
+	stale        bool // knownTenants has changed since the last count
+	last         countResult
 }
 
 // countResult is the result of one count.
-type verdict struct {
+type countResult struct {
 	namespaces, pods []snat.User
 	restrictions     []snat.Restriction
 	restricts        bool // there are restrictions, or ever were
@@ -55,15 +55,15 @@ type verdict struct {
 
 // learn takes in the next plan.
 func (t *tenants) learn(plan cluster.Plan) {
-	known := snat.TenantsOf(plan)
+	knownTenants := snat.TenantsOf(plan)
 	limited := slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Limits.ConnectionsPerPod > 0 })
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.watched = limited || (t.fair && len(known) > 0)
-	t.stale = t.stale || !maps.Equal(known, t.known)
+	t.limitsApply = limited || (t.fair && len(knownTenants) > 0)
+	t.stale = t.stale || !maps.Equal(knownTenants, t.knownTenants)
 	t.plan = plan
-	t.known = known
-	if t.watched && t.stale {
+	t.knownTenants = knownTenants
+	if t.limitsApply && t.stale {
 		select {
 		case t.wake <- struct{}{}:
 		default:
@@ -72,16 +72,16 @@ func (t *tenants) learn(plan cluster.Plan) {
 }
 
 // evaluate computes the usage and the restrictions from a count, and reports whether the rules must change.
-func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
+func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
 	t.mu.Lock()
 	plan := t.plan
 	t.stale = false
 	t.mu.Unlock()
-	v := verdict{shareRoom: math.MaxInt}
+	v := countResult{shareRoom: math.MaxInt}
 	v.namespaces, v.pods = usage.Users(plan)
 	if t.fair {
 		v.restrictions, v.shareRoom = usage.Shares(cfg, plan, table)
-		v.hidesGrowth = table.ReusesPorts && usage.HidesGrowth(cfg, plan)
+		v.hidesGrowth = table.ReusesPorts && usage.MayGrowUnnoticed(cfg, plan)
 	}
 	limits, room := usage.Limits(plan)
 	v.restrictions = append(v.restrictions, limits...)
@@ -94,20 +94,20 @@ func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack)
 	return changed
 }
 
-func (t *tenants) verdict() verdict {
+func (t *tenants) countResult() countResult {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.last
 }
 
 // pollInterval returns how long to wait before calling countIsDue. growing says whether the conntrack table has just grown.
-func (t *tenants) glance(growing bool) time.Duration {
+func (t *tenants) pollInterval(growing bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || (t.watched && growing):
-		return glanceEvery
-	case t.watched:
+	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || (t.limitsApply && growing):
+		return fastPollEvery
+	case t.limitsApply:
 		return reviewEvery
 	}
 	return countEvery
@@ -115,14 +115,14 @@ func (t *tenants) glance(growing bool) time.Duration {
 
 // countIsDue reports whether to count early. cost is the CPU time of the last count, rested is the time since then, and grown is
 // the number of conntrack entries added since.
-func (t *tenants) due(cost, rested time.Duration, grown int) bool {
+func (t *tenants) countIsDue(cost, rested time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if grown >= t.last.shareRoom {
 		return rested >= cost
 	}
 	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
-	review := rejects || (t.stale && t.watched)
+	review := rejects || (t.stale && t.limitsApply)
 	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
 }
 

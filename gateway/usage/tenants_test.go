@@ -21,7 +21,7 @@ func fillTable(t *tenants, entries int) bool {
 	t.learn(cluster.Plan{Routes: make([]cluster.PlannedRoute, 1), Pods: []cluster.PlannedPod{
 		{Addr: pod, Namespace: "batch", Name: "leaky", UID: "1", Routes: []int{0}}, {Addr: pod.Next(), Namespace: "shop", Name: "pay", Routes: []int{0}},
 	}})
-	return t.judge(snat.Config{}, snat.Usage{{Pod: pod}: entries}, snat.Conntrack{Count: entries, Max: 1000})
+	return t.evaluate(snat.Config{}, snat.Usage{{Pod: pod}: entries}, snat.Conntrack{Count: entries, Max: 1000})
 }
 
 func TestOnlyTheHolderRecordsAnEventAndOnlyOnce(t *testing.T) {
@@ -32,13 +32,13 @@ func TestOnlyTheHolderRecordsAnEventAndOnlyOnce(t *testing.T) {
 		Planned: func() (plan cluster.Plan, view cluster.Snapshot) { return plan, view }, Log: slog.New(slog.DiscardHandler),
 	}, Config{FairShares: true, Tell: func(e []conditions.Event) { events = append(events, e...) }})
 	fillTable(&r.tenants, 810)
-	if r.tellRestrictions(); len(events) > 0 {
+	if r.reportRestrictions(); len(events) > 0 {
 		t.Fatalf("a standby records %v", events)
 	}
 	role = election.Holder
 	for _, entries := range []int{810, 820, 0, 830} {
 		fillTable(&r.tenants, entries)
-		r.tellRestrictions()
+		r.reportRestrictions()
 	}
 	pod := conditions.Object{Kind: "Pod", Namespace: "batch", Name: "leaky", UID: "1"}
 	if len(events) != 1 || events[0].Object != pod || !strings.Contains(events[0].Note, "810 of the 1000") {
@@ -67,7 +67,7 @@ func TestEarlyCountsAreFewAndBounded(t *testing.T) {
 		if fillTable(all, c.entries+1) {
 			t.Errorf("%s: one more connection changes the rules", c.name)
 		}
-		if got := all.due(cost, c.rested, c.grown); got != c.want {
+		if got := all.countIsDue(cost, c.rested, c.grown); got != c.want {
 			t.Errorf("%s: a count is due: %t", c.name, got)
 		}
 	}
@@ -88,11 +88,11 @@ func TestManyClosedConnectionsAreRecountedWithoutGrowth(t *testing.T) {
 	all.plan.Routes[0] = cluster.PlannedRoute{VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: partner}}}
 	closed := snat.Connection{Pod: all.plan.Pods[0].Addr, VIP: vip, To: snat.Destination{Addr: partner.Addr(), Port: 443, Protocol: 6}, Closed: true}
 	for n, want := range map[int]bool{20000: false, 60000: true} {
-		all.judge(snat.Config{}, snat.Usage{closed: n}, snat.Conntrack{ReusesPorts: true})
-		if got := all.due(time.Millisecond, time.Second, 0); got != want {
+		all.evaluate(snat.Config{}, snat.Usage{closed: n}, snat.Conntrack{ReusesPorts: true})
+		if got := all.countIsDue(time.Millisecond, time.Second, 0); got != want {
 			t.Errorf("with %d closed connections, a count is due: %t", n, got)
 		}
-		if all.due(time.Second, 2*time.Second, 0) {
+		if all.countIsDue(time.Second, 2*time.Second, 0) {
 			t.Errorf("with %d closed connections, the census does not rest", n)
 		}
 	}
@@ -100,7 +100,7 @@ func TestManyClosedConnectionsAreRecountedWithoutGrowth(t *testing.T) {
 
 func TestARouteIsReportedWhileItDrops(t *testing.T) {
 	routes := []cluster.PlannedRoute{{ID: 1, Limits: cluster.Limits{Megabits: 8}}, {ID: 2, Limits: cluster.Limits{Megabits: 8}}}
-	var e excess
+	var e bandwidthDrops
 	for _, step := range []struct {
 		name                               string
 		second, megabytes, problems, notes int

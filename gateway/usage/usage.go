@@ -30,7 +30,7 @@ const (
 	// countEvery is how often connections are counted, unless few are beginning.
 	countEvery = 15 * time.Second
 	// holderChangeDuration is how long a change of holder lasts, including the takeover of connections.
-	holderChangeTakes = time.Second
+	holderChangeDuration = time.Second
 	// worstDestinations is how many destinations are reported per VIP.
 	worstDestinations = 10
 )
@@ -52,10 +52,10 @@ type Census struct {
 	cfg     Config
 	anchors conntrack.Anchors
 
-	excess excess // finds the routes that exceed their bandwidth limit
+	bandwidth bandwidthDrops // finds the routes that exceed their bandwidth limit
 	// reportedAt has the time of the last Event about each scope of a restriction. Only counts use it.
-	told    map[snat.Restriction]time.Time
-	tenants tenants
+	reportedAt map[snat.Restriction]time.Time
+	tenants    tenants
 	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
 	nextRegular time.Duration
 	// refreshed is when the entries' timeouts were last refreshed. nextRefresh is zero until the first dump.
@@ -93,7 +93,7 @@ type routeUse struct {
 // New returns a Census that has not counted yet.
 func New(env part.Env, cfg Config) *Census {
 	return &Census{
-		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.PolicyRoutes), told: map[snat.Restriction]time.Time{},
+		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.PolicyRoutes), reportedAt: map[snat.Restriction]time.Time{},
 		tenants: tenants{fair: cfg.FairShares, wake: make(chan struct{}, 1)},
 	}
 }
@@ -101,11 +101,11 @@ func New(env part.Env, cfg Config) *Census {
 // Part returns what the census adds to the gateway.
 func (c *Census) Part() part.Part {
 	return part.Part{
-		Tasks:    []task.Task{{Name: "census", Priority: priority.Ordinary, Run: task.Infallible(c.run)}},
-		Problems: []status.ProblemSource{c.restrictionProblems},
-		Watched:  []status.ProblemSource{c.excessProblems},
-		Describe: c.describeUsage,
-		Trace:    c.traceLimits,
+		Tasks:        []task.Task{{Name: "census", Priority: priority.Ordinary, Run: task.Infallible(c.run)}},
+		Problems:     []status.ProblemSource{c.restrictionProblems},
+		HealthChecks: []status.ProblemSource{c.bandwidthProblems},
+		Describe:     c.describeUsage,
+		Trace:        c.traceLimits,
 	}
 }
 
@@ -114,10 +114,10 @@ func (c *Census) Learn(plan cluster.Plan) { c.tenants.learn(plan) }
 
 // Restrict adds the result of the last count to the configuration of the plan's rules.
 func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
-	last := c.tenants.verdict()
-	cfg.Crowded = c.crowds()
+	last := c.tenants.countResult()
+	cfg.Crowded = c.crowdedDestinations()
 	cfg.Restrictions = last.restrictions
-	cfg.Restricts = last.restricts
+	cfg.EverRestricted = last.restricts
 	cfg.WithoutRates = (last.restricts || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
 }
 
@@ -134,17 +134,17 @@ func (c *Census) run(ctx context.Context) {
 			reconcile.Pause(ctx, countEvery)
 			continue
 		}
-		c.rest(ctx, priority.ThreadTime()-before, entries)
+		c.awaitNextCount(ctx, priority.ThreadTime()-before, entries)
 	}
 }
 
 // awaitNextCount waits until the next count is due. The last one took cost, and began with that many entries in the table.
-func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
+func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
 	grown := 0
-	packets := func() int { return fewConnections }
-	if calmFactor*cost > countEvery {
-		packets = c.watchPackets(ctx)
+	packets := func() int { return maxQuietConnections }
+	if quietCPUFactor*cost > countEvery {
+		packets = c.packetsFromNow(ctx)
 	}
 	review := c.nextRegular // when to decide whether the regular count can wait
 	for growing := true; ; {
@@ -152,7 +152,7 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 		case <-ctx.Done():
 			return
 		case <-c.tenants.wake:
-		case <-time.After(min(c.tenants.glance(growing), min(review, c.nextRefresh)-boottime.Now())):
+		case <-time.After(min(c.tenants.pollInterval(growing), min(review, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
 			grown += max(0, now-entries) // the entries that ended may be another namespace's
@@ -161,10 +161,10 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 		}
 		now := boottime.Now()
 		if now >= review {
-			review = min(now+countEvery, began+c.tenants.verdict().calmFor(cost, max(grown, packets())))
+			review = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(grown, packets())))
 		}
 		// A standby sees no packets, so it may have put off its count beside a busy holder.
-		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.due(cost, now-began, grown) {
+		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, grown) {
 			return
 		}
 	}
@@ -173,7 +173,7 @@ func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
 // delay returns how long to wait until no change of holder is in progress. Reading the table holds up packets.
 func (c *Census) delay(now time.Duration) (wait time.Duration) {
 	for _, s := range c.env.States() {
-		wait = max(wait, s.Since+holderChangeTakes-now)
+		wait = max(wait, s.Since+holderChangeDuration-now)
 	}
 	return wait
 }
@@ -185,7 +185,7 @@ func (c *Census) count(now time.Duration) error {
 	dialled := map[snat.Destination]netip.Addr{} // for the destinations of this host's DNAT
 	lower := c.env.SNAT.LowerRange()
 	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
-	err := c.walk(now, false, func(e *conntrack.Entry) {
+	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) {
 		vip := c.anchors.VIP(e.VIP())
 		if e.Callback() { // it has no destination, and takes no source port of the VIP
 			flows[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
@@ -212,11 +212,11 @@ func (c *Census) count(now time.Duration) error {
 		table.Max = 0
 	}
 	// Restrictions come first: a namespace must be rate-limited before a destination that is short of ports gets more.
-	restricted := c.tenants.judge(c.env.SNAT, usage, table)
-	if crowded := c.setCrowds(ports.Crowded()); crowded || restricted {
+	restricted := c.tenants.evaluate(c.env.SNAT, usage, table)
+	if crowded := c.setCrowded(ports.Crowded()); crowded || restricted {
 		c.env.Reapply()
 	}
-	c.tellRestrictions()
+	c.reportRestrictions()
 	if now < c.nextRegular {
 		return nil
 	}
@@ -262,7 +262,7 @@ func (c *Census) count(now time.Duration) error {
 	return nil
 }
 
-func (c *Census) setCrowds(crowded []snat.Crowded) (changed bool) {
+func (c *Census) setCrowded(crowded []snat.Crowded) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	changed = !slices.Equal(c.crowded, crowded)
@@ -271,7 +271,7 @@ func (c *Census) setCrowds(crowded []snat.Crowded) (changed bool) {
 }
 
 // crowdedDestinations returns the destinations for which source ports were running short at the last count.
-func (c *Census) crowds() []snat.Crowded {
+func (c *Census) crowdedDestinations() []snat.Crowded {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.crowded

@@ -18,14 +18,14 @@ type Applied struct {
 	last status.Apply
 	// errByFamily has the last run's error for each address family that it affects. finished is true if that run did all of
 	// its steps.
-	harm     FamilyErrors
-	finished bool
+	errByFamily FamilyErrors
+	finished    bool
 }
 
 // NewApplied returns an empty record. It passes the duration and the result of each apply to observe.
 func NewApplied(observe func(took time.Duration, err error)) *Applied {
 	never := errors.New("no rules have been applied yet: no cluster state has been loaded from --source")
-	return &Applied{observe: observe, first: make(chan struct{}), harm: FamilyErrors{Four: never, Six: never}}
+	return &Applied{observe: observe, first: make(chan struct{}), errByFamily: FamilyErrors{Four: never, Six: never}}
 }
 
 // First returns a channel that is closed when the first run has done all of its steps.
@@ -46,9 +46,9 @@ func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (f
 		a.last.Errors++
 		a.last.Error = err.Error()
 	}
-	a.harm, a.finished = err.(FamilyErrors) //nolint:errorlint // an error that wraps them has stopped the apply
+	a.errByFamily, a.finished = err.(FamilyErrors) //nolint:errorlint // an error that wraps them has stopped the apply
 	if a.finished = a.finished || err == nil; !a.finished {
-		a.harm = FamilyErrors{Four: err, Six: err}
+		a.errByFamily = FamilyErrors{Four: err, Six: err}
 		return false, err
 	}
 	if first = !a.last.Done; first {
@@ -70,9 +70,9 @@ func (a *Applied) Ready() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.finished {
-		return a.harm.Err()
+		return a.errByFamily.Err()
 	}
-	return a.harm.Four
+	return a.errByFamily.Four
 }
 
 // Finished reports whether the last run has done all of its steps, perhaps with an error of one family.
@@ -83,8 +83,8 @@ func (a *Applied) Finished() bool {
 }
 
 // FamilyError returns the last run's error that affects the traffic of one address family, or nil.
-func (a *Applied) Harm(v6 bool) error {
+func (a *Applied) FamilyError(v6 bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.harm.Of(v6)
+	return a.errByFamily.Of(v6)
 }

@@ -18,10 +18,10 @@ func TestAnErrorOfOneFamilyDoesNotHarmTheOther(t *testing.T) {
 	} {
 		a := NewApplied(func(time.Duration, error) {})
 		first, _ := a.Run(t.Context(), func(context.Context) error { return c.err })
-		if first != c.finished || a.Finished() != c.finished || (a.Harm(false) != nil) != c.harmsIPv4 {
-			t.Errorf("%s: first %t, finished %t, IPv4 is harmed by %v", name, first, a.Finished(), a.Harm(false))
+		if first != c.finished || a.Finished() != c.finished || (a.FamilyError(false) != nil) != c.harmsIPv4 {
+			t.Errorf("%s: first %t, finished %t, IPv4 is harmed by %v", name, first, a.Finished(), a.FamilyError(false))
 		}
-		if a.Harm(true) == nil || a.Ready() == nil || a.Last().Error != c.err.Error() {
+		if a.FamilyError(true) == nil || a.Ready() == nil || a.Last().Error != c.err.Error() {
 			t.Errorf("%s: the error is lost: %+v", name, a.Last())
 		}
 	}

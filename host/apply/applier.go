@@ -54,12 +54,14 @@ type ApplyResult struct {
 	Written, Rejected map[bool]bool
 	// MayLeak is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
 	// then use the node's IP.
-	Open bool
+	MayLeak bool
 }
 
 // MustStop reports whether the caller must skip the steps that rely on the rules: either packets could leak, or the kernel
 // rejected the rules of every family.
-func (c ApplyResult) Stops() bool { return c.Open || (len(c.Rejected) > 0 && len(c.Written) == 0) }
+func (c ApplyResult) MustStop() bool {
+	return c.MayLeak || (len(c.Rejected) > 0 && len(c.Written) == 0)
+}
 
 // Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
 // including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place.
@@ -108,21 +110,21 @@ func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, appl
 	if w.NoTunnel {
 		return errors.Join(c.applyRules(ctx, w.Table, result), c.removeTunnel(ctx, w.Table.IPv6))
 	}
-	way := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
+	tunnelErr := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
 	reconcile.Progress(ctx)
-	rules := c.applyRules(ctx, w.Table, result)
+	rulesErr := c.applyRules(ctx, w.Table, result)
 	reconcile.Progress(ctx)
-	if rules == nil && applied != nil && !errors.Is(way, vxlan.ErrNoIPv6) {
+	if rulesErr == nil && applied != nil && !errors.Is(tunnelErr, vxlan.ErrNoIPv6) {
 		applied(w.Table.IPv6)
 	}
-	return errors.Join(way, rules)
+	return errors.Join(tunnelErr, rulesErr)
 }
 
 func (c *Applier) applyRules(ctx context.Context, table netfilter.Table, result *ApplyResult) error {
 	err := c.Filter.Apply(ctx, c.Tunnel, table)
 	if rejected := (rejection{}); errors.As(err, &rejected) {
 		result.Rejected[table.IPv6] = true
-		result.Open = result.Open || rejected.open
+		result.MayLeak = result.MayLeak || rejected.mayLeak
 	} else {
 		result.Written[table.IPv6] = true
 	}

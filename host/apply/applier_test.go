@@ -36,7 +36,7 @@ func TestBothFamiliesHaveRulesBeforeTheTunnelDeviceExists(t *testing.T) {
 	}
 	want := func(end string) *Wanted {
 		addr := netip.MustParseAddr(end)
-		return &Wanted{Tunnel: cfg.Up(addr, nil), Table: steer.Table(cfg, addr.Is6(), cluster.Plan{}, cluster.UnknownPodRanges{}, nil, steer.Marked{})}
+		return &Wanted{Tunnel: cfg.AgentPlan(addr, nil), Table: steer.Table(cfg, addr.Is6(), cluster.Plan{}, cluster.UnknownPodRanges{}, nil, steer.Marked{})}
 	}
 	c := Applier{Tunnel: device, Filter: filter}
 	if err := c.Apply(t.Context(), Families{Four: want("192.0.2.1"), Six: want("2001:db8::1")}, nil).Errors.Err(); err != nil {

@@ -30,12 +30,12 @@ const NFTables = "nftables"
 //   - the guard (steer.Guard), which drops their packets if other software removes the agent's table;
 //   - the fallback (steer.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
 type Filter struct {
-	table      string
-	applier    *nft.Applier
-	guard      *nft.Applier // keeps steer.Guard; nil if the table needs none
-	log        *slog.Logger
-	noFallback map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
-	wall       *firewall     // the accept rules in the host's firewall
+	table        string
+	applier      *nft.Applier
+	guard        *nft.Applier // keeps steer.Guard; nil if the table needs none
+	log          *slog.Logger
+	noFallback   map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
+	hostFirewall *firewall     // the accept rules in the host's firewall
 }
 
 // OpenFilter returns a Filter for the named table. names is the TCP port of the holders' API (--names-port).
@@ -51,7 +51,7 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 	}
 	return &Filter{
 		table: table, applier: applier, guard: guard, log: log, noFallback: map[bool]bool{},
-		wall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, Names: names}, applier, log),
+		hostFirewall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, HolderAPIPort: names}, applier, log),
 	}, nil
 }
 
@@ -61,7 +61,7 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
 	}
-	f.wall.want(table)
+	f.hostFirewall.want(table)
 	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
 }
 
@@ -71,7 +71,7 @@ func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
 	if f.guard == nil {
 		return nil
 	}
-	if err := f.guard.Apply(ctx, steer.Guard(table, f.wall.accepts.Tunnel)); err != nil {
+	if err := f.guard.Apply(ctx, steer.Guard(table, f.hostFirewall.accepts.Tunnel)); err != nil {
 		f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
 		return f.removeGuard(ctx, table.IPv6)
 	}
@@ -88,7 +88,7 @@ func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
 // rejection is the error for a table that the kernel has rejected.
 type rejection struct {
 	error
-	open bool // the table is the agent's, and no fallback could be installed
+	mayLeak bool // the table is the agent's, and no fallback could be installed
 }
 
 func (r rejection) Unwrap() error { return r.error }
@@ -106,7 +106,7 @@ func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table ne
 
 // block installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
 func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
-	cfg := f.wall.accepts.Tunnel
+	cfg := f.hostFirewall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
 		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil)) // if the routes stay, they only block more
 		return "selected pods' connections that are not steered yet are rejected", true
@@ -134,61 +134,61 @@ func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 b
 	if f.table != steer.TableName || f.noFallback[v6] {
 		return nil
 	}
-	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.wall.accepts.Tunnel, v6, nil, nil)))
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.hostFirewall.accepts.Tunnel, v6, nil, nil)))
 	f.noFallback[v6] = err == nil
 	return err
 }
 
 // Remove takes one address family's table out of the kernel.
 func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
-	f.wall.want(netfilter.Table{IPv6: v6})
+	f.hostFirewall.want(netfilter.Table{IPv6: v6})
 	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
 }
 
 // Run keeps the accept rules in the host's own firewall, until the context ends. The rules then stay, as the table
 // does.
-func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx) }
+func (f *Filter) Run(ctx context.Context) error { return f.hostFirewall.loop.RunNow(ctx) }
 
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
-func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
+func (f *Filter) AcceptPort(p hostfirewall.Port) { f.hostFirewall.port = p }
 
 // SkipDropCounters sets whether the host has no traffic whose drops could be counted. The table of drop counters, which every
 // packet of the host passes, is then not created.
-func (f *Filter) SpareCounters(spare bool) {
-	if f.wall.spared.Swap(spare) && !spare {
-		f.wall.loop.Kick()
+func (f *Filter) SkipDropCounters(skip bool) {
+	if f.hostFirewall.skipCounters.Swap(skip) && !skip {
+		f.hostFirewall.loop.Kick()
 	}
 }
 
 // Stuck returns an error while Run is stuck.
-func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
+func (f *Filter) Stuck() error { return f.hostFirewall.loop.Stuck() }
 
 // Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If onlyIfAllDropped
 // is true, it returns only the cases in which no packet gets through.
-func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
-	return f.wall.dropped(ctx, whole)
+func (f *Filter) Dropped(ctx context.Context, onlyIfAllDropped bool) []doctor.Dropped {
+	return f.hostFirewall.dropped(ctx, onlyIfAllDropped)
 }
 
 // Problems returns the problems with the host's own firewall: the accept rules cannot be added, or the firewall drops
 // everything.
-func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
+func (f *Filter) Problems() []cluster.Problem { return f.hostFirewall.problems() }
 
 // Count reads the packet counters before and after the host's firewall now, without waiting for Run.
-func (f *Filter) Count(ctx context.Context) { f.wall.count(ctx) }
+func (f *Filter) Count(ctx context.Context) { f.hostFirewall.count(ctx) }
 
 // Outages returns the outages that the host's firewall causes, also those of single routes among the given ones.
 func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
-	return f.wall.outages(routes)
+	return f.hostFirewall.outages(routes)
 }
 
 // Notes returns the drops of the node's own pods' packets, which may be intended.
-func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
+func (f *Filter) Notes() []cluster.Problem { return f.hostFirewall.notes() }
 
 // Pending returns the differences between the kernel and the table, with its accept rules. Set elements are compared only
 // for the addresses in about.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	found, err := f.applier.Pending(ctx, table, about)
-	return append(found, f.wall.pending(ctx, table.IPv6)...), err
+	return append(found, f.hostFirewall.pending(ctx, table.IPv6)...), err
 }
 
 // Missing returns the features that the rules need and the kernel lacks. It ignores a failure to probe, because Apply

@@ -30,12 +30,12 @@ const firewallEvery = 5 * time.Second
 // this firewall drops. It compares counters before and after the firewall's chains (package hostfirewall), and turns lasting
 // drops into problems, notes and outages.
 type firewall struct {
-	accepts hostfirewall.Accepts
-	port    hostfirewall.Port // the UDP port of the VXLAN segment for routed VIPs, if any
-	applier *nft.Applier
-	log     *slog.Logger
-	loop    *reconcile.Loop
-	spared  atomic.Bool // see Filter.SkipDropCounters
+	accepts      hostfirewall.Accepts
+	port         hostfirewall.Port // the UDP port of the VXLAN segment for routed VIPs, if any
+	applier      *nft.Applier
+	log          *slog.Logger
+	loop         *reconcile.Loop
+	skipCounters atomic.Bool // see Filter.SkipDropCounters
 	// hasCounted has the families in which the loop has needed the table of drop counters, which a host's agent and gateway
 	// share. The loop then keeps that table permanently: the other process may need it, and only its owner can change its
 	// form.
@@ -53,7 +53,7 @@ type losses struct {
 	of [len(lossHooks)]loss // indexed by the kind of packet: forwarded, inZone, and so on
 	// The counters of this process's own table: now, and when a packet in the gateway's conntrack zone last passed the
 	// firewall.
-	counts, whenPassed map[string]netfilter.Counts
+	counts, countsAtLastPass map[string]netfilter.Counts
 	// arrived is the value of the counter snat.Arrived when a tunnel packet last passed the firewall.
 	arrived netfilter.Counts
 }
@@ -77,7 +77,7 @@ func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.L
 		accepts: accepts, applier: applier, log: log, hasCounted: map[bool]bool{},
 		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
 	}
-	w.loop = reconcile.New("firewall", log, w.keep)
+	w.loop = reconcile.New("firewall", log, w.reconcileOnce)
 	w.loop.Resync = firewallEvery
 	w.loop.Retry = firewallEvery
 	w.loop.Failure = "cannot add accept rules: the host's firewall may drop the traffic of selected pods"
@@ -87,12 +87,12 @@ func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.L
 
 // want notes whether the table can let any connection through, and asks for a run if that or the VIPs changed.
 func (w *firewall) want(table netfilter.Table) {
-	some := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
+	passesTraffic := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
 		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) }) // a partner may call any pod
 	w.mu.Lock()
 	before, known := w.needed[table.IPv6]
-	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
-	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = some, table.VIPs, table.Inlets
+	same := known && before == passesTraffic && slices.Equal(w.vips[table.IPv6], table.VIPs)
+	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = passesTraffic, table.VIPs, table.PrefilteredDevices
 	w.mu.Unlock()
 	if !same {
 		w.loop.Kick()
@@ -105,7 +105,7 @@ func setsConnMark(r netfilter.Rule) bool {
 }
 
 // reconcileOnce is the loop's run: it adds missing accept rules, keeps the table of drop counters, and reads the counters.
-func (w *firewall) keep(ctx context.Context) error {
+func (w *firewall) reconcileOnce(ctx context.Context) error {
 	w.mu.Lock()
 	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
 	w.mu.Unlock()
@@ -113,18 +113,18 @@ func (w *firewall) keep(ctx context.Context) error {
 	if w.port.Number != 0 {
 		failure = w.port.Keep(ctx)
 	}
-	for ipv6, some := range needed {
+	for ipv6, passesTraffic := range needed {
 		accepts := w.accepts
 		accepts.Inlets = inlets[ipv6]
-		err := accepts.Keep(ctx, ipv6, some, vips[ipv6]...)
-		w.hasCounted[ipv6] = w.hasCounted[ipv6] || (some && !w.spared.Load())
+		err := accepts.Keep(ctx, ipv6, passesTraffic, vips[ipv6]...)
+		w.hasCounted[ipv6] = w.hasCounted[ipv6] || (passesTraffic && !w.skipCounters.Load())
 		if w.hasCounted[ipv6] {
 			err = errors.Join(err, w.keepCounting(ctx, ipv6))
 		}
 		switch {
 		case err != nil:
 			failure = err
-		case ipv6 && !some && !w.hasCounted[ipv6]: // most hosts never have any of it
+		case ipv6 && !passesTraffic && !w.hasCounted[ipv6]: // most hosts never have any of it
 			w.forget(ipv6)
 		}
 	}
@@ -159,7 +159,7 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 		return found
 	}
 	found = append(found, accepts.Pending(ctx, ipv6, vips...)...)
-	if w.spared.Load() {
+	if w.skipCounters.Load() {
 		return found
 	}
 	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // reconcileOnce reports a failure
@@ -185,10 +185,10 @@ func (w *firewall) problems() []cluster.Problem {
 	if w.needed[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
-	for _, d := range w.blame(func(l *losses, of int) bool {
-		return of != forwarded && l.of[of].whole() && (of != fromPods || !l.of[inZone].whole()) && (of != received || w.fromNodes(l))
+	for _, d := range w.describeDrops(func(l *losses, of int) bool {
+		return of != forwarded && l.of[of].dropsAll() && (of != fromPods || !l.of[inZone].dropsAll()) && (of != received || w.fromNodes(l))
 	}) {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.harm()})
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.affectedTraffic()})
 	}
 	return problems
 }
@@ -201,7 +201,7 @@ func (w *firewall) fromNodes(l *losses) bool {
 
 // affectedTraffic returns which traffic is affected by a firewall that drops everything: all of it, or only one address family
 // if the other's packets still pass.
-func (w *firewall) harm() cluster.Harm {
+func (w *firewall) affectedTraffic() cluster.Harm {
 	for ipv6, l := range w.losses {
 		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
 		if passes && !l.of[inZone].blocked() && !l.of[fromPods].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
@@ -219,14 +219,14 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 	for ipv6, l := range w.losses {
 		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
 		switch {
-		case (l.of[received].stopped() && w.fromNodes(l)) || l.of[sent].stopped():
-			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageLasts
+		case (l.of[received].isOutage() && w.fromNodes(l)) || l.of[sent].isOutage():
+			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageStaleAfter
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
 		case l.of[inZone].steady(time.Now()) || l.of[fromPods].steady(time.Now()): // a partner's keepalives may still pass
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
-				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.whenPassed[counter] {
+				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.countsAtLastPass[counter] {
 					o.Route = r.Name
 					outages = append(outages, o)
 				}
@@ -241,7 +241,7 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, d := range w.blame(func(l *losses, of int) bool { return of == forwarded && l.of[of].whole() }) {
+	for _, d := range w.describeDrops(func(l *losses, of int) bool { return of == forwarded && l.of[of].dropsAll() }) {
 		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
 	}
 	return notes
@@ -255,7 +255,7 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 	}
 	for _, chain := range chains {
 		problems = append(problems, cluster.Problem{
-			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true).Totally(),
+			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true).AsTotal(),
 			Message: "a strict reverse-path filter drops the packets of IPv6 VIPs, in " + chain +
 				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, if firewalld does not know loose) and restart firewalld",
 		})
@@ -277,19 +277,19 @@ func (w *firewall) count(ctx context.Context) {
 		}
 		now := time.Now()
 		for of, hook := range lossHooks {
-			lost, passed := hostfirewall.Lost(counts, hook)
+			lost, passed := hostfirewall.Dropped(counts, hook)
 			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
-				lost, passed = hostfirewall.Lost(l.counts, hook)
+				lost, passed = hostfirewall.Dropped(l.counts, hook)
 			}
 			if of == fromPods {
-				lost, passed = hostfirewall.LostFromPods(l.counts)
+				lost, passed = hostfirewall.DroppedFromPods(l.counts)
 			}
 			one := &l.of[of]
 			one.record(lost, passed, now)
 			// A NetworkPolicy can drop forwarded packets for ever, which must not cost a listing of all rules each time.
-			if of != forwarded && one.needsReview(now) {
+			if of != forwarded && one.needsRulesDigest(now) {
 				if rules, err := nft.Digest(hook, ipv6); err == nil {
-					one.review(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
+					one.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
 				}
 			}
 		}
@@ -297,7 +297,7 @@ func (w *firewall) count(ctx context.Context) {
 			l.arrived = l.counts[snat.Arrived]
 		}
 		if !l.of[inZone].blocked() && !l.of[fromPods].blocked() {
-			l.whenPassed = l.counts
+			l.countsAtLastPass = l.counts
 		}
 	}
 }
@@ -305,7 +305,7 @@ func (w *firewall) count(ctx context.Context) {
 // forwardKind returns the kind of forwarded packets that describes their drops best.
 func (l *losses) forwardKind() int {
 	for _, of := range []int{inZone, fromPods} {
-		if l.of[of].whole() {
+		if l.of[of].dropsAll() {
 			return of
 		}
 	}
@@ -317,33 +317,33 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	w.count(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.blame(func(all *losses, of int) bool {
+	return w.describeDrops(func(all *losses, of int) bool {
 		l := &all.of[of]
 		if of <= fromPods && of != all.forwardKind() {
 			return false // all three count the same drops
 		}
-		return l.total != l.baseline && (!whole || l.whole())
+		return l.total != l.baseline && (!whole || l.dropsAll())
 	})
 }
 
 // describeDrops returns the drops of the packet kinds for which include is true, with the chains that may have caused them. The
 // caller holds w.mu.
-func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
+func (w *firewall) describeDrops(include func(l *losses, of int) bool) (found []doctor.Dropped) {
 	for of, hook := range lossHooks {
 		var packets uint64
 		for _, l := range w.losses {
-			if meant(l, of) {
+			if include(l, of) {
 				packets += l.of[of].total - l.of[of].baseline
 			}
 		}
 		if packets == 0 {
 			continue
 		}
-		chains, err := nft.Droppers(hook)
+		chains, err := nft.DroppingChains(hook)
 		if err != nil {
 			w.log.Warn("the host's firewall cannot be read", "error", err)
 		}
-		if chains = append(chains, hostfirewall.Legacy(hook)...); len(chains) == 0 && err == nil {
+		if chains = append(chains, hostfirewall.LegacyChains(hook)...); len(chains) == 0 && err == nil {
 			continue // the rules that dropped them are gone
 		}
 		d := doctor.Dropped{

@@ -57,8 +57,8 @@ func TestWhatAnotherTryRepairsIsNoFault(t *testing.T) {
 		{0, 0, false}, {time.Hour, 1, false}, {lossGrace / 2, 2, false}, {lossReportedFor, 2, false}, {lossReportedFor, 2, false}, {0, 3, false}, {lossGrace, 4, true}, {2 * lossReportedFor, 4, false},
 	} {
 		now = now.Add(step.later)
-		if l.record(step.total, 0, now); l.lasts() != step.lasts || l.whole() != step.lasts {
-			t.Errorf("step %d: it lasts: %v, and nothing gets through: %v, want %v", i+1, l.lasts(), l.whole(), step.lasts)
+		if l.record(step.total, 0, now); l.persists() != step.lasts || l.dropsAll() != step.lasts {
+			t.Errorf("step %d: it lasts: %v, and nothing gets through: %v, want %v", i+1, l.persists(), l.dropsAll(), step.lasts)
 		}
 	}
 }
@@ -74,8 +74,8 @@ func TestAFirewallThatLetsNothingThrough(t *testing.T) {
 		{0, 5, false}, {1, 5, false}, {2, 5, true}, {3, 5, true}, {4, 6, false}, {5, 7, false}, {6, 7, false}, {7, 7, true}, {7, 8, false},
 	} {
 		now = now.Add(lossGrace)
-		if l.record(step.total, step.passed, now); l.whole() != step.whole {
-			t.Errorf("step %d: nothing gets through: %v, want %v", i+1, l.whole(), step.whole)
+		if l.record(step.total, step.passed, now); l.dropsAll() != step.whole {
+			t.Errorf("step %d: nothing gets through: %v, want %v", i+1, l.dropsAll(), step.whole)
 		}
 	}
 }

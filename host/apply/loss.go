@@ -16,7 +16,7 @@ type loss struct {
 	steadySince     time.Time // the first drop after a pause of steadyPause
 	// Digests of the host's rules (nft.Digest): the last one computed, and the one when the packets were dropped. 0 means
 	// unknown.
-	rules, guilty uint64
+	rules, rulesAtDrop uint64
 }
 
 // lossGrace is how long a firewall must drop everything before the status reports it. A firewall that drops only some
@@ -24,10 +24,10 @@ type loss struct {
 const lossGrace = 10 * time.Second
 
 // persists reports whether the drops have continued for longer than a new pod waits for its own rules.
-func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
+func (l *loss) persists() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
 // dropsAll reports whether packets have been dropped for lossGrace, and none has passed in that time.
-func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
+func (l *loss) dropsAll() bool { return l.persists() && l.last.Sub(l.lastPassed) > lossGrace }
 
 // lossReportedFor is how long drops are reported after the last one.
 const lossReportedFor = 5 * time.Minute
@@ -55,7 +55,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 	}
 	l.total = total
 	if total == l.baseline {
-		l.guilty = 0
+		l.rulesAtDrop = 0
 	}
 }
 
@@ -63,7 +63,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 const outageGrace = 3 * time.Second
 
 // isOutage reports whether packets were dropped for outageGrace, and none has passed since.
-func (l *loss) stopped() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
+func (l *loss) isOutage() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
 
 // Drops are steady if they continue for steadyFor without a gap longer than steadyPause. One denied connection cannot cause
 // that: its SYNs come without a longer gap for only 7 s (net.ipv4.tcp_syn_linear_timeouts).
@@ -79,26 +79,26 @@ func (l *loss) steady(now time.Time) bool {
 
 // outageStaleAfter is how long after the last drop an outage counts as stale. A timeout is needed because the digest of the rules
 // misses a repair that only changes a set.
-const outageLasts = 30 * time.Second
+const outageStaleAfter = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.
 func (l *loss) blocked() bool { return l.total != l.baseline && l.last.After(l.lastPassed) }
 
 // needsRulesDigest reports whether the caller should compute the rules' digest and call forgetIfRulesChanged. It is false
 // without drops, and while a firewall keeps dropping only some packets.
-func (l *loss) needsReview(now time.Time) bool {
-	return l.total != l.baseline && (l.guilty == 0 || l.blocked() || !l.last.Equal(now))
+func (l *loss) needsRulesDigest(now time.Time) bool {
+	return l.total != l.baseline && (l.rulesAtDrop == 0 || l.blocked() || !l.last.Equal(now))
 }
 
 // forgetIfRulesChanged forgets the drops once they have ended and the rules have changed. A former holder gets no packets that
 // would show the repair. rules is the digest of the host's rules after the reading at now.
-func (l *loss) review(rules uint64, now time.Time) {
+func (l *loss) forgetIfRulesChanged(rules uint64, now time.Time) {
 	switch dropped := l.last.Equal(now); {
-	case l.guilty == 0, dropped && rules == l.rules: // otherwise, the drops may precede the change
-		l.guilty = rules
-	case !dropped && rules != l.guilty:
+	case l.rulesAtDrop == 0, dropped && rules == l.rules: // otherwise, the drops may precede the change
+		l.rulesAtDrop = rules
+	case !dropped && rules != l.rulesAtDrop:
 		l.baseline = l.total
-		l.guilty = 0
+		l.rulesAtDrop = 0
 	}
 	l.rules = rules
 }

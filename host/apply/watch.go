@@ -19,14 +19,14 @@ func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 		if t.Name == f.table {
 			changed("table " + t.String())
 		} else {
-			f.wall.loop.Kick()
+			f.hostFirewall.loop.Kick()
 		}
 	}, f.table, hostfirewall.CountingName, nft.IPTablesFilter)
 }
 
 // TamperingProblems returns the problem that other software keeps changing an object of Sallyport. what names the object.
 // It returns nil if what is "".
-func Undone(what string) []cluster.Problem {
+func TamperingProblems(what string) []cluster.Problem {
 	if what == "" {
 		return nil
 	}

@@ -43,16 +43,16 @@ const conntrackSysctl = "net/netfilter/nf_conntrack_"
 
 // readKernel reads the kernel's settings that need no privilege. It leaves out what it cannot read.
 func readKernel() doctor.Kernel {
-	k := doctor.Kernel{ARPIgnore: map[string]int{}, Processors: cpuLimit("/proc", "/sys/fs/cgroup")}
+	k := doctor.Kernel{ARPIgnore: map[string]int{}, CPULimit: cpuLimit("/proc", "/sys/fs/cgroup")}
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {
 		k.Release = unix.ByteSliceToString(name.Release[:])
 	}
 	readObstacles(&k)
-	counted, err := sysctl.Int(conntrackSysctl + "acct")
-	k.Uncounted = err == nil && counted == 0
-	told, err := sysctl.Int(conntrackSysctl + "events")
-	k.Unheard = err == nil && told == 0
+	acct, err := sysctl.Int(conntrackSysctl + "acct")
+	k.ConntrackAcctOff = err == nil && acct == 0
+	events, err := sysctl.Int(conntrackSysctl + "events")
+	k.ConntrackEventsOff = err == nil && events == 0
 	links, _ := net.Interfaces()
 	for _, l := range links {
 		if ignore, err := sysctl.Effective(l.Name, "arp_ignore"); err == nil {
@@ -64,11 +64,11 @@ func readKernel() doctor.Kernel {
 		addrs, _ := l.Addrs()
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil {
-				k.Bound = append(k.Bound, p.Addr())
+				k.IPVSAddrs = append(k.IPVSAddrs, p.Addr())
 			}
 		}
 	}
-	slices.SortFunc(k.Bound, netip.Addr.Compare)
-	k.Earlier, _ = nft.Earlier()
+	slices.SortFunc(k.IPVSAddrs, netip.Addr.Compare)
+	k.EarlierSNAT, _ = nft.EarlierSNATChains()
 	return k
 }

@@ -8,11 +8,11 @@ import (
 // FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
 func FactsOfStatus(s status.Status) doctor.Host {
 	h := doctor.Host{
-		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
-		Live: s.Live, Viewless: !s.Live && s.ViewAgeSeconds == nil, Apply: s.Apply.Error, Unapplied: !s.Apply.Done,
+		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, PriorityRefused: s.PriorityRefused,
+		Live: s.Live, NoView: !s.Live && s.ViewAgeSeconds == nil, ApplyError: s.Apply.Error, NeverApplied: !s.Apply.Done,
 	}
 	for _, v := range s.VIPs {
-		h.VIPs = append(h.VIPs, doctor.See(v))
+		h.VIPs = append(h.VIPs, doctor.VIPFromStatus(v))
 	}
 	return h
 }

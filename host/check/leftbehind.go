@@ -14,10 +14,10 @@ import (
 // LeftBehind returns a problem for each VIP that is on this host although Sallyport did not put it there, such as one
 // left by keepalived or netplan. The tunnel packets of this host's pods to such a VIP never reach the holder.
 func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) {
-	own, err := h.Own(vips)
+	own, err := h.PrimaryAddrs(vips)
 	if err == nil {
-		var left []layer2.Left
-		left, err = h.LeftBehind(vips)
+		var left []layer2.ForeignAddr
+		left, err = h.ForeignAddrs(vips)
 		for _, l := range left {
 			message := fmt.Sprintf("has the VIP %s, which Sallyport did not add, so the steered traffic of this host's pods ends here: "+
 				"remove it (ip addr del %s/%d dev %s), also from its source, such as keepalived, netplan or a Service's externalIPs; "+

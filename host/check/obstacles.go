@@ -14,7 +14,7 @@ import (
 func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	h := doctor.Host{Program: program}
 	for _, v := range vips {
-		h.VIPs = append(h.VIPs, doctor.See(v))
+		h.VIPs = append(h.VIPs, doctor.VIPFromStatus(v))
 	}
 	readObstacles(&h.Kernel)
 	return doctor.Obstacles(h)
@@ -22,11 +22,11 @@ func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 
 // readObstacles reads conntrack's fill level and the fwmark_reflect sysctls.
 func readObstacles(k *doctor.Kernel) {
-	k.Connections, _ = sysctl.Int(conntrackSysctl + "count")
-	k.Room, _ = sysctl.Int(conntrackSysctl + "max")
+	k.ConntrackCount, _ = sysctl.Int(conntrackSysctl + "count")
+	k.ConntrackMax, _ = sysctl.Int(conntrackSysctl + "max")
 	four, _ := sysctl.Int("net/ipv4/fwmark_reflect")
 	six, _ := sysctl.Int("net/ipv6/fwmark_reflect")
-	k.Reflected, k.Reflected6 = four == 1, six == 1
+	k.FwmarkReflect, k.FwmarkReflect6 = four == 1, six == 1
 }
 
 // EventProblems reports that conntrack sends no events, which replication needs.

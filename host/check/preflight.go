@@ -104,7 +104,7 @@ func (p *preflight) report(vips []vip.VIP) doctor.Report {
 	hosts[0].VIPs = []doctor.VIP{{Addr: netip.IPv4Unspecified()}}
 	if len(vips) > 0 {
 		gateway := p.agent
-		gateway.Program, gateway.Kernel.Processors = "gateway", 0 // the CPU limit is this command's, not the gateway's
+		gateway.Program, gateway.Kernel.CPULimit = "gateway", 0 // the CPU limit is this command's, not the gateway's
 		hosts, hosts[0].VIPs = append(hosts, gateway), nil
 		for _, v := range vips {
 			hosts[0].VIPs = append(hosts[0].VIPs, doctor.VIP{Addr: v.Addr})
@@ -179,7 +179,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {
 		object := cluster.KindVIP.Named(given.Addr.String())
 		v, err := vip.Resolve(given, interfaces)
-		if err = errors.Join(err, h.Speaks(given), given.CheckBlock(interfaces, routers)); err != nil {
+		if err = errors.Join(err, h.CheckFamily(given), given.CheckBlock(interfaces, routers)); err != nil {
 			p.fail(object, err.Error(), "")
 			continue
 		}
@@ -234,12 +234,12 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 			p.fail(object, fmt.Sprintf("has an MTU of %d, too small for the tunnel", link.MTU), fmt.Sprintf("raise it to %d or more", needed))
 		}
 	}
-	setting, err := h.Mute(v)
+	setting, err := h.ARPBlockingSysctl(v)
 	if err != nil {
 		return err
 	}
 	if name, value, muted := strings.Cut(setting, " "); muted {
-		p.agent.Problems = append(p.agent.Problems, cluster.Problem{Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.Mute(value, v.Addr)})
+		p.agent.Problems = append(p.agent.Problems, cluster.Problem{Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr)})
 	}
 	other, taken, err := h.Probe(ctx, v, arpTimeout)
 	if taken {

@@ -49,22 +49,22 @@ const sampleSize = 5
 // Collect adds to c the kernel's state that concerns the packet: missing rules and routes, the pod's conntrack entries, and
 // firewall drops. It compares set elements only for the addresses in about. It also looks up the kernel route to routeTo, for
 // a packet with the fwmark mark.
-func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, way netip.Addr, mark uint32) {
+func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, routeTo netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
 			c.Errors = append(c.Errors, err.Error())
 		}
 	}
 	var err error
-	c.Filter, err = k.Filter.Pending(ctx, k.Want.Table, about)
+	c.PendingFilter, err = k.Filter.Pending(ctx, k.Want.Table, about)
 	note(err)
-	c.Tunnel, err = k.Tunnel.Pending(k.Want.Tunnel, c.View.Addr)
+	c.PendingTunnel, err = k.Tunnel.Pending(k.Want.Tunnel, c.View.Addr)
 	note(err)
 	for _, p := range k.Tunnel.Check() {
 		c.Settings = append(c.Settings, p.Object.String()+" "+p.Message)
 	}
-	if c.Way, err = k.Tunnel.Lookup(way, mark); err != nil {
-		c.NoWay = err.Error()
+	if c.KernelRoute, err = k.Tunnel.Lookup(routeTo, mark); err != nil {
+		c.KernelRouteError = err.Error()
 	}
 	answered := map[netip.Addr]bool{}
 	concerns := func(e *conntrack.Entry) bool {
@@ -75,7 +75,7 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 		answered[r.Src] = answered[r.Src] || answerArrived(*e)
 		return o.Src == c.View.Addr && r.Src == packet.Dst
 	}
-	entries, err := settled(ctx, func() ([]conntrack.Entry, error) {
+	entries, err := dumpSettled(ctx, func() ([]conntrack.Entry, error) {
 		return conntrack.Filter{Zone: k.Zone, Sources: c.View.Addrs}.Dump(concerns)
 	})
 	note(err)
@@ -84,7 +84,7 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 	all := make([]trace.Connection, 0, len(entries))
 	for _, e := range entries {
 		all = append(all, trace.Connection{
-			From: netip.AddrPortFrom(e.Original.Src, e.Original.SrcPort), As: netip.AddrPortFrom(e.Reply.Dst, e.Reply.DstPort),
+			From: netip.AddrPortFrom(e.Original.Src, e.Original.SrcPort), Translated: netip.AddrPortFrom(e.Reply.Dst, e.Reply.DstPort),
 			Answered: e.Status&conntrack.SeenReply != 0, Mark: e.Mark,
 		})
 	}
@@ -101,7 +101,7 @@ const answerWithin = time.Second
 
 // dumpSettled returns the entries of dump, without those that are too new to have had a reply. A conntrack entry has no age, so
 // if any lacks a reply, settled waits and dumps again.
-func settled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
+func dumpSettled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
 	entries, err := dump()
 	waiting := map[conntrack.Tuple]bool{}
 	for _, e := range entries {
@@ -149,12 +149,12 @@ func answerArrived(e conntrack.Entry) bool {
 // another among a busy pod's thousands.
 func sampleConnections(all []trace.Connection) []trace.Connection {
 	count := map[trace.Connection]int{}
-	turn := map[trace.Connection]int{}
+	rankInKind := map[trace.Connection]int{}
 	for _, c := range all {
-		kind := trace.Connection{As: netip.AddrPortFrom(c.As.Addr(), 0), Answered: c.Answered, Mark: c.Mark}
-		turn[c] = count[kind]
+		kind := trace.Connection{Translated: netip.AddrPortFrom(c.Translated.Addr(), 0), Answered: c.Answered, Mark: c.Mark}
+		rankInKind[c] = count[kind]
 		count[kind]++
 	}
-	slices.SortStableFunc(all, func(a, b trace.Connection) int { return turn[a] - turn[b] })
+	slices.SortStableFunc(all, func(a, b trace.Connection) int { return rankInKind[a] - rankInKind[b] })
 	return all[:min(len(all), sampleSize)]
 }

@@ -16,11 +16,11 @@ func TestConnectionsThatFareAsFewDoAreTold(t *testing.T) {
 	vip, node := netip.MustParseAddrPort("192.0.2.10:0"), netip.MustParseAddr("192.0.2.1")
 	var all []trace.Connection
 	for port := range uint16(1000) {
-		all = append(all, trace.Connection{As: netip.AddrPortFrom(vip.Addr(), port), Answered: true, Mark: 1})
+		all = append(all, trace.Connection{Translated: netip.AddrPortFrom(vip.Addr(), port), Answered: true, Mark: 1})
 	}
-	all[500].As, all[700].Mark, all[900].Answered = netip.AddrPortFrom(node, 500), 2, false
+	all[500].Translated, all[700].Mark, all[900].Answered = netip.AddrPortFrom(node, 500), 2, false
 	some := sampleConnections(all)
-	if len(some) != sampleSize || some[1].As.Port() != 500 || some[2].As.Port() != 700 || some[3].As.Port() != 900 {
+	if len(some) != sampleSize || some[1].Translated.Port() != 500 || some[2].Translated.Port() != 700 || some[3].Translated.Port() != 900 {
 		t.Errorf("%+v", some)
 	}
 	if some = sampleConnections(nil); len(some) != 0 {
@@ -31,7 +31,7 @@ func TestConnectionsThatFareAsFewDoAreTold(t *testing.T) {
 func TestAFewOldConnectionsDoNotHideManyFailures(t *testing.T) {
 	var all []trace.Connection
 	for port := range uint16(1000) {
-		all = append(all, trace.Connection{As: netip.AddrPortFrom(netip.MustParseAddr("192.0.2.10"), port), Answered: port < 20})
+		all = append(all, trace.Connection{Translated: netip.AddrPortFrom(netip.MustParseAddr("192.0.2.10"), port), Answered: port < 20})
 	}
 	if some := sampleConnections(all); !slices.ContainsFunc(some, func(c trace.Connection) bool { return !c.Answered }) {
 		t.Errorf("%+v", some)
@@ -47,7 +47,7 @@ func TestAConnectionHasASecondForItsAnswer(t *testing.T) {
 			return e
 		}
 		start := time.Now()
-		got, err := settled(t.Context(), func() ([]conntrack.Entry, error) {
+		got, err := dumpSettled(t.Context(), func() ([]conntrack.Entry, error) {
 			if time.Since(start) < time.Second {
 				return []conntrack.Entry{from(1, false), from(2, false)}, nil
 			}

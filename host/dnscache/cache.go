@@ -26,7 +26,7 @@ const (
 	// shortestRefresh and longestRefresh bound the time until a name is resolved again, whatever its TTL.
 	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
 	// reportFailureAfter is how long DNS must fail for a name with addresses before that is reported.
-	troubleAfter = 15 * time.Second
+	reportFailureAfter = 15 * time.Second
 	// touchEvery is the minimum interval between updates of an address's last use, or of a hostname's last query. Each update
 	// is sent to all nodes.
 	touchEvery = time.Hour
@@ -46,19 +46,19 @@ type Name struct {
 	// TTL is the TTL of the last answer, in seconds.
 	TTL uint32 `json:"ttl,omitempty"`
 	// Failure is why DNS has been giving no addresses, and Since is when that began.
-	Trouble string    `json:"trouble,omitempty"`
+	Failure string    `json:"trouble,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
 	// LastQueried is when a pod last queried a hostname that matches a wildcard. It is zero for a hostname that a route lists
 	// literally.
-	Wanted time.Time `json:"wanted,omitzero"`
+	LastQueried time.Time `json:"wanted,omitzero"`
 
 	// Targets are the hostname's CNAME targets, sorted. A pod that learns one may query it directly.
 	Targets []Target `json:"targets,omitempty"`
 
-	inUse      time.Time    // when a connection last used one of the addresses
-	dropped    bool         // the holder's last cache lacks the name
-	next       time.Time    // when DNS is asked again
-	restsUntil [3]time.Time // by Family: claims cause no new lookup before this time; see RecordClaimLookup
+	inUse        time.Time    // when a connection last used one of the addresses
+	dropped      bool         // the holder's last cache lacks the name
+	next         time.Time    // when DNS is asked again
+	backoffUntil [3]time.Time // by Family: claims cause no new lookup before this time; see RecordClaimLookup
 }
 
 // Address is one cached address of a hostname.
@@ -74,7 +74,7 @@ func (a Address) Current() bool { return a.Last.IsZero() }
 
 // SetHosts adds the hostnames of routes to the cache, and removes the names that match none of them. A wildcard adds
 // nothing: its names are added when pods query them.
-func (b *Cache) Want(hosts []string) (changed bool) {
+func (b *Cache) SetHosts(hosts []string) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
 	}
@@ -89,10 +89,10 @@ func (b *Cache) Want(hosts []string) (changed bool) {
 		if b.Names[h] == nil {
 			b.Names[h], changed = &Name{}, true
 		}
-		b.Names[h].Wanted = time.Time{} // it may have come in under a wildcard, and must not expire now
+		b.Names[h].LastQueried = time.Time{} // it may have come in under a wildcard, and must not expire now
 	}
 	for name := range b.Names {
-		if !exact[name] && !slices.ContainsFunc(wild, func(h string) bool { return cluster.HostTakes(h, name) }) {
+		if !exact[name] && !slices.ContainsFunc(wild, func(h string) bool { return cluster.HostMatches(h, name) }) {
 			delete(b.Names, name)
 			changed = true
 		}
@@ -100,18 +100,18 @@ func (b *Cache) Want(hosts []string) (changed bool) {
 	// An agent or standby keeps all of the holder's hostnames. It also keeps those that the holder dropped most recently,
 	// because pods may have cached their addresses.
 	for _, wildcard := range wild {
-		under := b.under(wildcard)
-		dropped := slices.DeleteFunc(slices.Clone(under), func(name string) bool { return !b.Names[name].dropped })
-		held := len(under) - len(dropped)
+		namesUnder := b.namesUnder(wildcard)
+		dropped := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].dropped })
+		held := len(namesUnder) - len(dropped)
 		changed = b.trim(dropped, max(mostOfWildcard, 2*mostOfWildcard-held)) || changed
 	}
 	return changed
 }
 
 // namesUnder returns the names that are in the cache because a wildcard matches them.
-func (b *Cache) under(wildcard string) (names []string) {
+func (b *Cache) namesUnder(wildcard string) (names []string) {
 	for name, n := range b.Names {
-		if !n.Wanted.IsZero() && cluster.HostTakes(wildcard, name) {
+		if !n.LastQueried.IsZero() && cluster.HostMatches(wildcard, name) {
 			names = append(names, name)
 		}
 	}
@@ -124,10 +124,10 @@ func (b *Cache) trim(names []string, keep int) (changed bool) {
 		return false
 	}
 	lastUse := func(name string) time.Time {
-		return slices.MaxFunc([]time.Time{b.Names[name].Wanted, b.Names[name].inUse}, time.Time.Compare)
+		return slices.MaxFunc([]time.Time{b.Names[name].LastQueried, b.Names[name].inUse}, time.Time.Compare)
 	}
 	slices.SortFunc(names, func(a, c string) int {
-		return cmp.Or(lastUse(c).Compare(lastUse(a)), b.Names[c].Wanted.Compare(b.Names[a].Wanted))
+		return cmp.Or(lastUse(c).Compare(lastUse(a)), b.Names[c].LastQueried.Compare(b.Names[a].LastQueried))
 	})
 	for _, name := range names[keep:] {
 		delete(b.Names, name)
@@ -137,27 +137,27 @@ func (b *Cache) trim(names []string, keep int) (changed bool) {
 
 // RecordQuery records that a pod queried a hostname. It reports whether the entry changed, and so must be sent to the other
 // nodes.
-func (b *Cache) Ask(name string, now time.Time) (news bool) {
+func (b *Cache) RecordQuery(name string, now time.Time) (changed bool) {
 	n := b.Names[name]
-	if news = n != nil && n.Unasked(now); news {
-		n.Wanted = now
+	if changed = n != nil && n.LastQueryIsOld(now); changed {
+		n.LastQueried = now
 	}
-	return news
+	return changed
 }
 
 // LastQueryIsOld reports whether this is a name under a wildcard with no DNS query recorded in the last touchEvery.
-func (n *Name) Unasked(now time.Time) bool {
-	return !n.Wanted.IsZero() && now.Sub(n.Wanted) > touchEvery
+func (n *Name) LastQueryIsOld(now time.Time) bool {
+	return !n.LastQueried.IsZero() && now.Sub(n.LastQueried) > touchEvery
 }
 
 // Add adds a name under a wildcard, with the addresses that DNS returned. Beyond MostOfWildcard it drops the name that
 // was least recently asked for.
 func (b *Cache) Add(name, wildcard string, answer Answer, now time.Time) (changed bool) {
 	if changed = b.Names[name] == nil; changed {
-		b.trim(b.under(wildcard), mostOfWildcard-1)
-		b.Names[name] = &Name{Wanted: now}
+		b.trim(b.namesUnder(wildcard), mostOfWildcard-1)
+		b.Names[name] = &Name{LastQueried: now}
 	}
-	return b.Found(name, answer, now) || changed
+	return b.RecordAnswer(name, answer, now) || changed
 }
 
 // Due returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each
@@ -177,15 +177,15 @@ func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
 }
 
 // RecordAnswer records a DNS answer. It reports whether anything changed that must be sent to the other nodes.
-func (b *Cache) Found(name string, answer Answer, now time.Time) (changed bool) {
+func (b *Cache) RecordAnswer(name string, answer Answer, now time.Time) (changed bool) {
 	addrs, ttl := answer.Addrs, answer.TTL
 	n := b.Names[name]
 	if n == nil { // no route has it any more
 		return false
 	}
 	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
-	changed = n.setTargets(answer.Targets, now) || n.Trouble != "" || n.TTL != ttl && len(n.Addresses) == 0
-	n.Trouble, n.Since, n.TTL = "", time.Time{}, ttl
+	changed = n.setTargets(answer.Targets, now) || n.Failure != "" || n.TTL != ttl && len(n.Addresses) == 0
+	n.Failure, n.Since, n.TTL = "", time.Time{}, ttl
 	for i := range n.Addresses {
 		a := &n.Addresses[i]
 		switch has := slices.Contains(addrs, a.Addr); {
@@ -222,7 +222,7 @@ func (n *Name) sortAndTrim() {
 }
 
 // RecordFailure records that DNS gave no addresses. The last addresses stay in effect.
-func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
+func (b *Cache) RecordFailure(name, why string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
 		return false
@@ -231,15 +231,15 @@ func (b *Cache) Failed(name, why string, now time.Time) (changed bool) {
 	if n.Since.IsZero() {
 		n.Since = now
 	}
-	if n.Trouble == why || len(n.Addresses) > 0 && now.Sub(n.Since) < troubleAfter {
+	if n.Failure == why || len(n.Addresses) > 0 && now.Sub(n.Since) < reportFailureAfter {
 		return false
 	}
-	n.Trouble = why
+	n.Failure = why
 	return true
 }
 
 // RecordUse records which addresses have connections now, so that they and their names do not expire.
-func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
+func (b *Cache) RecordUse(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	for _, n := range b.Names {
 		for i := range n.Addresses {
 			a := &n.Addresses[i]
@@ -250,8 +250,8 @@ func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 			if !a.Current() && now.Sub(a.Last) > touchEvery {
 				a.Last, changed = now, true
 			}
-			if n.Unasked(now) {
-				n.Wanted, changed = now, true
+			if n.LastQueryIsOld(now) {
+				n.LastQueried, changed = now, true
 			}
 		}
 	}
@@ -260,13 +260,13 @@ func (b *Cache) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 
 // Expire drops the addresses that were not seen for a day, and the wildcard matches that no pod queried in that time. onGateway
 // is true on a gateway, which keeps both for gatewayGrace longer than the nodes do.
-func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
+func (b *Cache) Expire(now time.Time, onGateway bool) (changed bool) {
 	kept := keptFor
-	if admits {
+	if onGateway {
 		kept += gatewayGrace
 	}
 	for name, n := range b.Names {
-		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+touchEvery { // LastQueried may lag by touchEvery
+		if !n.LastQueried.IsZero() && now.Sub(n.LastQueried) > kept+touchEvery { // LastQueried may lag by touchEvery
 			delete(b.Names, name)
 			changed = true
 			continue
@@ -281,22 +281,22 @@ func (b *Cache) Forget(now time.Time, admits bool) (changed bool) {
 
 // Merge merges the holder's cache into b, and reports whether any entry changed. An address that the holder lacks
 // stays for a day, because an earlier holder may have given it to pods.
-func (b *Cache) Follow(told Cache, now time.Time) (changed bool) {
+func (b *Cache) Merge(ofHolder Cache, now time.Time) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
 	}
 	for name, n := range b.Names {
-		n.dropped = len(told.Names) > 0 && told.Names[name] == nil // an empty cache means that the holder has not answered yet
+		n.dropped = len(ofHolder.Names) > 0 && ofHolder.Names[name] == nil // an empty cache means that the holder has not answered yet
 	}
-	for name, theirs := range told.Names {
+	for name, theirs := range ofHolder.Names {
 		n := b.Names[name]
 		if n == nil {
 			n = &Name{}
 			b.Names[name] = n
 		}
 		n.inUse = now // only the holder sees connections, so any of its names may be in use
-		changed = changed || !sameTargets(n.Targets, theirs.Targets) || theirs.Wanted.Sub(n.Wanted) > touchEvery/2
-		n.TTL, n.Trouble, n.Since, n.Wanted, n.Targets, n.next = theirs.TTL, theirs.Trouble, theirs.Since, theirs.Wanted, slices.Clone(theirs.Targets), time.Time{}
+		changed = changed || !sameTargets(n.Targets, theirs.Targets) || theirs.LastQueried.Sub(n.LastQueried) > touchEvery/2
+		n.TTL, n.Failure, n.Since, n.LastQueried, n.Targets, n.next = theirs.TTL, theirs.Failure, theirs.Since, theirs.LastQueried, slices.Clone(theirs.Targets), time.Time{}
 		merged := slices.Clone(theirs.Addresses)
 		for _, mine := range n.Addresses {
 			if !slices.ContainsFunc(merged, func(a Address) bool { return a.Addr == mine.Addr }) {
@@ -359,7 +359,7 @@ func (b *Cache) Shift(by time.Duration) {
 	}
 	for _, n := range b.Names {
 		move(&n.Since)
-		move(&n.Wanted)
+		move(&n.LastQueried)
 		for i := range n.Targets {
 			move(&n.Targets[i].Last)
 		}
@@ -377,7 +377,7 @@ func (b Cache) Equal(other Cache) bool {
 
 // Equal is Cache.Equal for one name.
 func (n *Name) Equal(c *Name) bool {
-	return n.TTL == c.TTL && n.Trouble == c.Trouble && n.Since.Equal(c.Since) && n.Wanted.Equal(c.Wanted) && sameTargets(n.Targets, c.Targets) &&
+	return n.TTL == c.TTL && n.Failure == c.Failure && n.Since.Equal(c.Since) && n.LastQueried.Equal(c.LastQueried) && sameTargets(n.Targets, c.Targets) &&
 		slices.EqualFunc(n.Addresses, c.Addresses, func(a, c Address) bool {
 			return a.Addr == c.Addr && a.Since.Equal(c.Since) && a.Last.Equal(c.Last)
 		})

@@ -28,7 +28,7 @@ func TestWhatPodsWereToldStaysForADay(t *testing.T) {
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		gateways, node := [2]*Cache{{}, {}}, &Cache{}
 		for _, b := range append(gateways[:], node) {
-			b.Want([]string{host, "*.pay.example"})
+			b.SetHosts([]string{host, "*.pay.example"})
 		}
 		told := map[string]map[netip.Addr]time.Time{host: {}, wild: {}} // when a pod could have heard of it last
 		holder := 0
@@ -42,34 +42,34 @@ func TestWhatPodsWereToldStaysForADay(t *testing.T) {
 				for _, n := range rapid.SliceOfNDistinct(rapid.ByteRange(1, 20), 1, 4, rapid.ID).Draw(t, "addresses") {
 					last = append(last, netip.AddrFrom4([4]byte{203, 0, 113, n}))
 				}
-				gateways[holder].Found(host, Answer{Addrs: last, TTL: 5}, now)
-				gateways[holder].Found(wild, Answer{Addrs: last, TTL: 5}, now)
+				gateways[holder].RecordAnswer(host, Answer{Addrs: last, TTL: 5}, now)
+				gateways[holder].RecordAnswer(wild, Answer{Addrs: last, TTL: 5}, now)
 			case 1:
-				gateways[holder].Failed(host, "SERVFAIL", now)
+				gateways[holder].RecordFailure(host, "SERVFAIL", now)
 			case 2:
 				holder = 1 - holder
 			case 3:
 				for _, b := range gateways {
-					b.Forget(now, true)
+					b.Expire(now, true)
 				}
-				node.Forget(now, false)
+				node.Expire(now, false)
 			case 4:
 				asked = true
-				if n := node.Names[wild]; n != nil && !n.Unasked(now) {
+				if n := node.Names[wild]; n != nil && !n.LastQueryIsOld(now) {
 					break
 				}
-				if gateways[holder].Ask(wild, now); gateways[holder].Names[wild] == nil {
+				if gateways[holder].RecordQuery(wild, now); gateways[holder].Names[wild] == nil {
 					gateways[holder].Add(wild, "*.pay.example", Answer{Addrs: last, TTL: 5}, now)
 				}
 			}
-			gateways[1-holder].Follow(gateways[holder].Clone(), now)
-			node.Follow(gateways[holder].Clone(), now)
+			gateways[1-holder].Merge(gateways[holder].Clone(), now)
+			node.Merge(gateways[holder].Clone(), now)
 			for name, at := range told {
 				if n := node.Names[name]; n != nil && (name == host || asked) {
 					for _, a := range n.Addresses {
 						if a.Current() {
 							at[a.Addr] = now
-						} else if n.Offers(a.Addr, now) && at[a.Addr].Before(now.Add(LongestTTL-keptFor)) {
+						} else if n.MayOffer(a.Addr, now) && at[a.Addr].Before(now.Add(LongestTTL-keptFor)) {
 							at[a.Addr] = now.Add(LongestTTL - keptFor) // it must stay for LongestTTL
 						}
 					}
@@ -92,7 +92,7 @@ func TestWhatPodsWereToldStaysForADay(t *testing.T) {
 
 func TestANameIsAskedForAgain(t *testing.T) {
 	var b Cache
-	b.Want([]string{host, "*.pay.example"})
+	b.SetHosts([]string{host, "*.pay.example"})
 	now := time.Now()
 	if due, _ := b.Due(now); len(due) != 1 || due[0] != host {
 		t.Fatalf("at first %v is due", due)
@@ -101,13 +101,13 @@ func TestANameIsAskedForAgain(t *testing.T) {
 		ttl  uint32
 		next time.Duration
 	}{{0, shortestRefresh}, {20, 20 * time.Second}, {86400, longestRefresh}} {
-		b.Found(host, Answer{Addrs: addrs("203.0.113.5"), TTL: c.ttl}, now)
+		b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.5"), TTL: c.ttl}, now)
 		due, next := b.Due(now)
 		if len(due) != 0 || next.Sub(now) != c.next {
 			t.Errorf("TTL %d: %v is due, the next in %v, want %v", c.ttl, due, next.Sub(now), c.next)
 		}
 	}
-	b.Failed(host, "SERVFAIL", now)
+	b.RecordFailure(host, "SERVFAIL", now)
 	if _, next := b.Due(now); next.Sub(now) != shortestRefresh {
 		t.Errorf("after a failure it is asked for again in %v", next.Sub(now))
 	}
@@ -115,21 +115,21 @@ func TestANameIsAskedForAgain(t *testing.T) {
 
 func TestTroubleIsToldOnceItLasts(t *testing.T) {
 	var b Cache
-	b.Want([]string{host})
+	b.SetHosts([]string{host})
 	now := time.Now()
-	if !b.Failed(host, "NXDOMAIN", now) || b.Names[host].Trouble == "" {
+	if !b.RecordFailure(host, "NXDOMAIN", now) || b.Names[host].Failure == "" {
 		t.Error("a name that never had an address is in trouble at once")
 	}
-	if !b.Found(host, Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now) || b.Names[host].Trouble != "" {
+	if !b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now) || b.Names[host].Failure != "" {
 		t.Error("the trouble did not end")
 	}
-	if b.Failed(host, "no answer", now) || b.Names[host].Trouble != "" {
+	if b.RecordFailure(host, "no answer", now) || b.Names[host].Failure != "" {
 		t.Error("one lost answer is trouble")
 	}
-	if !b.Failed(host, "no answer", now.Add(troubleAfter)) || !b.Names[host].Since.Equal(now) {
-		t.Errorf("no trouble after %v: %+v", troubleAfter, b.Names[host])
+	if !b.RecordFailure(host, "no answer", now.Add(reportFailureAfter)) || !b.Names[host].Since.Equal(now) {
+		t.Errorf("no trouble after %v: %+v", reportFailureAfter, b.Names[host])
 	}
-	if b.Failed(host, "no answer", now.Add(2*troubleAfter)) {
+	if b.RecordFailure(host, "no answer", now.Add(2*reportFailureAfter)) {
 		t.Error("the same is news")
 	}
 	if got := b.Addresses()[host]; len(got) != 1 {
@@ -139,15 +139,15 @@ func TestTroubleIsToldOnceItLasts(t *testing.T) {
 
 func TestAddressesInUseAndNamesOfWildcardsStay(t *testing.T) {
 	var b Cache
-	b.Want([]string{"*.pay.example"})
+	b.SetHosts([]string{"*.pay.example"})
 	now := time.Now()
 	b.Add("eu1.pay.example", "*.pay.example", Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now)
 	b.Add("eu2.pay.example", "*.pay.example", Answer{Addrs: addrs("203.0.113.6", "203.0.113.7"), TTL: 5}, now)
-	b.Found("eu2.pay.example", Answer{Addrs: addrs("203.0.113.7"), TTL: 5}, now)
+	b.RecordAnswer("eu2.pay.example", Answer{Addrs: addrs("203.0.113.7"), TTL: 5}, now)
 	for range 30 { // hours
 		now = now.Add(time.Hour + time.Second)
-		b.Used(func(a netip.Addr) bool { return a == netip.MustParseAddr("203.0.113.6") }, now)
-		b.Forget(now, true)
+		b.RecordUse(func(a netip.Addr) bool { return a == netip.MustParseAddr("203.0.113.6") }, now)
+		b.Expire(now, true)
 	}
 	if got := fmt.Sprint(b.Addresses()); got != "map[eu2.pay.example:[203.0.113.6 203.0.113.7]]" {
 		t.Error(got)
@@ -157,7 +157,7 @@ func TestAddressesInUseAndNamesOfWildcardsStay(t *testing.T) {
 			t.Errorf("%s is known: %v", name, known)
 		}
 	}
-	b.Want(nil)
+	b.SetHosts(nil)
 	if len(b.Names) > 0 {
 		t.Error("names stay that no route has")
 	}
@@ -166,7 +166,7 @@ func TestAddressesInUseAndNamesOfWildcardsStay(t *testing.T) {
 // TestTwoFirstQuestionsAtOnce, for A and AAAA, have DNS asked twice, which may answer each with other addresses.
 func TestTwoFirstQuestionsAtOnce(t *testing.T) {
 	var b Cache
-	b.Want([]string{"*.pay.example"})
+	b.SetHosts([]string{"*.pay.example"})
 	now := time.Now()
 	b.Add("eu1.pay.example", "*.pay.example", Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now)
 	b.Add("eu1.pay.example", "*.pay.example", Answer{Addrs: addrs("203.0.113.6"), TTL: 5}, now)
@@ -178,11 +178,11 @@ func TestTwoFirstQuestionsAtOnce(t *testing.T) {
 // TestAHostOfARouteStays though a wildcard took it before, and no pod asks for it.
 func TestAHostOfARouteStays(t *testing.T) {
 	var b Cache
-	b.Want([]string{"*.partner.example"})
+	b.SetHosts([]string{"*.partner.example"})
 	now := time.Now()
 	b.Add(host, "*.partner.example", Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now)
-	b.Want([]string{host})
-	b.Forget(now.Add(3*keptFor), true)
+	b.SetHosts([]string{host})
+	b.Expire(now.Add(3*keptFor), true)
 	if len(b.Addresses()[host]) != 1 {
 		t.Error("it is forgotten")
 	}
@@ -190,10 +190,10 @@ func TestAHostOfARouteStays(t *testing.T) {
 
 func TestTheOldestGoWhereThereAreTooMany(t *testing.T) {
 	var b Cache
-	b.Want([]string{host, "*.pay.example"})
+	b.SetHosts([]string{host, "*.pay.example"})
 	now := time.Now()
 	for i := range MostAddresses + 10 {
-		b.Found(host, Answer{Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)})}, TTL: 5}, now.Add(time.Duration(i)*time.Second))
+		b.RecordAnswer(host, Answer{Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)})}, TTL: 5}, now.Add(time.Duration(i)*time.Second))
 		b.Add(fmt.Sprintf("h%d.pay.example", i), "*.pay.example", Answer{Addrs: addrs("203.0.113.5"), TTL: 5}, now.Add(time.Duration(i)*time.Second))
 	}
 	got := b.Addresses()
@@ -208,12 +208,12 @@ func TestTheOldestGoWhereThereAreTooMany(t *testing.T) {
 func TestAFollowerKeepsALimitedNumberOfDroppedNames(t *testing.T) {
 	var holder, follower Cache
 	hosts, now := []string{"**.pay.example"}, time.Now()
-	holder.Want(hosts)
+	holder.SetHosts(hosts)
 	for i := range 2*MostOfWildcard + 100 {
 		holder.Add(fmt.Sprintf("h%d.eu.pay.example", i), hosts[0], Answer{Addrs: addrs("203.0.113.5")}, now.Add(time.Duration(i)*time.Second))
 		if i%100 == 99 {
-			follower.Follow(holder.Clone(), now)
-			follower.Want(hosts)
+			follower.Merge(holder.Clone(), now)
+			follower.SetHosts(hosts)
 		}
 	}
 	if len(follower.Names) != 2*MostOfWildcard || follower.Names["h99.eu.pay.example"] != nil || follower.Names["h100.eu.pay.example"] == nil {
@@ -223,9 +223,9 @@ func TestAFollowerKeepsALimitedNumberOfDroppedNames(t *testing.T) {
 
 func TestALookupOfOneFamilyLeavesTheOtherAlone(t *testing.T) {
 	var b Cache
-	b.Want([]string{host})
-	b.Found(host, Answer{Addrs: addrs("203.0.113.5", "2001:db8::5")}, time.Now())
-	b.Found(host, Answer{Family: IPv4, Addrs: addrs("203.0.113.6")}, time.Now())
+	b.SetHosts([]string{host})
+	b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.5", "2001:db8::5")}, time.Now())
+	b.RecordAnswer(host, Answer{Family: IPv4, Addrs: addrs("203.0.113.6")}, time.Now())
 	if got := fmt.Sprint(b.Names[host].Current(BothFamilies)); got != "[203.0.113.6 2001:db8::5]" {
 		t.Error(got)
 	}
@@ -233,21 +233,21 @@ func TestALookupOfOneFamilyLeavesTheOtherAlone(t *testing.T) {
 
 func TestANameThatRotatesIsNotLookedUpForEveryClaim(t *testing.T) {
 	var b Cache
-	b.Want([]string{host})
+	b.SetHosts([]string{host})
 	now := time.Now()
 	moved := Claim{Name: host, Addrs: addrs("203.0.113.5")}
 	if !b.NeedsLookup(moved, now) {
 		t.Error("a new address needs no lookup")
 	}
-	b.Found(host, Answer{Addrs: moved.Addrs}, now)
-	b.LookedUp(moved, true, now)
+	b.RecordAnswer(host, Answer{Addrs: moved.Addrs}, now)
+	b.RecordClaimLookup(moved, true, now)
 	rotated, six := Claim{Name: host, Addrs: addrs("203.0.113.6")}, Claim{Name: host, Addrs: addrs("2001:db8::6")}
 	if b.NeedsLookup(moved, now) || !b.NeedsLookup(rotated, now) {
 		t.Error("after a confirmed claim, only a new address needs a lookup")
 	}
-	b.Found(host, Answer{Addrs: addrs("203.0.113.7")}, now)
+	b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.7")}, now)
 	for answered, rest := range map[bool]time.Duration{true: longestRefresh, false: shortestRefresh} {
-		b.LookedUp(rotated, answered, now)
+		b.RecordClaimLookup(rotated, answered, now)
 		if b.NeedsLookup(rotated, now.Add(rest-1)) || !b.NeedsLookup(rotated, now.Add(rest)) || !b.NeedsLookup(six, now) {
 			t.Errorf("after a miss, the family's next lookup is not due after %v exactly", rest)
 		}
@@ -256,20 +256,20 @@ func TestANameThatRotatesIsNotLookedUpForEveryClaim(t *testing.T) {
 
 func TestAFormerTargetStaysForADay(t *testing.T) {
 	var b Cache
-	b.Want([]string{host})
+	b.SetHosts([]string{host})
 	now := time.Now()
-	b.Found(host, Answer{Addrs: addrs("203.0.113.5"), Targets: []string{"blue.example"}}, now)
-	b.Found(host, Answer{Addrs: addrs("203.0.113.6"), Targets: []string{"green.example"}}, now)
-	b.FoundAtFormerTarget(host, Answer{Addrs: addrs("203.0.113.7")}, now)
+	b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.5"), Targets: []string{"blue.example"}}, now)
+	b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.6"), Targets: []string{"green.example"}}, now)
+	b.RecordFormerTarget(host, Answer{Addrs: addrs("203.0.113.7")}, now)
 	n := b.Names[host]
 	if !n.Confirms(Claim{Addrs: addrs("203.0.113.7"), Targets: []string{"blue.example", "green.example"}}, now) || fmt.Sprint(n.Current(IPv4)) != "[203.0.113.6]" {
 		t.Errorf("%+v", n)
 	}
-	if b.Forget(now.Add(keptFor+time.Second), false); len(n.Targets) != 1 || len(n.Addresses) != 1 {
+	if b.Expire(now.Add(keptFor+time.Second), false); len(n.Targets) != 1 || len(n.Addresses) != 1 {
 		t.Errorf("a day later: %+v", n)
 	}
 	for i := range 2 * mostTargets {
-		b.Found(host, Answer{Addrs: addrs("203.0.113.6"), Targets: []string{fmt.Sprint("t", i)}}, now.Add(time.Duration(i)*time.Second))
+		b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.6"), Targets: []string{fmt.Sprint("t", i)}}, now.Add(time.Duration(i)*time.Second))
 	}
 	if len(n.Targets) != mostTargets || !n.HasTargets([]string{fmt.Sprint("t", mostTargets)}) {
 		t.Errorf("%+v", n.Targets)
@@ -280,13 +280,13 @@ func TestAFullWildcardIsReportedAndKeepsTheNamesInUse(t *testing.T) {
 	var b Cache
 	vip, now := netip.MustParseAddr("192.0.2.10"), time.Now()
 	routes := []cluster.PlannedRoute{{Name: "payments", VIPs: []netip.Addr{vip}, Hosts: []string{"*.pay.example"}}}
-	b.Want(routes[0].Hosts)
+	b.SetHosts(routes[0].Hosts)
 	for i := range MostOfWildcard + 1 {
 		if i == MostOfWildcard-1 && len(Problems(routes, b.Entries(vip))) > 0 {
 			t.Error("it is reported before it is full")
 		}
 		now = now.Add(time.Second)
-		b.Used(func(a netip.Addr) bool { return a.As4()[2] == 0 && a.As4()[3] == 0 }, now)
+		b.RecordUse(func(a netip.Addr) bool { return a.As4()[2] == 0 && a.As4()[3] == 0 }, now)
 		b.Add(fmt.Sprintf("h%d.pay.example", i), "*.pay.example", Answer{Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)})}}, now)
 	}
 	if b.Names["h0.pay.example"] == nil || b.Names["h1.pay.example"] != nil || len(Problems(routes, b.Entries(vip))) != 1 {

@@ -62,12 +62,12 @@ func NoAddress(server netip.Addr, name string) error {
 // because the name may have addresses. n may be nil.
 func (n *Name) Err() error {
 	switch {
-	case n == nil || n.Trouble == "":
+	case n == nil || n.Failure == "":
 		return nil
-	case strings.Contains(n.Trouble, hasNoAddress):
-		return LookupError(n.Trouble)
+	case strings.Contains(n.Failure, hasNoAddress):
+		return LookupError(n.Failure)
 	}
-	return errors.New(n.Trouble)
+	return errors.New(n.Failure)
 }
 
 // Claim is the unverified content of a DNS response on its way to a pod. A pod can choose its DNS server, so a claim adds
@@ -91,7 +91,7 @@ func (c Claim) Family() Family {
 // Confirms reports whether the cache entry has all addresses and CNAME targets of the claim. n may be nil.
 func (n *Name) Confirms(c Claim, now time.Time) bool {
 	return n != nil && len(n.Addresses) > 0 && n.HasTargets(c.Targets) &&
-		!slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.Offers(a, now) })
+		!slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.MayOffer(a, now) })
 }
 
 // HasTargets reports whether the name leads, or has led, to all the targets. n may be nil.
@@ -103,7 +103,7 @@ func (n *Name) HasTargets(targets []string) bool {
 }
 
 // MayOffer reports whether a pod may be given the address. n may be nil.
-func (n *Name) Offers(addr netip.Addr, now time.Time) bool {
+func (n *Name) MayOffer(addr netip.Addr, now time.Time) bool {
 	a, found := n.Find(addr)
 	return found && (a.Current() || now.Sub(a.Last) < keptFor-LongestTTL)
 }
@@ -133,16 +133,16 @@ func (n *Name) Current(f Family) []netip.Addr {
 // claim already, or during the backoff that RecordClaimLookup sets, provided the hostname has other addresses to offer.
 func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
-	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.restsUntil[f]))
+	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.backoffUntil[f]))
 }
 
 // RecordClaimLookup records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims
 // back off. The backoff is longer if DNS answered: the hostname then probably has other addresses in every answer, and each
 // lookup would make a pod wait for a change on every node.
-func (b *Cache) LookedUp(c Claim, answered bool, now time.Time) {
+func (b *Cache) RecordClaimLookup(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
-		if n.restsUntil[c.Family()] = now.Add(shortestRefresh); answered {
-			n.restsUntil[c.Family()] = now.Add(longestRefresh)
+		if n.backoffUntil[c.Family()] = now.Add(shortestRefresh); answered {
+			n.backoffUntil[c.Family()] = now.Add(longestRefresh)
 		}
 	}
 }

@@ -62,11 +62,11 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 	for _, e := range entries {
 		var says string
 		switch {
-		case e.Trouble != "" && len(e.Addresses) > 0:
-			says = fmt.Sprintf("%s, since %s; the last addresses stay in effect", e.Trouble, e.Since.UTC().Format(time.RFC3339))
-		case e.Trouble != "":
+		case e.Failure != "" && len(e.Addresses) > 0:
+			says = fmt.Sprintf("%s, since %s; the last addresses stay in effect", e.Failure, e.Since.UTC().Format(time.RFC3339))
+		case e.Failure != "":
 			says = fmt.Sprintf("%s, since %s; the route's pods get no address for it: correct the name, give the gateways a --names-server that knows it, or write the partner's cidr",
-				e.Trouble, e.Since.UTC().Format(time.RFC3339))
+				e.Failure, e.Since.UTC().Format(time.RFC3339))
 		case len(e.Addresses) >= MostAddresses:
 			says = fmt.Sprintf("%s had %d or more addresses within a day, and only that many are kept, so a pod that has cached an older one cannot connect: write the partner's cidr", e.Host, MostAddresses)
 		default:
@@ -84,7 +84,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 // countUnder counts the VIP's entries that are cached because the wildcard matches them.
 func countUnder(wildcard string, vip netip.Addr, entries []Entry) (n int) {
 	for _, e := range entries {
-		if e.VIP == vip && !e.Wanted.IsZero() && cluster.HostTakes(wildcard, e.Host) {
+		if e.VIP == vip && !e.LastQueried.IsZero() && cluster.HostMatches(wildcard, e.Host) {
 			n++
 		}
 	}

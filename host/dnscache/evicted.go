@@ -30,10 +30,10 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 	var fresh Evicted
 	for vip, cache := range before {
 		for name, n := range cache.Names {
-			routed := func(host string) bool { return cluster.HostTakes(host, name) }
+			routed := func(host string) bool { return cluster.HostMatches(host, name) }
 			for _, a := range n.Addresses {
 				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
-					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.Wanted, now)}, time.Time.Compare)
+					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.LastQueried, now)}, time.Time.Compare)
 					fresh = append(fresh, Eviction{name, a.Addr, last.Add(keptFor)})
 				}
 			}

@@ -22,8 +22,8 @@ func TestOnlyAddressesThatLeaveEarlyAreEvicted(t *testing.T) {
 		"a trimmed address":       {caches(host, Name{Addresses: seen(time.Hour)}), caches(host, Name{}), 23 * time.Hour},
 		"an expired address":      {caches(host, Name{Addresses: seen(25 * time.Hour)}), caches(host, Name{}), 0},
 		"an address that stays":   {caches(host, Name{Addresses: seen(time.Hour)}), caches(host, Name{Addresses: seen(time.Hour)}), 0},
-		"a trimmed name":          {caches(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-2 * time.Hour)}), nil, 22 * time.Hour},
-		"an expired name":         {caches(wild, Name{Addresses: []Address{{Addr: addr}}, Wanted: now.Add(-26 * time.Hour)}), nil, 0},
+		"a trimmed name":          {caches(wild, Name{Addresses: []Address{{Addr: addr}}, LastQueried: now.Add(-2 * time.Hour)}), nil, 22 * time.Hour},
+		"an expired name":         {caches(wild, Name{Addresses: []Address{{Addr: addr}}, LastQueried: now.Add(-26 * time.Hour)}), nil, 0},
 		"a name without a route":  {caches("other.example", Name{Addresses: seen(time.Hour)}), nil, 0},
 		"a route with a new VIP ": {caches(host, Name{Addresses: seen(time.Hour)}), map[netip.Addr]Cache{addr: caches(host, Name{Addresses: seen(time.Hour)})[netip.Addr{}]}, 0},
 	} {

@@ -18,7 +18,7 @@ func TestANodeHasEveryNameOfTheHolder(t *testing.T) {
 		gateways := [2]*Cache{{}, {}}
 		node := &Cache{}
 		for _, b := range append(gateways[:], node) {
-			b.Want(hosts)
+			b.SetHosts(hosts)
 		}
 		holder := 0
 		for step := range 80 {
@@ -28,9 +28,9 @@ func TestANodeHasEveryNameOfTheHolder(t *testing.T) {
 				holder = 1 - holder
 			case 8: // a restart keeps only the exported fields
 				for name, n := range node.Names {
-					node.Names[name] = &Name{Addresses: n.Addresses, Wanted: n.Wanted}
+					node.Names[name] = &Name{Addresses: n.Addresses, LastQueried: n.LastQueried}
 				}
-				if node.Want(hosts) {
+				if node.SetHosts(hosts) {
 					t.Fatal("the node has dropped a name before it has heard the holder")
 				}
 			default:
@@ -39,10 +39,10 @@ func TestANodeHasEveryNameOfTheHolder(t *testing.T) {
 				gateways[holder].Add(fmt.Sprint("n", step, wildcard[2:]), wildcard, answer, now)
 			}
 			busy := rapid.ByteRange(0, 3).Draw(t, "busy address")
-			gateways[holder].Used(func(a netip.Addr) bool { return a.As4()[3] == busy }, now)
+			gateways[holder].RecordUse(func(a netip.Addr) bool { return a.As4()[3] == busy }, now)
 			for _, follower := range []*Cache{node, gateways[1-holder]} {
-				follower.Follow(gateways[holder].Clone(), now)
-				follower.Want(hosts)
+				follower.Merge(gateways[holder].Clone(), now)
+				follower.SetHosts(hosts)
 				for name := range gateways[holder].Names {
 					if follower.Names[name] == nil {
 						t.Fatalf("the holder has %s, and a follower has dropped it", name)

@@ -28,20 +28,20 @@ type RetiredName struct {
 
 // Next returns the retired hostnames after the caches have changed from before to after. onGateway is true on a gateway, which
 // keeps them longer than the nodes do.
-func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, admits bool) Retired {
+func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGateway bool) Retired {
 	next := Retired{}
 	for name, old := range r {
-		if !old.expired(now, admits) {
+		if !old.expired(now, onGateway) {
 			next[name] = old
 		}
 	}
 	var left Cache // the holders of two VIPs may have found different addresses
 	for _, cache := range before {
-		left.Follow(*cache, now)
+		left.Merge(*cache, now)
 	}
 	for name, n := range left.Names {
 		if len(n.Addresses) > 0 {
-			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, Wanted: n.Wanted, Targets: n.Targets}, At: now}
+			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, LastQueried: n.LastQueried, Targets: n.Targets}, At: now}
 		}
 	}
 	for _, cache := range after {
@@ -59,9 +59,9 @@ func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, admits
 	return next
 }
 
-func (n RetiredName) expired(now time.Time, admits bool) bool {
+func (n RetiredName) expired(now time.Time, onGateway bool) bool {
 	kept := retiredFor
-	if admits {
+	if onGateway {
 		kept += gatewayGrace
 	}
 	return now.Sub(n.At) > kept
@@ -69,11 +69,11 @@ func (n RetiredName) expired(now time.Time, admits bool) bool {
 
 // RestoreRetired puts the retired entries back into the cache. SetHosts then removes those that no route's hostname or wildcard
 // matches.
-func (b *Cache) Recall(r Retired, now time.Time, admits bool) {
+func (b *Cache) RestoreRetired(r Retired, now time.Time, onGateway bool) {
 	recalled := Cache{Names: map[string]*Name{}}
 	for name, old := range r {
-		if b.Names[name] == nil && !old.expired(now, admits) {
-			old.Name.Wanted = cmp.Or(old.Name.Wanted, old.At) // it must expire if only a wildcard matches it now
+		if b.Names[name] == nil && !old.expired(now, onGateway) {
+			old.Name.LastQueried = cmp.Or(old.Name.LastQueried, old.At) // it must expire if only a wildcard matches it now
 			recalled.Names[name] = &old.Name
 		}
 	}

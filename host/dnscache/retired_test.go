@@ -37,7 +37,7 @@ func TestRetiredNamesAreBoundedInTimeAndNumber(t *testing.T) {
 		{retiredFor + gatewayGrace + time.Second, true, 0},
 	} {
 		var cache Cache
-		cache.Recall(retired, began.Add(c.after), c.admits)
+		cache.RestoreRetired(retired, began.Add(c.after), c.admits)
 		if kept := retired.Next(nil, nil, began.Add(c.after), c.admits); len(cache.Names) != c.want || len(kept) != c.want {
 			t.Errorf("%+v: %d names return, and %d are kept", c, len(cache.Names), len(kept))
 		}

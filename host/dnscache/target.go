@@ -53,7 +53,7 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 
 // RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
 // target, and its response must then fail like one for the name.
-func (b *Cache) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
+func (b *Cache) RecordTargets(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
 }
@@ -64,13 +64,13 @@ func sameTargets(a, b []Target) bool {
 
 // RecordFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
 // address that has just left DNS.
-func (b *Cache) FoundAtFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
+func (b *Cache) RecordFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
 		return false
 	}
 	for _, addr := range answer.Addrs {
-		if a, known := n.Find(addr); !n.Offers(addr, now) {
+		if a, known := n.Find(addr); !n.MayOffer(addr, now) {
 			if !known {
 				a = Address{Addr: addr, Since: now}
 			}

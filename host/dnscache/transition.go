@@ -61,7 +61,7 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 const maxReplaced = 128
 
 // AddTo returns the routes with the replaced destinations added.
-func (ts Transitions) Into(routes []cluster.Route) []cluster.Route {
+func (ts Transitions) AddTo(routes []cluster.Route) []cluster.Route {
 	if len(ts) == 0 {
 		return routes
 	}

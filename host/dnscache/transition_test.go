@@ -45,7 +45,7 @@ func TestReplacedDestinationsStayUntilTheNewHostsAreKnown(t *testing.T) {
 			now = now.Add(s.after)
 			ts, before = ts.Next(before, routes, func(cluster.Route, string) bool { return s.resolved }, now), routes
 			var got []string
-			for _, d := range ts.Into(routes)[0].Destinations {
+			for _, d := range ts.AddTo(routes)[0].Destinations {
 				got = append(got, cmp.Or(d.Host, d.CIDR.String()))
 			}
 			if strings.Join(got, " ") != s.inEffect || len(ts.Notes()) > 0 != (s.inEffect != s.written) {

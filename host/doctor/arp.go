@@ -14,7 +14,7 @@ func arp(h Host) []Finding {
 	var out []Finding
 	for _, p := range h.Problems {
 		if isARP(p) {
-			out = append(out, because(p.Reason, finding(Error, p.Object, strings.TrimSuffix(p.Message, ": "+arpCure), arpCure))...)
+			out = append(out, withReason(p.Reason, finding(Error, p.Object, strings.TrimSuffix(p.Message, ": "+arpCure), arpCure))...)
 		}
 	}
 	return out
@@ -30,6 +30,6 @@ func isARP(p cluster.Problem) bool {
 const arpCure = "set arp_ignore to 0, or to 1 as kube-proxy's strict ARP does, both for the interface and in net.ipv4.conf.all"
 
 // ARPIgnoreMessage returns the message for a value of arp_ignore that keeps a gateway from answering for the VIP.
-func Mute(value string, vip netip.Addr) string {
+func ARPIgnoreMessage(value string, vip netip.Addr) string {
 	return fmt.Sprintf("%s, so the kernel does not answer ARP requests for %s: %s", value, vip, arpCure)
 }

@@ -54,9 +54,9 @@ func finding(s Severity, object cluster.Object, found, cure string) []Finding {
 // applied finds an agent or gateway whose rules are not in the kernel.
 func applied(h Host) []Finding {
 	switch object := (cluster.Object{Name: h.Program}); {
-	case h.Apply != "":
-		return finding(Error, object, "the rules could not be applied: "+h.Apply, "fix the cause in the error message; the apply is retried automatically")
-	case h.Live && h.Unapplied:
+	case h.ApplyError != "":
+		return finding(Error, object, "the rules could not be applied: "+h.ApplyError, "fix the cause in the error message; the apply is retried automatically")
+	case h.Live && h.NeverApplied:
 		return finding(Warning, object, "the first rules are still being applied", "run doctor again; if this persists, read the log")
 	}
 	return nil
@@ -67,7 +67,7 @@ func live(h Host) []Finding {
 	if h.Live {
 		return nil
 	}
-	if h.Viewless {
+	if h.NoView {
 		return finding(Error, cluster.Object{Name: h.Program}, "has no cluster state yet: --source is unavailable, and no state was saved",
 			"check the API server or the --source directory: no rules are installed on this host until then")
 	}
@@ -82,7 +82,7 @@ func ownProblems(h Host) []Finding {
 	for _, p := range h.Problems {
 		obstacle := p.Field == "" && slices.ContainsFunc(obstacles, func(o cluster.Problem) bool { return o.Object == p.Object })
 		probed := slices.ContainsFunc(h.Paths, func(way Path) bool { return way.object() == p.Object })
-		if obstacle || probed || isARP(p) || (p.Object == eventsObject && h.Kernel.Unheard) {
+		if obstacle || probed || isARP(p) || (p.Object == eventsObject && h.Kernel.ConntrackEventsOff) {
 			continue // another check reports it
 		}
 		found := p.Message
@@ -113,7 +113,7 @@ func holders(hosts []Host) []Finding {
 	type tally struct {
 		held             []string
 		voters, replicas int
-		barred           []string // "node: reason" for each gateway that is not eligible for the VIP
+		ineligible       []string // "node: reason" for each gateway that is not eligible for the VIP
 		elsewhere        bool     // a gateway names a holder that was not asked, or did not answer
 		nodes            string   // the nodes that the VIP's node= selector allows, as text
 		own              bool     // a gateway on one of those nodes has answered
@@ -133,11 +133,11 @@ func holders(hosts []Host) []Finding {
 				s.held = append(s.held, h.Node)
 			}
 			s.voters, s.replicas = max(s.voters, v.Voters), v.Replicas
-			s.own = s.own || !v.Excluded
-			if v.Excluded {
+			s.own = s.own || !v.ExcludedByNode
+			if v.ExcludedByNode {
 				s.nodes = v.Nodes
-			} else if v.Barred != "" && v.Barred != status.VoteOnly {
-				s.barred = append(s.barred, h.Node+": "+v.Barred)
+			} else if v.WhyIneligible != "" && v.WhyIneligible != status.VoteOnly {
+				s.ineligible = append(s.ineligible, h.Node+": "+v.WhyIneligible)
 			}
 			s.elsewhere = s.elsewhere || v.Holder != "" && !asked[v.Holder]
 			seen[v.Addr] = s
@@ -161,11 +161,11 @@ func holders(hosts []Host) []Finding {
 		case len(s.held) == 0 && !s.own:
 			out = append(out, finding(Error, object, "has no holder, and may be held "+s.nodes, "start or repair the gateways on those nodes, or let another gateway's node match its node=")...)
 		case len(s.held) == 0:
-			out = append(out, finding(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.barred, "; "), ": "), "see the gateways' logs")...)
+			out = append(out, finding(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.ineligible, "; "), ": "), "see the gateways' logs")...)
 		case len(s.held) > 1:
 			out = append(out, finding(Error, object, "is held on "+strings.Join(s.held, " and "), "run the command again, because a handover takes a moment; if this persists, report a bug")...)
-		case len(s.barred) > 0:
-			out = append(out, finding(Warning, object, "not every gateway is eligible to hold it: "+strings.Join(s.barred, "; "), "fix this before the holder fails")...)
+		case len(s.ineligible) > 0:
+			out = append(out, finding(Warning, object, "not every gateway is eligible to hold it: "+strings.Join(s.ineligible, "; "), "fix this before the holder fails")...)
 		}
 	}
 	slices.SortFunc(out, func(a, b Finding) int { return strings.Compare(a.Object.Name, b.Object.Name) })
@@ -202,10 +202,10 @@ const maxClockSkew = 2 * time.Second
 func clocks(hosts []Host) []Finding {
 	var out []Finding
 	for _, h := range hosts {
-		if off := h.Ahead.Abs() - h.Doubt; off > maxClockSkew {
+		if off := h.ClockAhead.Abs() - h.ClockUncertainty; off > maxClockSkew {
 			out = append(out, Finding{
 				Severity: Warning, Where: h.Node, Object: cluster.Object{Name: "clock"},
-				Found: fmt.Sprintf("differs by %v from the clock of the host that runs doctor", h.Ahead.Round(time.Second)), Cure: "check the host's time synchronization (NTP): until then, " +
+				Found: fmt.Sprintf("differs by %v from the clock of the host that runs doctor", h.ClockAhead.Round(time.Second)), Cure: "check the host's time synchronization (NTP): until then, " +
 					"timestamps of different nodes cannot be compared",
 			})
 		}
@@ -216,11 +216,11 @@ func clocks(hosts []Host) []Finding {
 // priority finds a gateway that may miss heartbeats, because it lacks its scheduling priority or has a CPU limit.
 func priority(h Host) []Finding {
 	var out []Finding
-	if h.Unraised {
+	if h.PriorityRefused {
 		out = finding(Warning, cluster.Object{Name: "scheduling"}, "the election runs at "+h.Priority,
 			"give the gateway SYS_NICE and, for --priority realtime, a cgroup with a real-time budget: otherwise a busy host can cause needless failovers")
 	}
-	if n := h.Kernel.Processors; h.Program == "gateway" && n > 0 {
+	if n := h.Kernel.CPULimit; h.Program == "gateway" && n > 0 {
 		out = append(out, Finding{Severity: Warning, Object: cluster.Object{Name: "cpu.max"}, Found: fmt.Sprintf("the gateway is limited to %.3g CPUs, and is throttled when it reaches the limit", n),
 			Cure: "remove the CPU limit, because a throttled gateway loses its lease; in Kubernetes, also check the namespace for a LimitRange that sets a default limit"})
 	}
@@ -241,7 +241,7 @@ func replication(h Host) []Finding {
 		ready := 0
 		for _, s := range v.Standbys {
 			switch {
-			case !s.InStep:
+			case !s.InSync:
 				out = append(out, finding(Warning, object, s.Name+" has not caught up with its connections", "wait for the snapshot; if this persists, read the standby's log")...)
 			case s.Lag > maxLag:
 				out = append(out, finding(Warning, object, fmt.Sprintf("%s lags by %v", s.Name, s.Lag.Round(time.Millisecond)),
@@ -262,13 +262,13 @@ func paths(h Host) []Finding {
 	var out []Finding
 	for _, p := range h.Paths {
 		object := p.object()
-		switch found, cure := p.Narrow(); {
+		switch found, cure := p.MTUTooSmall(); {
 		case p.Error != "":
 			out = append(out, finding(Warning, object, "could not be probed: "+p.Error, "see the agent's log")...)
 		case found != "":
-			out = append(out, because(cluster.Misconfigured, finding(Error, object, found, cure))...)
+			out = append(out, withReason(cluster.Misconfigured, finding(Error, object, found, cure))...)
 		}
-		out = append(out, because(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p)))...)
+		out = append(out, withReason(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p)))...)
 	}
 	return out
 }
@@ -300,7 +300,7 @@ func unanswered(p Path) []Finding {
 
 // MTUTooSmall returns a description and a fix if the path MTU is too small: small packets pass, but those of the tunnel's size do
 // not. It returns empty strings if the tunnel's size passes, or if no size is known to pass.
-func (p Path) Narrow() (found, cure string) {
+func (p Path) MTUTooSmall() (found, cure string) {
 	if p.Error != "" || p.Largest == 0 || p.Largest >= p.Size {
 		return "", ""
 	}
@@ -312,22 +312,22 @@ func (p Path) Narrow() (found, cure string) {
 const IPVS = "kube-ipvs0"
 
 // IPVSAdvice is the advice for kube-proxy's mode ipvs, which DNATs a Service's address only after Sallyport's rules have run.
-const PastIPVS = "let pods connect to the partner's own address, or run kube-proxy in nftables or iptables mode"
+const IPVSAdvice = "let pods connect to the partner's own address, or run kube-proxy in nftables or iptables mode"
 
-func byIPVS() []Finding {
+func ipvsFinding() []Finding {
 	return finding(Warning, cluster.KindInterface.Named(IPVS),
 		"shows that kube-proxy runs in IPVS mode: selected pods' connections to a partner through a Service cannot be steered, and are dropped",
-		PastIPVS)
+		IPVSAdvice)
 }
 
 // kubeProxy finds kube-proxy's IPVS mode, and a VIP that is also a Service's address.
 func kubeProxy(h Host) []Finding {
 	var out []Finding
-	if h.Program == "agent" && len(h.Kernel.Bound) > 0 {
-		out = byIPVS()
+	if h.Program == "agent" && len(h.Kernel.IPVSAddrs) > 0 {
+		out = ipvsFinding()
 	}
 	for _, v := range h.VIPs {
-		if slices.Contains(h.Kernel.Bound, v.Addr) {
+		if slices.Contains(h.Kernel.IPVSAddrs, v.Addr) {
 			out = append(out, finding(Error, cluster.KindInterface.Named(IPVS), "kube-proxy has "+v.Addr.String()+" as an address of a Service",
 				"remove it from the Service's externalIPs or loadBalancerIP, or choose another VIP")...)
 		}
@@ -349,7 +349,7 @@ func firewall(h Host) []Finding {
 		}
 		out = append(out, finding(severity, HostFirewall, found, cure)...)
 	}
-	return because(cluster.Misconfigured, out)
+	return withReason(cluster.Misconfigured, out)
 }
 
 // String returns what the firewall dropped, and how to fix that.
@@ -366,7 +366,7 @@ func (d Dropped) describe() (found, cure string) {
 	if d.Tunnelled {
 		return fmt.Sprintf("dropped %d tunnel packets in the last few minutes, in one of: %s", d.Packets, chains), fmt.Sprintf("accept UDP port %d there, before the rule that drops it", d.Port)
 	}
-	if d.Questions {
+	if d.DNSQueries {
 		return fmt.Sprintf("dropped %d DNS queries of this node's pods for FQDN destinations in the last few minutes, in one of: %s", d.Packets, chains),
 			fmt.Sprintf("accept UDP port %d of this node there, before the rule that drops it; an egress NetworkPolicy must allow this port as well as the cluster's DNS", d.Port)
 	}
@@ -388,13 +388,13 @@ func kernel(h Host) []Finding {
 func conntrack(h Host) []Finding {
 	k := h.Kernel
 	var out []Finding
-	if k.Unheard && h.Program == "gateway" {
-		out = because(cluster.Misconfigured, finding(Error, eventsObject, eventsOff, eventsCure))
+	if k.ConntrackEventsOff && h.Program == "gateway" {
+		out = withReason(cluster.Misconfigured, finding(Error, eventsObject, eventsOff, eventsCure))
 	}
-	out = append(out, because(cluster.Unanswered, unansweredPortless(k.Unanswered))...)
-	room := because(cluster.Misconfigured, conntrackFull(h))
-	if len(room) == 0 && k.Room > 0 && k.Connections >= k.Room*80/100 {
-		room = finding(Warning, conntrackObject, fmt.Sprintf("is nearly full: %d of %d", k.Connections, k.Room), conntrackCure)
+	out = append(out, withReason(cluster.Unanswered, unansweredPortless(k.Unanswered))...)
+	room := withReason(cluster.Misconfigured, conntrackFull(h))
+	if len(room) == 0 && k.ConntrackMax > 0 && k.ConntrackCount >= k.ConntrackMax*80/100 {
+		room = finding(Warning, conntrackObject, fmt.Sprintf("is nearly full: %d of %d", k.ConntrackCount, k.ConntrackMax), conntrackCure)
 	}
 	return append(out, room...)
 }
@@ -409,7 +409,7 @@ func unansweredPortless(flows []Portless) (out []Finding) {
 
 // accounting finds audited routes on a host where conntrack counts no packets and bytes.
 func accounting(h Host) []Finding {
-	if !h.Kernel.Uncounted || len(h.Audits) == 0 {
+	if !h.Kernel.ConntrackAcctOff || len(h.Audits) == 0 {
 		return nil
 	}
 	return finding(Warning, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_acct"), "is 0, so the audit records of "+strings.Join(h.Audits, ", ")+" have no packet and byte counts",

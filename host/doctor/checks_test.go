@@ -17,8 +17,8 @@ var vip = netip.MustParseAddr("192.0.2.10")
 func well() []Host {
 	v := VIP{Addr: vip, Interface: "eth0", Holder: "gw-0", Voters: 2, Replicas: 2, Replicated: true}
 	held := v
-	held.Held, held.Standbys = true, []Standby{{Name: "gw-1", InStep: true}}
-	kernel := Kernel{Release: "6.1.0-13-amd64", Connections: 10, Room: 100, ARPIgnore: map[string]int{"eth0": 1}}
+	held.Held, held.Standbys = true, []Standby{{Name: "gw-1", InSync: true}}
+	kernel := Kernel{Release: "6.1.0-13-amd64", ConntrackCount: 10, ConntrackMax: 100, ARPIgnore: map[string]int{"eth0": 1}}
 	gw := func(name, node string, v VIP) Host {
 		return Host{Program: "gateway", Name: name, Node: node, Version: "v1", Netfilter: "nftables", Priority: "nice -20", Live: true, VIPs: []VIP{v}, Kernel: kernel}
 	}
@@ -64,19 +64,19 @@ func TestEachCheck(t *testing.T) {
 		where    string
 		found    string
 	}{
-		{"not applied", func(h []Host) { h[2].Apply = "no room" }, "applied", Error, "n1", "no room"},
-		{"the first view is not applied yet", func(h []Host) { h[2].Unapplied = true }, "applied", Warning, "n1", "still being applied"},
+		{"not applied", func(h []Host) { h[2].ApplyError = "no room" }, "applied", Error, "n1", "no room"},
+		{"the first view is not applied yet", func(h []Host) { h[2].NeverApplied = true }, "applied", Warning, "n1", "still being applied"},
 		{"an impaired holder", func(h []Host) { h[0].VIPs[0].Impaired, h[1].VIPs[0].Impaired = []string{"routing"}, []string{"mover"} }, "impaired", Error, "n1", "impaired (routing)"},
 		{"a small neighbour table", func(h []Host) {
 			h[1].Kernel.Neighbours = []Neighbours{{Limit: 1024, Nodes: 768}, {IPv6: true, Limit: 1024, Nodes: 769}}
 		}, "neighbours", Warning, "n2", "769 nodes"},
 		{"GRO for forwarded UDP", func(h []Host) { h[1].Kernel.MergesUDP = map[string][]string{"eth0": {"rx-gro-list"}} }, "offload", Warning, "n2", "rx-gro-list"},
-		{"a pod's tunnel", func(h []Host) { h[2].Kernel.Tunnelling = []netip.Addr{vip.Next()} }, "offload", Info, "", "its node n1"},
+		{"a pod's tunnel", func(h []Host) { h[2].Kernel.TunnellingPods = []netip.Addr{vip.Next()} }, "offload", Info, "", "its node n1"},
 		{"fragments behind a bridge", func(h []Host) { h[2].Kernel.Refragments = true }, "fragments", Info, "n1", "smaller MTU"},
 		{"too many pods", func(h []Host) { h[0].Size = Size{Nodes: 5000, Pods: 150_001, Selected: 15_000, Routes: 1000} }, "size", Warning, "", "150001 pods"},
 		{"agents that watch many nodes", func(h []Host) { h[2].Size = Size{Nodes: 3000, WatchesAllNodes: true} }, "api-load", Warning, "", "30000 events"},
 		{"saved view", func(h []Host) { h[1].Live = false }, "view", Warning, "n2", "its saved cluster state"},
-		{"no view", func(h []Host) { h[1].Live, h[1].Viewless = false, true }, "view", Error, "n2", "has no cluster state yet"},
+		{"no view", func(h []Host) { h[1].Live, h[1].NoView = false, true }, "view", Error, "n2", "has no cluster state yet"},
 		{"rp_filter", func(h []Host) {
 			h[2].Problems = dropping("sysctl net.ipv4.conf.sally0.rp_filter", "", cluster.Misconfigured)
 		}, "problems", Error, "n1", "told"},
@@ -91,7 +91,7 @@ func TestEachCheck(t *testing.T) {
 		{"a pod of no Node", func(h []Host) { h[0].Problems = problem("Pod default/x", "spec.nodeName", cluster.UnknownNode) }, "problems", Warning, "", "spec.nodeName: told"},
 		{"another owner", func(h []Host) { h[0].Problems = dropping("VIP 192.0.2.10", "", cluster.Duplicate) }, "problems", Error, "n1", "told"},
 		{"no gateway for a VIP", func(h []Host) { h[0].Problems = dropping("EgressRoute x", "spec.vip", cluster.UnknownVIP) }, "problems", Error, "", "told"},
-		{"no holder", func(h []Host) { h[0].VIPs[0].Held, h[0].VIPs[0].Barred = false, "no carrier" }, "holder", Error, "", "no carrier"},
+		{"no holder", func(h []Host) { h[0].VIPs[0].Held, h[0].VIPs[0].WhyIneligible = false, "no carrier" }, "holder", Error, "", "no carrier"},
 		{"the holder does not say so", func(h []Host) { h[0].VIPs[0].Held = false }, "holder", Error, "", "no gateway that answers"},
 		{"no quorum", func(h []Host) {
 			h[0].VIPs[0].Held = false
@@ -105,28 +105,28 @@ func TestEachCheck(t *testing.T) {
 				h[i].VIPs[0].Replicas = 3
 			}
 		}, "holder", Warning, "", "2 of 3"},
-		{"a standby that could not hold", func(h []Host) { h[1].VIPs[0].Barred = "eth0 is down" }, "holder", Warning, "", "n2: eth0 is down"},
+		{"a standby that could not hold", func(h []Host) { h[1].VIPs[0].WhyIneligible = "eth0 is down" }, "holder", Warning, "", "n2: eth0 is down"},
 		{"versions", func(h []Host) { h[1].Version = "v2" }, "version", Warning, "", "v1, v2"},
-		{"clock", func(h []Host) { h[1].Ahead, h[1].Doubt = -9*time.Second, time.Second }, "clock", Warning, "n2", "-9s"},
-		{"priority", func(h []Host) { h[1].Priority, h[1].Unraised = "normal: CAP_SYS_NICE missing", true }, "priority", Warning, "n2", "CAP_SYS_NICE"},
-		{"CPU limit", func(h []Host) { h[1].Kernel.Processors = 0.2 }, "priority", Warning, "n2", "is limited to 0.2 CPUs"},
+		{"clock", func(h []Host) { h[1].ClockAhead, h[1].ClockUncertainty = -9*time.Second, time.Second }, "clock", Warning, "n2", "-9s"},
+		{"priority", func(h []Host) { h[1].Priority, h[1].PriorityRefused = "normal: CAP_SYS_NICE missing", true }, "priority", Warning, "n2", "CAP_SYS_NICE"},
+		{"CPU limit", func(h []Host) { h[1].Kernel.CPULimit = 0.2 }, "priority", Warning, "n2", "is limited to 0.2 CPUs"},
 		{"lag", func(h []Host) {
-			h[0].VIPs[0].Standbys = []Standby{{Name: "gw-1", InStep: true, Lag: 3 * time.Second}, {Name: "gw-2", InStep: true}}
+			h[0].VIPs[0].Standbys = []Standby{{Name: "gw-1", InSync: true, Lag: 3 * time.Second}, {Name: "gw-2", InSync: true}}
 		}, "replication", Warning, "n1", "gw-1 lags by 3s"},
 		{"not caught up", func(h []Host) {
-			h[0].VIPs[0].Standbys = []Standby{{Name: "gw-1"}, {Name: "gw-2", InStep: true}}
+			h[0].VIPs[0].Standbys = []Standby{{Name: "gw-1"}, {Name: "gw-2", InSync: true}}
 		}, "replication", Warning, "n1", "gw-1 has not caught up"},
 		{"no standby", func(h []Host) { h[0].VIPs[0].Standbys = nil }, "replication", Warning, "n1", "no standby"},
 		{"MTU", func(h []Host) { h[2].Paths[0].Largest = 1400 }, "mtu", Error, "n1", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
 		{"WireGuard", func(h []Host) { h[2].Kernel.BypassedWireGuard = "flannel-wg" }, "encryption", Info, "n1", "does not encrypt"},
 		{"no way", func(h []Host) { h[2].Paths[0].Largest = 0 }, "mtu", Error, "n1", "no ping"},
 		{"not probed", func(h []Host) { h[2].Paths[0].Error = "no NET_RAW" }, "mtu", Warning, "n1", "no NET_RAW"},
-		{"marks are reflected", func(h []Host) { h[2].Kernel.Reflected = true }, "mark", Error, "n1", "fragmentation needed"},
+		{"marks are reflected", func(h []Host) { h[2].Kernel.FwmarkReflect = true }, "mark", Error, "n1", "fragmentation needed"},
 		{"ARP", func(h []Host) {
 			h[1].Problems = []cluster.Problem{{Object: cluster.KindSysctl.Named("eth0.arp_ignore"), Message: "is 8"}}
 		}, "arp", Error, "n2", "is 8"},
-		{"kube-proxy", func(h []Host) { h[1].Kernel.Bound = []netip.Addr{vip} }, "kube-proxy", Error, "n2", "192.0.2.10"},
-		{"kube-proxy's mode ipvs", func(h []Host) { h[2].Kernel.Bound = []netip.Addr{netip.MustParseAddr("10.96.0.1")} }, "kube-proxy", Warning, "n1", "through a Service"},
+		{"kube-proxy", func(h []Host) { h[1].Kernel.IPVSAddrs = []netip.Addr{vip} }, "kube-proxy", Error, "n2", "192.0.2.10"},
+		{"kube-proxy's mode ipvs", func(h []Host) { h[2].Kernel.IPVSAddrs = []netip.Addr{netip.MustParseAddr("10.96.0.1")} }, "kube-proxy", Warning, "n1", "through a Service"},
 		{"a second pod's ESP", func(h []Host) {
 			h[2].Kernel.Unanswered = []Portless{{netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("203.0.113.9"), "ESP"}}
 		}, "conntrack", Warning, "", "sends ESP to 203.0.113.9 through a VIP, and gets no reply"},
@@ -134,18 +134,18 @@ func TestEachCheck(t *testing.T) {
 			h[2].Firewall = []Dropped{{Packets: 7, Device: "sally0", Port: 4793, Chains: []string{"nftables table inet theirs, chain forward, policy drop"}}}
 		}, "firewall", Error, "n1", "dropped 7 packets from or to selected pods in the last few minutes, in one of: nftables table inet theirs, chain forward"},
 		{"questions dropped", func(h []Host) {
-			h[2].Firewall = []Dropped{{Packets: 7, Questions: true, Device: "sally0", Port: 7966}}
+			h[2].Firewall = []Dropped{{Packets: 7, DNSQueries: true, Device: "sally0", Port: 7966}}
 		}, "firewall", Error, "n1", "dropped 7 DNS queries of this node's pods for FQDN destinations"},
 		{"tunnel dropped", func(h []Host) {
 			h[1].Firewall = []Dropped{{Packets: 7, Tunnelled: true, Device: "sally0", Port: 4793}}
 		}, "firewall", Error, "n2", "dropped 7 tunnel packets"},
-		{"masquerade", func(h []Host) { h[2].Kernel.Earlier = []string{"nftables table ip cni, chain x"} }, "masquerade", Warning, "n1", "before Sallyport"},
+		{"masquerade", func(h []Host) { h[2].Kernel.EarlierSNAT = []string{"nftables table ip cni, chain x"} }, "masquerade", Warning, "n1", "before Sallyport"},
 		{"kernel", func(h []Host) { h[2].Kernel.Missing = []string{"maps of ranges", "zones"} }, "kernel", Error, "n1", "maps of ranges, zones"},
-		{"no events", func(h []Host) { h[0].Kernel.Unheard = true }, "conntrack", Error, "n1", "neither replicated nor audited"},
-		{"conntrack nearly full", func(h []Host) { h[2].Kernel.Connections = 85 }, "conntrack", Warning, "n1", "85 of 100"},
-		{"conntrack full", func(h []Host) { h[2].Kernel.Connections = 99 }, "conntrack", Error, "n1", "99 of 100"},
+		{"no events", func(h []Host) { h[0].Kernel.ConntrackEventsOff = true }, "conntrack", Error, "n1", "neither replicated nor audited"},
+		{"conntrack nearly full", func(h []Host) { h[2].Kernel.ConntrackCount = 85 }, "conntrack", Warning, "n1", "85 of 100"},
+		{"conntrack full", func(h []Host) { h[2].Kernel.ConntrackCount = 99 }, "conntrack", Error, "n1", "99 of 100"},
 		{"audit without bytes", func(h []Host) {
-			h[0].Kernel.Uncounted, h[0].Audits = true, []string{"payments"}
+			h[0].Kernel.ConntrackAcctOff, h[0].Audits = true, []string{"payments"}
 		}, "accounting", Warning, "n1", "the audit records of payments have no packet and byte counts"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -166,8 +166,8 @@ func TestEachCheck(t *testing.T) {
 // A host without an audit counts nothing, and one host alone does not have every holder.
 func TestWhatIsNotWrong(t *testing.T) {
 	hosts := well()
-	hosts[1].Kernel.Uncounted = true
-	hosts[2].Kernel.Unheard = true // an agent hears of nothing
+	hosts[1].Kernel.ConntrackAcctOff = true
+	hosts[2].Kernel.ConntrackEventsOff = true // an agent hears of nothing
 	if r := Examine(hosts[1:], nil); len(r.Findings) != 0 {
 		t.Errorf("%+v", r)
 	}
@@ -185,7 +185,7 @@ func TestWhatAllHostsSayIsToldOnce(t *testing.T) {
 
 func TestAGatewayThatOnlyVotesIsNoFinding(t *testing.T) {
 	h := well()
-	h[1].VIPs[0].Barred, h[1].VIPs[0].Interface = status.VoteOnly, ""
+	h[1].VIPs[0].WhyIneligible, h[1].VIPs[0].Interface = status.VoteOnly, ""
 	if r := Examine(h, nil); len(r.Findings) > 0 {
 		t.Errorf("findings: %+v", r.Findings)
 	}

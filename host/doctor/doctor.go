@@ -33,64 +33,64 @@ type Finding struct {
 
 // Host is what one agent or gateway reports about the machine that it runs on.
 type Host struct {
-	Program   string            `json:"program"`
-	Name      string            `json:"name,omitempty"` // a gateway's
-	Node      string            `json:"node"`
-	Outside   bool              `json:"outside,omitempty"` // the gateway's host has no Node, and needs no agent
-	Version   string            `json:"version"`
-	Netfilter string            `json:"netfilter"`
-	Priority  string            `json:"priority,omitempty"` // a gateway's
-	Unraised  bool              `json:"unraised,omitempty"` // the gateway did not get the priority that it asked for
-	Viewless  bool              `json:"viewless,omitempty"` // the source has given no view yet, nor was one saved
-	Live      bool              `json:"live"`
-	Apply     string            `json:"apply,omitempty"`     // why the view is not in the kernel
-	Unapplied bool              `json:"unapplied,omitempty"` // no view has been applied since the start
-	Problems  []cluster.Problem `json:"problems"`
-	VIPs      []VIP             `json:"vips"`
-	Kernel    Kernel            `json:"kernel"`
-	Paths     []Path            `json:"paths,omitempty"` // an agent's, to the VIPs
-	Firewall  []Dropped         `json:"firewall,omitempty"`
-	Audits    []string          `json:"audits,omitempty"` // a gateway's routes whose connections are recorded
-	Size      Size              `json:"size,omitzero"`
-	Now       time.Time         `json:"now"`
+	Program         string            `json:"program"`
+	Name            string            `json:"name,omitempty"` // a gateway's
+	Node            string            `json:"node"`
+	Outside         bool              `json:"outside,omitempty"` // the gateway's host has no Node, and needs no agent
+	Version         string            `json:"version"`
+	Netfilter       string            `json:"netfilter"`
+	Priority        string            `json:"priority,omitempty"` // a gateway's
+	PriorityRefused bool              `json:"unraised,omitempty"` // the gateway did not get the priority that it asked for
+	NoView          bool              `json:"viewless,omitempty"` // the source has given no view yet, nor was one saved
+	Live            bool              `json:"live"`
+	ApplyError      string            `json:"apply,omitempty"`     // why the view is not in the kernel
+	NeverApplied    bool              `json:"unapplied,omitempty"` // no view has been applied since the start
+	Problems        []cluster.Problem `json:"problems"`
+	VIPs            []VIP             `json:"vips"`
+	Kernel          Kernel            `json:"kernel"`
+	Paths           []Path            `json:"paths,omitempty"` // an agent's, to the VIPs
+	Firewall        []Dropped         `json:"firewall,omitempty"`
+	Audits          []string          `json:"audits,omitempty"` // a gateway's routes whose connections are recorded
+	Size            Size              `json:"size,omitzero"`
+	Now             time.Time         `json:"now"`
 
 	// ClockAhead is how far the host's clock is ahead of the caller's, give or take ClockUncertainty. The caller fills in both.
-	Ahead time.Duration `json:"aheadNanoseconds"`
-	Doubt time.Duration `json:"doubtNanoseconds"`
+	ClockAhead       time.Duration `json:"aheadNanoseconds"`
+	ClockUncertainty time.Duration `json:"doubtNanoseconds"`
 }
 
 // Kernel has the settings, limits and state of a host's kernel.
 type Kernel struct {
-	Release     string `json:"release"`
-	Connections int    `json:"connections"` // nf_conntrack_count
-	Room        int    `json:"room"`        // nf_conntrack_max; 0: not known
+	Release        string `json:"release"`
+	ConntrackCount int    `json:"connections"` // nf_conntrack_count
+	ConntrackMax   int    `json:"room"`        // nf_conntrack_max; 0: not known
 	// CPULimit is the program's CPU limit; 0: no limit.
-	Processors float64 `json:"processors,omitempty"`
+	CPULimit float64 `json:"processors,omitempty"`
 	// ConntrackAcctOff is true if conntrack counts no packets and bytes (nf_conntrack_acct=0).
-	Uncounted bool `json:"uncounted,omitempty"`
+	ConntrackAcctOff bool `json:"uncounted,omitempty"`
 	// ConntrackEventsOff is true if conntrack sends no events (nf_conntrack_events=0).
-	Unheard bool `json:"unheard,omitempty"`
+	ConntrackEventsOff bool `json:"unheard,omitempty"`
 	// FwmarkReflect is true if the kernel's own replies, such as ICMP errors, carry the mark of the packet that they answer
 	// (fwmark_reflect=1).
-	Reflected bool `json:"reflected,omitempty"`
+	FwmarkReflect bool `json:"reflected,omitempty"`
 	// FwmarkReflect6 is the same for IPv6.
-	Reflected6 bool `json:"reflected6,omitempty"`
+	FwmarkReflect6 bool `json:"reflected6,omitempty"`
 	// Missing lists the features that the rules need and that a probe found the kernel to lack.
 	Missing []string `json:"missing,omitempty"`
 	// ARPIgnore is the effective arp_ignore of each interface.
 	ARPIgnore map[string]int `json:"arpIgnore,omitempty"`
 	// IPVSAddrs are the addresses of kube-proxy's own interface, kube-ipvs0.
-	Bound []netip.Addr `json:"bound,omitempty"`
+	IPVSAddrs []netip.Addr `json:"bound,omitempty"`
 	// Unanswered is the traffic of the node's selected pods, in protocols without ports, that gets no reply.
 	Unanswered []Portless `json:"unanswered,omitempty"`
 	// Neighbours has a gateway's neighbour tables.
 	Neighbours []Neighbours `json:"neighbours,omitempty"`
 	// EarlierSNAT lists other software's chains that can SNAT a connection before Sallyport's chain does.
-	Earlier []string `json:"earlier,omitempty"`
+	EarlierSNAT []string `json:"earlier,omitempty"`
 	// MergesUDP has, for a gateway's interfaces, the features by which GRO merges forwarded UDP.
 	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
 	// TunnellingPods lists the node's pods that send VXLAN or Geneve through a VIP.
-	Tunnelling []netip.Addr `json:"tunnelling,omitempty"`
+	TunnellingPods []netip.Addr `json:"tunnelling,omitempty"`
 	// Refragments is true if a node with br_netfilter has fragmented IPv6 datagrams for the tunnel.
 	Refragments bool `json:"refragments,omitempty"`
 	// BypassedWireGuard is a CNI's WireGuard device on a node whose tunnel packets are not encrypted.
@@ -113,10 +113,10 @@ type Dropped struct {
 	// MayBePolicy is true if a NetworkPolicy that denies a pod on purpose would cause the same drops.
 	MayBePolicy bool `json:"mayBePolicy,omitempty"`
 	// DNSQueries is true for pods' DNS queries for FQDN destinations, which the node's agent answers.
-	Questions bool     `json:"questions,omitempty"`
-	Device    string   `json:"device"`
-	Port      uint16   `json:"port"`
-	Chains    []string `json:"chains,omitempty"` // that may have dropped them
+	DNSQueries bool     `json:"questions,omitempty"`
+	Device     string   `json:"device"`
+	Port       uint16   `json:"port"`
+	Chains     []string `json:"chains,omitempty"` // that may have dropped them
 }
 
 // Path is the result of probing how large an outer packet can be on its way to a VIP and back.
@@ -199,7 +199,7 @@ func (f Finding) clusterWide() bool {
 }
 
 // withReason gives the findings a reason.
-func because(reason cluster.Reason, found []Finding) []Finding {
+func withReason(reason cluster.Reason, found []Finding) []Finding {
 	for i := range found {
 		found[i].Reason = reason
 	}

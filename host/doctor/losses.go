@@ -25,7 +25,7 @@ func mergedUDP(h Host) (out []Finding) {
 func podTunnels(hosts []Host) (out []Finding) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {
-		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.Barred != status.VoteOnly && !v.Excluded }) {
+		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.WhyIneligible != status.VoteOnly && !v.ExcludedByNode }) {
 			mayHold[h.Node] = true
 		}
 	}
@@ -33,7 +33,7 @@ func podTunnels(hosts []Host) (out []Finding) {
 		if !mayHold[h.Node] {
 			continue
 		}
-		for _, pod := range h.Kernel.Tunnelling {
+		for _, pod := range h.Kernel.TunnellingPods {
 			out = append(out, finding(Info, cluster.KindPod.Named("address "+pod.String()),
 				"sends VXLAN or Geneve through a VIP, and its UDP checksums can be wrong while its node "+h.Node+" holds that VIP",
 				"run ethtool -K eth0 tx off in the pod, or move the pod to a node without a gateway")...)

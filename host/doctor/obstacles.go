@@ -13,7 +13,7 @@ func Obstacles(h Host) []cluster.Problem {
 	var problems []cluster.Problem
 	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
 		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: f.Found + ": " + f.Cure}
-		if slices.Contains(h.Kernel.Earlier, f.Object.Name) {
+		if slices.Contains(h.Kernel.EarlierSNAT, f.Object.Name) {
 			p.Effect = cluster.Bypass
 		}
 		if f.Object == conntrackObject {
@@ -25,9 +25,9 @@ func Obstacles(h Host) []cluster.Problem {
 }
 
 // MTUProblems returns a problem for each path whose MTU is too small for the tunnel.
-func Narrows(paths []Path) (problems []cluster.Problem) {
+func MTUProblems(paths []Path) (problems []cluster.Problem) {
 	for _, p := range paths {
-		if found, cure := p.Narrow(); found != "" {
+		if found, cure := p.MTUTooSmall(); found != "" {
 			problems = append(problems, cluster.Problem{Object: p.object(), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: found + ": " + cure})
 		}
 	}
@@ -42,7 +42,7 @@ func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Proble
 		}
 	}
 	if ipvs {
-		note(cluster.Misconfigured, cluster.NoEffect, byIPVS())
+		note(cluster.Misconfigured, cluster.NoEffect, ipvsFinding())
 	}
 	for _, p := range paths {
 		note(cluster.Unanswered, cluster.Drop, slices.Concat(noPing(p), unanswered(p)))
@@ -60,23 +60,23 @@ func fwmarkReflect(h Host) []Finding {
 		return nil
 	}
 	var out []Finding
-	for name, is := range map[string]bool{"ipv4": h.Kernel.Reflected, "ipv6": h.Kernel.Reflected6} {
+	for name, is := range map[string]bool{"ipv4": h.Kernel.FwmarkReflect, "ipv6": h.Kernel.FwmarkReflect6} {
 		if is && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.Addr.Is6() == (name == "ipv6") }) {
 			out = append(out, finding(Error, cluster.KindSysctl.Named("net."+name+".fwmark_reflect"),
 				"is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost", "set it to 0, the kernel's default, on this node")...)
 		}
 	}
-	return because(cluster.Misconfigured, out)
+	return withReason(cluster.Misconfigured, out)
 }
 
 // masquerade finds other software's chains that SNAT before Sallyport's chain does.
 func masquerade(h Host) []Finding {
 	var out []Finding
-	for _, chain := range h.Kernel.Earlier {
+	for _, chain := range h.Kernel.EarlierSNAT {
 		out = append(out, finding(Warning, cluster.Object{Name: chain}, "applies SNAT before Sallyport does",
 			"give that chain priority 96 or higher: the traffic that it masquerades is not SNATed to the VIP")...)
 	}
-	return because(cluster.Misconfigured, out)
+	return withReason(cluster.Misconfigured, out)
 }
 
 var conntrackObject = cluster.Object{Name: "connection tracking"}
@@ -85,8 +85,8 @@ const conntrackCure = "raise net.netfilter.nf_conntrack_max: a full conntrack ta
 
 // conntrackFull finds a conntrack table that is at least 95% full.
 func conntrackFull(h Host) []Finding {
-	if k := h.Kernel; k.Room > 0 && k.Connections >= k.Room*95/100 {
-		return finding(Error, conntrackObject, fmt.Sprintf("is full: %d of %d", k.Connections, k.Room), conntrackCure)
+	if k := h.Kernel; k.ConntrackMax > 0 && k.ConntrackCount >= k.ConntrackMax*95/100 {
+		return finding(Error, conntrackObject, fmt.Sprintf("is full: %d of %d", k.ConntrackCount, k.ConntrackMax), conntrackCure)
 	}
 	return nil
 }

@@ -16,14 +16,14 @@ func TestObstaclesAreToldByStatusAsByTheChecks(t *testing.T) {
 		spoil       func(h *Host)
 		want        string
 	}{
-		{"marks are reflected", "mark", func(h *Host) { h.Kernel.Reflected = true },
+		{"marks are reflected", "mark", func(h *Host) { h.Kernel.FwmarkReflect = true },
 			"sysctl net.ipv4.fwmark_reflect: is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost: set it to 0, the kernel's default, on this node"},
 		{"IPv6 marks are reflected", "mark", func(h *Host) {
-			h.Kernel.Reflected6, h.VIPs = true, []VIP{{Addr: netip.MustParseAddr("2001:db8::10")}}
+			h.Kernel.FwmarkReflect6, h.VIPs = true, []VIP{{Addr: netip.MustParseAddr("2001:db8::10")}}
 		}, "sysctl net.ipv6.fwmark_reflect: is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost: set it to 0, the kernel's default, on this node"},
-		{"a full table", "conntrack", func(h *Host) { h.Kernel.Connections = 95 },
+		{"a full table", "conntrack", func(h *Host) { h.Kernel.ConntrackCount = 95 },
 			"connection tracking: is full: 95 of 100: raise net.netfilter.nf_conntrack_max: a full conntrack table drops all new connections on the host"},
-		{"a masquerade", "masquerade", func(h *Host) { h.Kernel.Earlier = []string{"nftables table ip cni, chain x, priority 50"} },
+		{"a masquerade", "masquerade", func(h *Host) { h.Kernel.EarlierSNAT = []string{"nftables table ip cni, chain x, priority 50"} },
 			"nftables table ip cni, chain x, priority 50: applies SNAT before Sallyport does: give that chain priority 96 or higher: the traffic that it masquerades is not SNATed to the VIP"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -43,18 +43,18 @@ func TestObstaclesAreToldByStatusAsByTheChecks(t *testing.T) {
 
 func TestWhatIsNoObstacle(t *testing.T) {
 	agent := well()[2]
-	agent.Kernel.Reflected6, agent.Kernel.Connections = true, 94 // no VIP is IPv6; there is room
+	agent.Kernel.FwmarkReflect6, agent.Kernel.ConntrackCount = true, 94 // no VIP is IPv6; there is room
 	if found := Obstacles(agent); len(found) != 0 {
 		t.Errorf("%v", found)
 	}
 	gateway := well()[0]
-	gateway.Kernel.Reflected = true // its marks lead replies to pods, and nothing else
+	gateway.Kernel.FwmarkReflect = true // its marks lead replies to pods, and nothing else
 	if found := Obstacles(gateway); len(found) != 0 {
 		t.Errorf("%v", found)
 	}
 	// Another matter of the same object is told, too.
 	clash := cluster.Problem{Object: cluster.ObjectOf("connection tracking"), Field: "--conntrack-zone", Reason: cluster.Misconfigured, Message: "taken"}
-	gateway.Kernel.Connections, gateway.Problems = 100, []cluster.Problem{clash}
+	gateway.Kernel.ConntrackCount, gateway.Problems = 100, []cluster.Problem{clash}
 	if found := Examine([]Host{gateway}, nil).Findings; !slices.ContainsFunc(found, func(f Finding) bool { return f.Check == "problems" }) {
 		t.Errorf("%+v", found)
 	}
@@ -63,7 +63,7 @@ func TestWhatIsNoObstacle(t *testing.T) {
 // A note of a status is a warning of the checks.
 func TestNotesAreToldByStatusAsByTheChecks(t *testing.T) {
 	agent := well()[2]
-	agent.Kernel.Bound = []netip.Addr{netip.MustParseAddr("10.96.0.1")}
+	agent.Kernel.IPVSAddrs = []netip.Addr{netip.MustParseAddr("10.96.0.1")}
 	agent.Paths = []Path{{To: vip, Device: "sally0", Size: 1500, Largest: 1500, Unanswered: 3}}
 	notes, found := Notes(true, agent.Paths, nil), Examine([]Host{agent}, nil).Findings
 	if len(notes) != 2 || len(found) != 2 {

@@ -13,14 +13,14 @@ import (
 // Admit turns off the window checks of a TCP connection's conntrack entry, and then calls offload, which moves the
 // connection to the fast path. If the pod reconnects from the same port in between, offload moves the new connection, whose FIN
 // conntrack would drop. So Admit turns the checks off once more afterwards.
-func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, let func() error) error {
-	if err := table.Loosen(original, zone); err != nil {
+func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, offload func() error) error {
+	if err := table.MakeLiberal(original, zone); err != nil {
 		return err
 	}
-	if err := let(); err != nil {
+	if err := offload(); err != nil {
 		return err
 	}
-	return table.Loosen(original, zone)
+	return table.MakeLiberal(original, zone)
 }
 
 // Correct updates the conntrack entry of a connection that the BPF programs report as out of date. After an RST it lets the
@@ -30,5 +30,5 @@ func Correct(s tcx.Stale, zone uint16) error {
 	if s.Reset {
 		return conntrack.LetExpire(tuple, zone)
 	}
-	return conntrack.Unpin(tuple, zone)
+	return conntrack.AcceptAnyRST(tuple, zone)
 }

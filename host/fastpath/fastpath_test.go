@@ -20,7 +20,7 @@ type counting struct {
 	errs    chan error
 }
 
-func (c counting) LetNext() error {
+func (c counting) OffloadNext() error {
 	err, open := <-c.errs
 	if !open {
 		return os.ErrClosed
@@ -34,10 +34,10 @@ func (c counting) Counts(counter int) (out, in tcx.Count, err error) {
 	}
 	return out, in, nil
 }
-func (c counting) Flows() (int, error)      { return 7, nil }
-func (c counting) Slow() (uint64, error)    { return c.packets, nil }
-func (c counting) Aside() map[string]string { return map[string]string{"eth0": "of others"} }
-func (c counting) Close() error             { close(c.errs); return nil }
+func (c counting) Flows() (int, error)               { return 7, nil }
+func (c counting) SlowPackets() (uint64, error)      { return c.packets, nil }
+func (c counting) SlowInterfaces() map[string]string { return map[string]string{"eth0": "of others"} }
+func (c counting) Close() error                      { close(c.errs); return nil }
 
 func TestCountsOutliveThePrograms(t *testing.T) {
 	l := New("n1", On, slog.New(slog.DiscardHandler))
@@ -57,8 +57,8 @@ func TestCountsOutliveThePrograms(t *testing.T) {
 	if counts[0].Out.Packets != 5 || counts[1].Out.Packets != 30 || counts[9].Out.Packets != 0 {
 		t.Errorf("by route: %v", counts)
 	}
-	others := []status.Aside{{Where: "eth0", Why: "of others"}}
-	if p := *s.FastPath; !reflect.DeepEqual(p, status.FastPath{On: true, Flows: 7, PacketsOut: 35, PacketsIn: 2, Share: 37. / 72, Aside: others}) || len(s.Problems) > 0 {
+	others := []status.SlowTraffic{{Where: "eth0", Why: "of others"}}
+	if p := *s.FastPath; !reflect.DeepEqual(p, status.FastPath{On: true, Flows: 7, PacketsOut: 35, PacketsIn: 2, Share: 37. / 72, SlowTraffic: others}) || len(s.Problems) > 0 {
 		t.Errorf("%+v, %v", p, s.Problems)
 	}
 	l.Detach()
@@ -92,7 +92,7 @@ func TestWhatKeepsConnectionsOnTheSlowPathIsNamed(t *testing.T) {
 	for named() != "" {
 		runtime.Gosched()
 	}
-	l.Note(errors.New("no device"))
+	l.SetError(errors.New("no device"))
 	if p := named(); !strings.Contains(p, "no device") || l.Works() {
 		t.Errorf("problem %q, works %t", p, l.Works())
 	}
@@ -101,10 +101,10 @@ func TestWhatKeepsConnectionsOnTheSlowPathIsNamed(t *testing.T) {
 // What auto cannot do is told, and is no problem.
 func TestAutoHasNoProblems(t *testing.T) {
 	l := New("n1", Auto, slog.New(slog.DiscardHandler))
-	l.Note(errors.New("no rights"))
+	l.SetError(errors.New("no rights"))
 	var s status.Status
 	l.Describe(&s)
-	if want := []status.Aside{{Where: "all connections", Why: "no rights"}}; len(s.Problems) > 0 || !reflect.DeepEqual(s.FastPath.Aside, want) {
+	if want := []status.SlowTraffic{{Where: "all connections", Why: "no rights"}}; len(s.Problems) > 0 || !reflect.DeepEqual(s.FastPath.SlowTraffic, want) {
 		t.Errorf("%+v, %v, want %v", s.FastPath, s.Problems, want)
 	}
 }
@@ -125,8 +125,8 @@ type late struct {
 	loop *Loop
 }
 
-func (p late) LetNext() error {
-	err := p.counting.LetNext()
+func (p late) OffloadNext() error {
+	err := p.counting.OffloadNext()
 	p.loop.Counter(1)
 	return err
 }

@@ -43,10 +43,10 @@ func (m *Mode) String() string { return string(*m) }
 func (m *Mode) Type() string { return "bool" }
 
 // errConntrackAcct says that conntrack accounting is on, which would miss the fast path's packets.
-var errCounted = errors.New("net.netfilter.nf_conntrack_acct is 1, and the fast path would bypass conntrack's packet counters")
+var errConntrackAcct = errors.New("net.netfilter.nf_conntrack_acct is 1, and the fast path would bypass conntrack's packet counters")
 
 // CheckHost returns why this host must not use the fast path in this mode, or nil if it may.
-func (m Mode) Barred() error {
+func (m Mode) CheckHost() error {
 	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil {
 		return errors.New("it would bypass Cilium, which has to see every packet of a pod")
 	}
@@ -58,7 +58,7 @@ func (m Mode) Barred() error {
 		return nil
 	}
 	if counting != 0 {
-		return errCounted
+		return errConntrackAcct
 	}
 	return err
 }

@@ -12,22 +12,22 @@ import (
 
 // LocalRedirect keeps a tcx.LocalRedirect attached, if the kernel supports that. That BPF program lets the tunnel traffic
 // between a gateway and the pods of its own node bypass lo. A failure is only logged: the packets still arrive, more slowly.
-type Turn struct {
+type LocalRedirect struct {
 	device string
 	mask   uint32
 	vips   map[netip.Addr]tcx.End
 	log    *slog.Logger
 
-	turn     *tcx.Turn // nil: not possible here
-	index    int       // of the tunnel device, at listedAt
+	program  *tcx.LocalRedirect // nil: not possible here
+	index    int                // of the tunnel device, at listedAt
 	listedAt time.Time
 	lastErr  string // the error that was logged last
 }
 
 // NewLocalRedirect returns a LocalRedirect, and starts nothing. device names the tunnel's VXLAN device, and mask selects
 // Sallyport's bits of the fwmark.
-func NewTurn(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.Logger) *Turn {
-	return &Turn{device: device, mask: mask, vips: vips, log: log}
+func NewLocalRedirect(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.Logger) *LocalRedirect {
+	return &LocalRedirect{device: device, mask: mask, vips: vips, log: log}
 }
 
 // listAddrsEvery is how often the host's addresses are listed while the tunnel device stays the same.
@@ -35,32 +35,32 @@ const listAddrsEvery = 10 * time.Second
 
 // Apply brings the program up to date with the tunnel device and the host's addresses. The program redirects a VIP's
 // packets only until that VIP's expiry time in leases.
-func (t *Turn) Apply(pass *tcx.Pass, now time.Time) {
+func (t *LocalRedirect) Apply(leases *tcx.LeaseMap, now time.Time) {
 	device, err := net.InterfaceByName(t.device)
 	if err == nil {
 		if device.Index == t.index && now.Sub(t.listedAt) < listAddrsEvery {
 			return
 		}
 		t.index, t.listedAt = device.Index, now
-		err = t.attachOrUpdate(pass)
+		err = t.attachOrUpdate(leases)
 	}
-	t.Lack(err)
+	t.LogError(err)
 }
 
-func (t *Turn) attachOrUpdate(pass *tcx.Pass) error {
-	if t.turn != nil && t.turn.Device() == t.index {
-		return t.turn.Apply()
+func (t *LocalRedirect) attachOrUpdate(leases *tcx.LeaseMap) error {
+	if t.program != nil && t.program.Device() == t.index {
+		return t.program.Apply()
 	}
 	t.Close()
-	turn, err := tcx.OpenTurn(t.index, t.mask, t.vips, pass)
+	program, err := tcx.OpenLocalRedirect(t.index, t.mask, t.vips, leases)
 	if err == nil {
-		t.turn = turn
+		t.program = program
 	}
 	return err
 }
 
 // LogError logs the error that keeps the program from working, unless it is the same as last time. nil clears it.
-func (t *Turn) Lack(err error) {
+func (t *LocalRedirect) LogError(err error) {
 	text := ""
 	if err != nil {
 		text = fmt.Sprint(err)
@@ -72,9 +72,9 @@ func (t *Turn) Lack(err error) {
 }
 
 // Close detaches the programs.
-func (t *Turn) Close() {
-	if t.turn != nil {
-		_ = t.turn.Close() // the kernel detaches it anyway when the process ends
-		t.turn = nil
+func (t *LocalRedirect) Close() {
+	if t.program != nil {
+		_ = t.program.Close() // the kernel detaches it anyway when the process ends
+		t.program = nil
 	}
 }

@@ -35,10 +35,10 @@ type Nodes interface {
 }
 
 // call sends payload, unless it is nil, and decodes the response into result.
-func (c *Client) call(ctx context.Context, method, path string, question, result any) error {
+func (c *Client) call(ctx context.Context, method, path string, payload, result any) error {
 	var body bytes.Buffer
-	if question != nil {
-		if err := json.NewEncoder(&body).Encode(question); err != nil {
+	if payload != nil {
+		if err := json.NewEncoder(&body).Encode(payload); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func (c *Client) call(ctx context.Context, method, path string, question, result
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return refusal(response)
+		return responseError(response)
 	}
 	return json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(result)
 }
@@ -75,7 +75,7 @@ func readBody(w http.ResponseWriter, r *http.Request, into any) bool {
 }
 
 // writeResult responds with result as JSON, or with status 409 if err is not nil.
-func answer(w http.ResponseWriter, result any, err error) {
+func writeResult(w http.ResponseWriter, result any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return

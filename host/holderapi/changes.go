@@ -17,15 +17,15 @@ import (
 // changesHeader says that the client still has the cache of its If-None-Match, and accepts the changes since then.
 const changesHeader = "Sallyport-Changes"
 
-// encoded caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
-type editions struct {
+// encodedCaches caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
+type encodedCaches struct {
 	mu    sync.Mutex
-	byVIP map[netip.Addr]*edition
+	byVIP map[netip.Addr]*encodedCache
 }
 
 // encodedCache is one VIP's encoded DNS cache. It can produce the changes since any version from first to last. Versions count up
 // from the start time of their process in nanoseconds, so another holder's version does not lie between first and last.
-type edition struct {
+type encodedCache struct {
 	first, last uint64
 	records     map[string]record
 	whole       []byte            // all hostnames as JSON object members; nil until a client needs them
@@ -48,19 +48,19 @@ const (
 
 // encode returns the response body (a JSON list), in parts to be written in order. known is the version that the client has,
 // or 0. encode also returns the body's version, which may be newer than the cache's.
-func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known uint64) ([][]byte, uint64) {
+func (all *encodedCaches) encode(vip netip.Addr, cache dnscache.Cache, version, known uint64) ([][]byte, uint64) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.byVIP == nil {
-		all.byVIP = map[netip.Addr]*edition{}
+		all.byVIP = map[netip.Addr]*encodedCache{}
 	}
 	e := all.byVIP[vip]
 	if e == nil || (version > e.last && len(e.records) > len(cache.Names)+mostRemoved) {
-		e = &edition{first: version, records: map[string]record{}}
+		e = &encodedCache{first: version, records: map[string]record{}}
 		all.byVIP[vip] = e
 	}
 	if version > e.last {
-		e.follow(cache, version)
+		e.update(cache, version)
 	}
 	partial := known >= e.first && known <= e.last
 	head := fmt.Appendf(nil, `{"now":%q,"partial":%t,"names":{`, time.Now().Format(time.RFC3339Nano), partial)
@@ -74,7 +74,7 @@ func (all *editions) encode(vip netip.Addr, cache dnscache.Cache, version, known
 }
 
 // update updates the encoding to a newer version of the cache.
-func (e *edition) follow(cache dnscache.Cache, version uint64) {
+func (e *encodedCache) update(cache dnscache.Cache, version uint64) {
 	set := func(name string, n *dnscache.Name) {
 		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // the store has saved the same
 		e.records[name] = record{n, bytes.TrimSuffix(bytes.TrimPrefix(object, []byte("{")), []byte("}")), version}
@@ -94,7 +94,7 @@ func (e *edition) follow(cache dnscache.Cache, version uint64) {
 	e.changes = map[uint64][]byte{}
 }
 
-func (e *edition) since(known uint64) []byte {
+func (e *encodedCache) since(known uint64) []byte {
 	members, cached := e.changes[known]
 	if !cached {
 		if members = e.members(func(r record) bool { return r.changed > known }); len(e.changes) < mostCached {
@@ -104,7 +104,7 @@ func (e *edition) since(known uint64) []byte {
 	return members
 }
 
-func (e *edition) members(wanted func(record) bool) []byte {
+func (e *encodedCache) members(wanted func(record) bool) []byte {
 	var members [][]byte
 	for _, r := range e.records {
 		if wanted(r) {

@@ -17,7 +17,7 @@ type holder struct {
 	cache   dnscache.Cache
 	version uint64
 	whole   bool // the client does not ask for changes
-	sent    list
+	sent    pollResponse
 }
 
 func newHolder(version uint64, size int) *holder {
@@ -25,7 +25,7 @@ func newHolder(version uint64, size int) *holder {
 	for i := range size {
 		h.cache.Names[fmt.Sprint(i, ".example")] = &dnscache.Name{TTL: 5}
 	}
-	h.InForce = func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) { return h.cache.Clone(), h.version, nil }
+	h.AppliedCache = func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) { return h.cache.Clone(), h.version, nil }
 	return h
 }
 
@@ -35,7 +35,7 @@ func (h *holder) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	w := httptest.NewRecorder()
 	h.serve(w, r, netip.Addr{}, netip.Addr{})
-	h.sent = list{}
+	h.sent = pollResponse{}
 	return w.Result(), json.Unmarshal(w.Body.Bytes(), &h.sent)
 }
 

@@ -14,7 +14,7 @@ const (
 	connectionsPath = "/agent/connections"
 	lackingPath     = connectionsPath + "/lacking"
 	// connectionsPerRequest is the number of connections per request. That many IPv6 connections fit into maxBodyBytes.
-	atOnce = 200
+	connectionsPerRequest = 200
 )
 
 // Connection is a connection or a flow that a pod has opened, with the addresses that it has inside the tunnel.
@@ -38,7 +38,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 
 // Forget makes the holder delete its conntrack entries for connections that this node no longer has.
 func (c *Client) Forget(ctx context.Context, lost []Connection) error {
-	for some := range slices.Chunk(lost, atOnce) {
+	for some := range slices.Chunk(lost, connectionsPerRequest) {
 		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{some}, &struct{}{}); err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func (c *Client) Forget(ctx context.Context, lost []Connection) error {
 
 // Lacking returns those of the connections for which the holder has no conntrack entry.
 func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Connection, err error) {
-	for some := range slices.Chunk(open, atOnce) {
+	for some := range slices.Chunk(open, connectionsPerRequest) {
 		var list connectionList
 		if err := c.call(ctx, http.MethodPost, lackingPath, connectionList{some}, &list); err != nil {
 			return nil, err
@@ -62,18 +62,18 @@ func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from netip.
 	var open connectionList
 	if readBody(w, r, &open) {
 		lacking, err := s.Nodes.Lacking(from, open.Connections)
-		answer(w, connectionList{lacking}, err)
+		writeResult(w, connectionList{lacking}, err)
 	}
 }
 
 func (s *Server) listConnections(w http.ResponseWriter, _ *http.Request, from netip.Addr) {
 	open, err := s.Nodes.Connections(from)
-	answer(w, connectionList{open}, err)
+	writeResult(w, connectionList{open}, err)
 }
 
 func (s *Server) forgetConnections(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 	var lost connectionList
 	if readBody(w, r, &lost) {
-		answer(w, struct{}{}, s.Nodes.Forget(from, lost.Connections))
+		writeResult(w, struct{}{}, s.Nodes.Forget(from, lost.Connections))
 	}
 }

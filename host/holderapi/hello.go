@@ -44,10 +44,10 @@ func (c *Client) Greet(ctx context.Context, hello Hello) (welcome Welcome, err e
 	return welcome, err
 }
 
-func (s *Server) takeHello(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+func (s *Server) handleHello(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 	var hello Hello
 	if readBody(w, r, &hello) {
 		welcome, err := s.Nodes.Greeted(from, hello)
-		answer(w, welcome, err)
+		writeResult(w, welcome, err)
 	}
 }

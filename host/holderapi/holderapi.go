@@ -29,7 +29,7 @@ const (
 	// pollTimeout is how long a request waits for a change.
 	pollTimeout = 10 * time.Second
 	// MaxPollGap is the longest gap between two polls of an agent that still counts as polling.
-	Silence = 3 * pollTimeout
+	MaxPollGap = 3 * pollTimeout
 	// mostWaiting limits the concurrent requests in total, and mostOfOneHost those from one source address. One machine sends
 	// the polls of its agent and its gateway, and the agent's Confirm calls.
 	mostWaiting, mostOfOneHost = 8192, 512
@@ -42,7 +42,7 @@ const (
 )
 
 // pollResponse is the response to a poll: the holder's DNS cache.
-type list struct {
+type pollResponse struct {
 	Now time.Time `json:"now"` // by the holder's clock, like the cache's times
 	// Partial means that the cache has only the hostnames that changed. A removed hostname is null.
 	Partial bool `json:"partial"`
@@ -53,30 +53,30 @@ type list struct {
 type Server struct {
 	// AppliedCache returns the VIP's DNS cache as it is applied in nftables, its version, and a channel that is closed when the
 	// version changes.
-	InForce func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
+	AppliedCache func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
 	// Confirm verifies a claim, which is a DNS answer that a node has seen, by resolving the hostname itself. It returns the
 	// hostname's cache entry once that is applied. It returns an error if no route of the VIP has the hostname.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
 	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
-	Heard func(vip, agent netip.Addr, report Report)
+	OnProblems func(vip, agent netip.Addr, report ProblemReport)
 	// ServesCache reports whether this server currently serves the VIP's DNS cache. It may be nil, which means always.
-	HasNames func(vip netip.Addr) bool
+	ServesCache func(vip netip.Addr) bool
 	// Relay returns a new client for the holder that has a VIP's cache, if the node cannot reach that holder itself.
 	// Otherwise it returns nil. It may be nil.
 	Relay func(vip, node netip.Addr) *Client
 	// CannotReach reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
-	Unreached func(node netip.Addr) bool
+	CannotReach func(node netip.Addr) bool
 	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
 	Standbys func() []string
 	// OnNewPod handles a node's report of a new pod, and returns once the gateway allows the pod's traffic. from is the node's
 	// address.
-	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
-	Nodes   Nodes // handles the agents' hellos and their calls about connections
-	Log     *slog.Logger
+	OnNewPod func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
+	Nodes    Nodes // handles the agents' hellos and their calls about connections
+	Log      *slog.Logger
 
-	waiting  *semaphore.Semaphore // limits concurrent requests
-	editions editions             // the encoded DNS caches
-	copies   sync.Map             // by VIP: a *standbyVersions
+	waiting         *semaphore.Semaphore // limits concurrent requests
+	encoded         encodedCaches        // the encoded DNS caches
+	standbyVersions sync.Map             // by VIP: a *standbyVersions
 }
 
 // Run serves the API for a VIP until the context ends. It listens on at, an address that moves with the VIP, even before this
@@ -94,14 +94,14 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
 	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
-	mux.HandleFunc("PUT "+helloPath, s.limited(s.takeHello))
+	mux.HandleFunc("PUT "+helloPath, s.limited(s.handleHello))
 	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
 	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), s.findLacking))
 	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
-	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
+	mux.HandleFunc("PUT "+podsPath, s.limited(s.handleNewPod))
 	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
-		if s.Heard != nil {
-			s.Heard(vip, from, reportOf(r))
+		if s.OnProblems != nil {
+			s.OnProblems(vip, from, reportOf(r))
 		}
 		w.WriteHeader(http.StatusNoContent)
 	}))
@@ -120,13 +120,13 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _ := netip.ParseAddrPort(r.RemoteAddr)
-		leave := s.waiting.Acquire(from.Addr())
-		if leave == nil {
+		release := s.waiting.Acquire(from.Addr())
+		if release == nil {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)
 			return
 		}
-		defer leave()
+		defer release()
 		serve(w, r, from.Addr().Unmap())
 	}
 }
@@ -141,8 +141,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 		s.confirm(w, r, vip)
 		return
 	}
-	if s.Heard != nil && r.UserAgent() == Agent {
-		s.Heard(vip, from, reportOf(r))
+	if s.OnProblems != nil && r.UserAgent() == Agent {
+		s.OnProblems(vip, from, reportOf(r))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
@@ -150,18 +150,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole cache
 	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
-		cache, version, news := s.InForce(vip)
+		cache, version, updated := s.AppliedCache(vip)
 		if standby != "" && s.Standbys != nil && known <= version { // a later version is another holder's
-			s.copiesOf(vip).acknowledge(standby, known)
+			s.standbyVersionsOf(vip).acknowledge(standby, known)
 		}
 		if tag != tagOf(version) {
 			var since uint64
 			if r.Header.Get(changesHeader) != "" {
 				since = known
 			}
-			parts, version := s.editions.encode(vip, cache, version, since)
+			parts, version := s.encoded.encode(vip, cache, version, since)
 			if r.UserAgent() == Agent && s.Standbys != nil {
-				s.copiesOf(vip).await(version)
+				s.standbyVersionsOf(vip).await(version)
 			}
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("ETag", tagOf(version))
@@ -172,7 +172,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			return
 		}
 		select {
-		case <-news:
+		case <-updated:
 		case <-ctx.Done():
 			w.WriteHeader(http.StatusNotModified)
 			return
@@ -187,7 +187,7 @@ func tagOf(version uint64) string { return strconv.Quote(strconv.FormatUint(vers
 
 // refuses reports whether this server does not serve the VIP's cache. If so, it has sent an error response.
 func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
-	if s.HasNames == nil || s.HasNames(vip) {
+	if s.ServesCache == nil || s.ServesCache(vip) {
 		return false
 	}
 	http.Error(w, "the holder has no route with an FQDN destination for this VIP", http.StatusServiceUnavailable)

@@ -20,7 +20,7 @@ const (
 )
 
 // ReportPod tells the holder the addresses of a new pod of this node, and returns once the holder allows its traffic.
-func (c *Client) Report(ctx context.Context, pod cluster.Arrival) error {
+func (c *Client) ReportPod(ctx context.Context, pod cluster.Arrival) error {
 	query := url.Values{"uid": {pod.UID}}
 	for _, addr := range pod.Addrs {
 		query.Add("address", addr.String())
@@ -31,14 +31,14 @@ func (c *Client) Report(ctx context.Context, pod cluster.Arrival) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusNoContent {
-		return refusal(response)
+		return responseError(response)
 	}
 	return nil
 }
 
 var errBadReport = errors.New("give the pod's uid, and at most one address of each family")
 
-func (s *Server) takeReport(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+func (s *Server) handleNewPod(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 	pod := cluster.Arrival{UID: r.URL.Query().Get("uid")}
 	for _, text := range r.URL.Query()["address"] {
 		addr, _ := netip.ParseAddr(text) // Valid rejects the zero Addr
@@ -50,7 +50,7 @@ func (s *Server) takeReport(w http.ResponseWriter, r *http.Request, from netip.A
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), arrivalTimeout)
 	defer cancel()
-	if err := s.Arrived(ctx, from, pod); err != nil {
+	if err := s.OnNewPod(ctx, from, pod); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}

@@ -45,7 +45,7 @@ func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip
 // reach this server itself, so no client can impersonate any other node.
 func (s *Server) relayed(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if node, err := netip.ParseAddr(r.Header.Get(nodeHeader)); err == nil && s.Unreached != nil && s.Unreached(node) {
+		if node, err := netip.ParseAddr(r.Header.Get(nodeHeader)); err == nil && s.CannotReach != nil && s.CannotReach(node) {
 			r = r.Clone(r.Context())
 			r.RemoteAddr = netip.AddrPortFrom(node, 0).String()
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAGatewaySpeaksOnlyForANodeThatCannotAsk(t *testing.T) {
-	s := Server{Unreached: func(node netip.Addr) bool { return node == netip.MustParseAddr("2001:db8::4") }}
+	s := Server{CannotReach: func(node netip.Addr) bool { return node == netip.MustParseAddr("2001:db8::4") }}
 	const sender = "192.0.2.1:4000"
 	for node, want := range map[string]string{"2001:db8::4": "[2001:db8::4]:0", "192.0.2.4": sender, "no address": sender, "": sender} {
 		r := httptest.NewRequest(http.MethodGet, path, nil)

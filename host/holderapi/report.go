@@ -20,7 +20,7 @@ const (
 )
 
 // ProblemReport is what an agent sends to the holder with each poll of the DNS cache.
-type Report struct {
+type ProblemReport struct {
 	Problems []cluster.Problem
 }
 
@@ -30,24 +30,24 @@ func encodeReport(problems []cluster.Problem) string {
 }
 
 // reportOf reads a request's report. One that cannot be read has no problems.
-func reportOf(r *http.Request) Report {
+func reportOf(r *http.Request) ProblemReport {
 	header := r.Header.Get(reportHeader)
 	var problems []cluster.Problem
 	if text, err := base64.StdEncoding.DecodeString(header); err != nil || json.Unmarshal(text, &problems) != nil {
 		problems = nil
 	}
-	return Report{Problems: problems[:min(len(problems), maxReported)]}
+	return ProblemReport{Problems: problems[:min(len(problems), maxReported)]}
 }
 
 // ReportProblems reports an agent's problems with the VIP's routes, whether or not those have FQDN destinations.
-func (c *Client) Tell(ctx context.Context, problems []cluster.Problem) error {
+func (c *Client) ReportProblems(ctx context.Context, problems []cluster.Problem) error {
 	response, err := c.do(ctx, http.MethodPut, c.base+problemsPath, http.Header{reportHeader: {encodeReport(problems)}})
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusNoContent {
-		return refusal(response)
+		return responseError(response)
 	}
 	return nil
 }

@@ -20,11 +20,11 @@ const (
 )
 
 // standbyVersions tracks which version of one VIP's cache each standby has.
-type copies struct {
+type standbyVersions struct {
 	standbys func() []string
-	news     chan struct{} // signalled when a standby acknowledges a version
+	acked    chan struct{} // signalled when a standby acknowledges a version
 
-	turn     sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
+	waiter   sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
 	released uint64     // the highest version that agents may get
 
 	mu     sync.Mutex
@@ -32,16 +32,16 @@ type copies struct {
 	missed map[string]uint64 // by standby: a version that it was too late for; it is not awaited until it has that
 }
 
-func (s *Server) copiesOf(vip netip.Addr) *copies {
-	c, known := s.copies.Load(vip)
+func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {
+	c, known := s.standbyVersions.Load(vip)
 	if !known {
-		c, _ = s.copies.LoadOrStore(vip, &copies{standbys: s.Standbys, news: make(chan struct{}, 1), has: map[string]uint64{}, missed: map[string]uint64{}})
+		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, acked: make(chan struct{}, 1), has: map[string]uint64{}, missed: map[string]uint64{}})
 	}
-	return c.(*copies)
+	return c.(*standbyVersions)
 }
 
 // acknowledge records that the named standby has the version.
-func (c *copies) acknowledge(standby string, version uint64) {
+func (c *standbyVersions) acknowledge(standby string, version uint64) {
 	present := slices.Contains(c.standbys(), standby)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,19 +50,19 @@ func (c *copies) acknowledge(standby string, version uint64) {
 	}
 	c.has[standby] = version
 	select {
-	case c.news <- struct{}{}:
+	case c.acked <- struct{}{}:
 	default:
 	}
 }
 
 // await returns when the standbys have the version, or after standbyTimeout.
-func (c *copies) await(version uint64) {
+func (c *standbyVersions) await(version uint64) {
 	deadline := time.Now().Add(standbyTimeout)
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.waiter.Lock()
+	defer c.waiter.Unlock()
 	for version > c.released && c.awaited(version, deadline) {
 		select {
-		case <-c.news:
+		case <-c.acked:
 		case <-time.After(standbyRecheck):
 		}
 	}
@@ -70,7 +70,7 @@ func (c *copies) await(version uint64) {
 }
 
 // awaited reports whether a standby is still expected to acknowledge the version. It gives up on all at the deadline.
-func (c *copies) awaited(version uint64, deadline time.Time) bool {
+func (c *standbyVersions) awaited(version uint64, deadline time.Time) bool {
 	standbys := c.standbys()
 	c.mu.Lock()
 	defer c.mu.Unlock()

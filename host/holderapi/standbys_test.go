@@ -18,7 +18,7 @@ func TestAgentsGetACacheAfterTheStandbys(t *testing.T) {
 		var version atomic.Uint64
 		var left atomic.Bool
 		s := Server{
-			InForce: func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) {
+			AppliedCache: func(netip.Addr) (dnscache.Cache, uint64, <-chan struct{}) {
 				return dnscache.Cache{}, version.Load(), nil
 			},
 			Standbys: func() []string {

@@ -22,7 +22,7 @@ const (
 )
 
 // ForVIP makes the client poll the DNS cache of vip, instead of that of the VIP that it connects to.
-func (c *Client) For(vip netip.Addr) *Client {
+func (c *Client) ForVIP(vip netip.Addr) *Client {
 	c.path = path + "/" + vip.String()
 	return c
 }

@@ -28,11 +28,11 @@ func withWriteDeadline(next http.Handler) http.Handler {
 
 // oneAtATime serializes requests that each cost the kernel milliseconds.
 func oneAtATime(next http.HandlerFunc) http.HandlerFunc {
-	turn := make(chan struct{}, 1)
+	slot := make(chan struct{}, 1)
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
+		case slot <- struct{}{}:
+			defer func() { <-slot }()
 			next(w, r)
 		case <-r.Context().Done():
 		}
@@ -41,7 +41,7 @@ func oneAtATime(next http.HandlerFunc) http.HandlerFunc {
 
 // sharedJSON builds one response for all concurrent requests, and reuses it for the duration keep. A response can be
 // megabytes long, or need other programs to be run.
-func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerFunc {
+func sharedJSON(keep time.Duration, build func(context.Context) any) http.HandlerFunc {
 	type answer struct {
 		body []byte
 		made time.Time
@@ -54,7 +54,7 @@ func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerF
 				return a, nil
 			}
 			// The first client may disconnect while the others still wait.
-			body, err := json.MarshalIndent(ask(context.WithoutCancel(r.Context())), "", "  ")
+			body, err := json.MarshalIndent(build(context.WithoutCancel(r.Context())), "", "  ")
 			a := &answer{append(body, '\n'), time.Now()}
 			if keep > 0 && err == nil {
 				last.Store(a)

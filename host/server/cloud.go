@@ -20,7 +20,7 @@ func collectCloud(vips []status.VIP, gauge func(*prometheus.Desc, float64, ...st
 			continue
 		}
 		for _, state := range vip.CloudStates {
-			gauge(descCloudState, flag(state == v.Cloud.State), v.Addr.String(), string(state))
+			gauge(descCloudState, boolValue(state == v.Cloud.State), v.Addr.String(), string(state))
 		}
 		for verb, byResult := range v.Cloud.Calls {
 			for result, n := range byResult {

@@ -82,7 +82,7 @@ func (g guard) admit(r *http.Request) error {
 		switch {
 		// A browser on this host also runs other sites' scripts. They must not read this endpoint through a name of
 		// theirs that resolves to loopback (DNS rebinding).
-		case !byAddress(r.Host) && g.checkToken(r) != nil:
+		case !isSafeHostHeader(r.Host) && g.checkToken(r) != nil:
 			return errName
 		case r.Header.Get("Sec-Fetch-Site") == "cross-site":
 			return errSite
@@ -120,7 +120,7 @@ var errPage = errors.New("a change must be requested from the gateway's own host
 // another site's page may rebind its own name to this host.
 func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !fromThisHost(r) || !byAddress(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
+		if !fromThisHost(r) || !isSafeHostHeader(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
 			http.Error(w, errPage.Error(), http.StatusForbidden)
 			return
 		}
@@ -132,7 +132,7 @@ func localProgramOnly(next http.Handler) http.HandlerFunc {
 // because the endpoints that it wraps reveal no pod names.
 func refuseRebinding(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if fromThisHost(r) && !byAddress(r.Host) {
+		if fromThisHost(r) && !isSafeHostHeader(r.Host) {
 			http.Error(w, errName.Error(), http.StatusForbidden)
 			return
 		}
@@ -148,7 +148,7 @@ func fromThisHost(r *http.Request) bool {
 
 // isSafeHostHeader reports whether a Host header is an IP address, localhost or this host's own name: no other site controls
 // those.
-func byAddress(hostPort string) bool {
+func isSafeHostHeader(hostPort string) bool {
 	name, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
 		name = hostPort
@@ -161,7 +161,7 @@ func byAddress(hostPort string) bool {
 }
 
 // protect wraps an endpoint that has sensitive data, and serves only the requests that admit accepts.
-func (g guard) data(next http.Handler) http.HandlerFunc {
+func (g guard) protect(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch err := g.admit(r); {
 		case err == nil:
@@ -177,8 +177,8 @@ func (g guard) data(next http.Handler) http.HandlerFunc {
 
 // protectStream is like protect, for a long-lived response. It ends the request when admit no longer accepts it, as after a
 // change of the token.
-func (g guard) stream(next http.Handler) http.HandlerFunc {
-	return g.data(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func (g guard) protectStream(next http.Handler) http.HandlerFunc {
+	return g.protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())
 		var checking sync.WaitGroup
 		defer checking.Wait()
@@ -195,7 +195,7 @@ func (g guard) stream(next http.Handler) http.HandlerFunc {
 
 // protectPage serves the status page's HTML without a token: the HTML has no data, and prompts for the token when it needs one.
 // Remote clients are refused if no token file is configured.
-func (g guard) document(next http.Handler) http.HandlerFunc {
+func (g guard) protectPage(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !fromThisHost(r) && g == "" {
 			http.Error(w, errNoToken.Error(), http.StatusForbidden)

@@ -52,7 +52,7 @@ func TestWhoSeesWhat(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			g := guard(test.file)
-			for i, h := range []http.Handler{g.document(ok), g.data(ok)} {
+			for i, h := range []http.Handler{g.protectPage(ok), g.protect(ok)} {
 				r := httptest.NewRequest(http.MethodGet, "/", nil)
 				r.RemoteAddr, r.Host = test.from, test.host
 				r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(&net.TCPAddr{IP: net.ParseIP("192.0.2.1"), Port: 9871})))

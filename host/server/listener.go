@@ -17,7 +17,7 @@ const (
 // because the kubelet's probes must always get through.
 type limitedListener struct {
 	net.Listener
-	places *semaphore.Semaphore
+	slots *semaphore.Semaphore
 }
 
 func limitConnections(l net.Listener) net.Listener {
@@ -35,8 +35,8 @@ func (s limitedListener) Accept() (net.Conn, error) {
 		if !ok || from.IP.IsLoopback() || from.IP.Equal(conn.LocalAddr().(*net.TCPAddr).IP) {
 			return conn, nil
 		}
-		if leave := s.places.Acquire(from.AddrPort().Addr()); leave != nil {
-			return &countedConn{Conn: conn, leave: leave}, nil
+		if release := s.slots.Acquire(from.AddrPort().Addr()); release != nil {
+			return &countedConn{Conn: conn, release: release}, nil
 		}
 		conn.Close()
 	}
@@ -44,10 +44,10 @@ func (s limitedListener) Accept() (net.Conn, error) {
 
 type countedConn struct {
 	net.Conn
-	leave func()
+	release func()
 }
 
 func (c *countedConn) Close() error {
-	defer c.leave()
+	defer c.release()
 	return c.Conn.Close()
 }

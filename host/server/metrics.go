@@ -45,7 +45,7 @@ func NewMetrics() *Metrics {
 }
 
 // InitLeaseMargin creates the VIP's lease margin series, so that it reads zero rather than missing before the first renewal.
-func (m *Metrics) Holds(vip string) { m.margin.WithLabelValues(vip) }
+func (m *Metrics) InitLeaseMargin(vip string) { m.margin.WithLabelValues(vip) }
 
 // Renewed records how much was left of a whole lease at its renewal. A negative left means that it had run out.
 func (m *Metrics) Renewed(vip string, left, whole time.Duration) {
@@ -62,7 +62,7 @@ func (m *Metrics) Applied(took time.Duration, err error) {
 
 // ReplicationObserver creates the replication series, so that it reads zero rather than missing before the first batch. It
 // returns a function that records the lag of a batch.
-func (m *Metrics) Replicates() func(lag time.Duration) {
+func (m *Metrics) ReplicationObserver() func(lag time.Duration) {
 	h := m.replicated.WithLabelValues()
 	return func(lag time.Duration) { h.Observe(lag.Seconds()) }
 }
@@ -101,24 +101,24 @@ var (
 	descWithout  = desc("vip_without_holder_seconds_total", "Total time during which this gateway knew of no holder for the VIP.", "vip")
 	descFailover = desc("vip_last_failover_seconds", "Duration of the last failover that this gateway saw, from the old holder's last heartbeat to the new holder's first, by reason.",
 		"vip", "reason")
-	descFailoverAt  = desc("vip_last_failover_timestamp_seconds", "Unix time of the last failover that this gateway saw.", "vip")
-	descDuplicates  = desc("vip_duplicate_owners_total", "Times that another host claimed the VIP while this gateway held it.", "vip")
-	descPods        = desc("selected_pods", "Selected pods with an address.")
-	descHolder      = desc("vip_holder", "1 for the VIP's holder, as known to this gateway.", "vip", "holder")
-	descSpare       = desc("vip_spare", "1 if no route and no connection uses the VIP.", "vip")
-	descHeld        = desc("vip_held", "1 while this gateway holds the VIP.", "vip")
-	descEligible    = desc("vip_eligible", "1 while this gateway holds the VIP, or is eligible to.", "vip")
-	descTerm        = desc("vip_term", "Election term of the VIP.", "vip")
-	descTransitions = desc("vip_transitions_total", "Changes of the VIP's holder that this gateway saw.", "vip", "reason")
-	descLease       = desc("vip_lease_left_seconds", "Time remaining on this gateway's lease for the VIP.", "vip")
-	descLeaseLength = desc("lease_seconds", "Lease that this gateway grants to holders now, by the reason for its length.", "reason")
-	descRTT         = desc("heartbeat_round_trip_seconds", "Time from sending a heartbeat until a quorum has acknowledged it.", "vip")
-	descReplicas    = desc("vip_replicas", "Configured number of gateways (--replicas).", "vip")
-	descVoters      = desc("vip_voters", "Voters that this gateway received a message from within the last lease, including itself.", "vip")
-	descPackets     = desc("route_packets_total", "Packets of the route on this gateway, in both directions.", "route", "vip")
-	descBytes       = desc("route_bytes_total", "Bytes of the route on this gateway, in both directions.", "route", "vip")
-	descDropped     = desc("dropped_packets_total", "Packets dropped on this host, by reason.", "reason")
-	descKeptOut     = desc("exclusive_dropped_packets_total",
+	descFailoverAt     = desc("vip_last_failover_timestamp_seconds", "Unix time of the last failover that this gateway saw.", "vip")
+	descDuplicates     = desc("vip_duplicate_owners_total", "Times that another host claimed the VIP while this gateway held it.", "vip")
+	descPods           = desc("selected_pods", "Selected pods with an address.")
+	descHolder         = desc("vip_holder", "1 for the VIP's holder, as known to this gateway.", "vip", "holder")
+	descSpare          = desc("vip_spare", "1 if no route and no connection uses the VIP.", "vip")
+	descHeld           = desc("vip_held", "1 while this gateway holds the VIP.", "vip")
+	descEligible       = desc("vip_eligible", "1 while this gateway holds the VIP, or is eligible to.", "vip")
+	descTerm           = desc("vip_term", "Election term of the VIP.", "vip")
+	descTransitions    = desc("vip_transitions_total", "Changes of the VIP's holder that this gateway saw.", "vip", "reason")
+	descLease          = desc("vip_lease_left_seconds", "Time remaining on this gateway's lease for the VIP.", "vip")
+	descLeaseLength    = desc("lease_seconds", "Lease that this gateway grants to holders now, by the reason for its length.", "reason")
+	descRTT            = desc("heartbeat_round_trip_seconds", "Time from sending a heartbeat until a quorum has acknowledged it.", "vip")
+	descReplicas       = desc("vip_replicas", "Configured number of gateways (--replicas).", "vip")
+	descVoters         = desc("vip_voters", "Voters that this gateway received a message from within the last lease, including itself.", "vip")
+	descPackets        = desc("route_packets_total", "Packets of the route on this gateway, in both directions.", "route", "vip")
+	descBytes          = desc("route_bytes_total", "Bytes of the route on this gateway, in both directions.", "route", "vip")
+	descDropped        = desc("dropped_packets_total", "Packets dropped on this host, by reason.", "reason")
+	descExclusiveDrops = desc("exclusive_dropped_packets_total",
 		"Packets dropped on this node by an exclusive route, by the sending pod's namespace. Limited to the namespaces with the most pods on the node.", "namespace")
 	descProblems = desc("problems", "Current problems, by reason. GET /status lists them.", "reason")
 )
@@ -150,9 +150,9 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descInfo, 1, s.Program, s.Version, s.Node, s.Netfilter, s.Priority)
 	if s.Priority != "" {
-		gauge(descPriority, flag(!s.PriorityRefused))
+		gauge(descPriority, boolValue(!s.PriorityRefused))
 	}
-	gauge(descLive, flag(s.Live))
+	gauge(descLive, boolValue(s.Live))
 	if s.ViewAgeSeconds != nil {
 		gauge(descAge, *s.ViewAgeSeconds)
 	}
@@ -164,9 +164,9 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			if v.Holder != "" {
 				gauge(descHolder, 1, vip, v.Holder)
 			}
-			gauge(descHeld, flag(v.Held), vip)
-			gauge(descSpare, flag(v.Free && v.Connections == 0), vip)
-			gauge(descEligible, flag(v.Barred == ""), vip)
+			gauge(descHeld, boolValue(v.Held), vip)
+			gauge(descSpare, boolValue(v.Free && v.Connections == 0), vip)
+			gauge(descEligible, boolValue(v.WhyIneligible == ""), vip)
 			gauge(descTerm, float64(v.Term), vip)
 			gauge(descLease, v.LeaseSeconds, vip)
 			gauge(descRTT, v.HeartbeatSeconds, vip)
@@ -209,8 +209,8 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for reason, n := range s.Dropped {
 		total(descDropped, n.Packets, reason)
 	}
-	for namespace, n := range s.KeptOut {
-		total(descKeptOut, n.Packets, namespace)
+	for namespace, n := range s.ExclusiveDrops {
+		total(descExclusiveDrops, n.Packets, namespace)
 	}
 	problems := map[string]int{}
 	for _, p := range s.Problems {
@@ -221,7 +221,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func flag(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}

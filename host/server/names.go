@@ -22,7 +22,7 @@ func collectNames(vips []status.VIP, all []dnscache.Entry, gauge func(*prometheu
 		count[v.Addr] = 0
 	}
 	for _, e := range all {
-		if count[e.VIP]++; e.Trouble != "" {
+		if count[e.VIP]++; e.Failure != "" {
 			unresolved[e.VIP]++
 		}
 	}

@@ -9,16 +9,16 @@ import (
 func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(own...)
-	registry.MustRegister(yielding{collectors.NewGoCollector()}, yielding{collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})})
+	registry.MustRegister(nonRealTimeCollector{collectors.NewGoCollector()}, nonRealTimeCollector{collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})})
 	return registry
 }
 
 // nonRealTimeCollector is a collector that never runs with real-time priority. The runtime reads its heap statistics by spinning
 // until no other thread allocates. A real-time thread would keep that thread from the CPU, and the gateways' leader election
 // with it.
-type yielding struct{ prometheus.Collector }
+type nonRealTimeCollector struct{ prometheus.Collector }
 
 // Collect implements prometheus.Collector.
-func (y yielding) Collect(to chan<- prometheus.Metric) {
+func (y nonRealTimeCollector) Collect(to chan<- prometheus.Metric) {
 	notRealTime(func() { y.Collector.Collect(to) })
 }

@@ -32,7 +32,7 @@ func TestTheRuntimesMetricsAreNotReadInRealTime(t *testing.T) {
 		t.Skip(said)
 	}
 	policy := uint32(unix.SCHED_RR)
-	yielding{policyReader{policy: &policy}}.Collect(nil)
+	nonRealTimeCollector{policyReader{policy: &policy}}.Collect(nil)
 	if policy != unix.SCHED_NORMAL {
 		t.Errorf("the collector runs with scheduling policy %d", policy)
 	}

@@ -26,7 +26,7 @@ func collectReplication(vips []status.VIP, gauge func(*prometheus.Desc, float64,
 			total(descOverruns, r.Overruns)
 		}
 		for _, s := range r.Standbys {
-			gauge(descInStep, flag(s.InStep), vip, s.Name)
+			gauge(descInStep, boolValue(s.InSync), vip, s.Name)
 			gauge(descLag, s.LagSeconds, vip, s.Name)
 		}
 		total(descCopied, r.Bytes, vip)

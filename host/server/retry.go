@@ -8,7 +8,7 @@ import (
 
 var (
 	descSYNRetry     = desc("syn_retry_seconds", "SYN retransmission timeout that this agent sets on steered connections (--syn-retry). 0 means the kernel's default of 1 second.")
-	descRetriedSYNs  = desc("syn_retry_connections_total", "Steered connections opened with the shorter minimum retransmission timeout.")
+	descRetriedSYNs  = desc("syn_retry_connections_total", "Steered connections opened with the shorter wait before a SYN is repeated.")
 	descRequestRetry = desc("request_retry_seconds", "Minimum retransmission timeout that this agent sets on steered connections (--request-retry). 0 means the kernel's default of 0.2 seconds.")
 	descRequests     = desc("request_retry_connections_total", "Steered connections opened with the shorter minimum retransmission timeout.")
 )

@@ -20,7 +20,7 @@ func collectRouteHealth(s *status.Status, gauge func(*prometheus.Desc, float64, 
 		total(descConnects, r.Connects.Tried, r.Name, r.VIP.String())
 		total(descAnswers, r.Connects.Answered, r.Name, r.VIP.String())
 		if r.Ready != "" {
-			gauge(descReady, flag(r.Ready == "True"), r.Name, r.Reason)
+			gauge(descReady, boolValue(r.Ready == "True"), r.Name, r.Reason)
 		}
 		for _, f := range r.Failing {
 			gauge(descFailing, 1, r.Name, f.Source.String(), f.Destination)

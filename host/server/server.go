@@ -48,18 +48,18 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	}
 	registry := NewRegistry(metrics, statusCollector{p})
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /status", access.data(sharedJSON(0, func(ctx context.Context) any { return p.Status(ctx) })))
-	mux.HandleFunc("GET /trace", access.data(oneAtATime(serveTrace(p))))
-	mux.HandleFunc("GET /doctor", access.data(sharedJSON(time.Second, func(ctx context.Context) any { return p.Doctor(ctx) })))
+	mux.HandleFunc("GET /status", access.protect(sharedJSON(0, func(ctx context.Context) any { return p.Status(ctx) })))
+	mux.HandleFunc("GET /trace", access.protect(oneAtATime(serveTrace(p))))
+	mux.HandleFunc("GET /doctor", access.protect(sharedJSON(time.Second, func(ctx context.Context) any { return p.Doctor(ctx) })))
 	if paged, ok := p.(interface {
 		Page() (document, events http.HandlerFunc)
 	}); ok {
 		document, events := paged.Page()
-		mux.HandleFunc("GET /{$}", access.document(document))
-		mux.HandleFunc("GET /events", access.stream(events))
+		mux.HandleFunc("GET /{$}", access.protectPage(document))
+		mux.HandleFunc("GET /events", access.protectStream(events))
 	}
-	mux.HandleFunc("GET /healthz", verdict(p.Healthy))
-	mux.HandleFunc("GET /readyz", verdict(p.Ready))
+	mux.HandleFunc("GET /healthz", healthHandler(p.Healthy))
+	mux.HandleFunc("GET /readyz", healthHandler(p.Ready))
 	if h, ok := p.(handoverProgram); ok {
 		mux.HandleFunc("POST /handover", localProgramOnly(serveHandover(h)))
 	}
@@ -67,7 +67,7 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 		mux.HandleFunc("POST /alone", localProgramOnly(serveAlone(a)))
 	}
 	if f, ok := p.(forwardingProgram); ok {
-		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.data(access.forward(f)))
+		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.protect(access.forward(f)))
 	}
 	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
 	if more, ok := p.(interface {
@@ -126,7 +126,7 @@ func ServeOn(ctx context.Context, listener net.Listener, flag string, handler ht
 }
 
 // healthHandler serves a health check: 200 if check returns nil, and otherwise 503 with the error.
-func verdict(check func() error) http.HandlerFunc {
+func healthHandler(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err := check(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)

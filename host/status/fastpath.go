@@ -12,11 +12,11 @@ type FastPath struct {
 	// Share is the fraction, from 0 to 1, of the eligible packets that took the fast path.
 	Share float64 `json:"share"`
 	// SlowTraffic lists the traffic that still goes through netfilter.
-	Aside []Aside `json:"aside,omitempty"`
+	SlowTraffic []SlowTraffic `json:"aside,omitempty"`
 }
 
 // SlowTraffic names an interface, or a kind of traffic, that does not use the fast path, and the reason.
-type Aside struct {
+type SlowTraffic struct {
 	Where string `json:"where"`
 	Why   string `json:"why"`
 }

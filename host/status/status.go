@@ -41,8 +41,8 @@ type Status struct {
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
 	// ExclusiveDrops counts the packets that an agent dropped because of exclusive routes, by namespace. It covers only the
 	// namespaces with the most pods on the node.
-	KeptOut  map[string]netfilter.Counts `json:"keptOut,omitempty"`
-	Problems []cluster.Problem           `json:"problems"`
+	ExclusiveDrops map[string]netfilter.Counts `json:"keptOut,omitempty"`
+	Problems       []cluster.Problem           `json:"problems"`
 	// Names are the hostnames of the routes' FQDN destinations, with their addresses.
 	Names []dnscache.Entry `json:"names,omitempty"`
 	// Notes are like Problems, but may be intended.

@@ -29,11 +29,11 @@ type VIP struct {
 	// DuplicateOwners is how often another host was seen to claim the VIP.
 	DuplicateOwners uint64 `json:"duplicateOwners"`
 	// WhyIneligible says why this replica is not eligible to hold the VIP. It is "" if it is eligible.
-	Barred string `json:"barred,omitempty"`
+	WhyIneligible string `json:"barred,omitempty"`
 	// Nodes is nil unless --vip has the node selectors node= or prefer=. ExcludedByNode is true if this replica's node does not
 	// match node=, which is no fault.
-	Nodes    *Nodes `json:"nodes,omitempty"`
-	Excluded bool   `json:"excluded,omitempty"`
+	Nodes          *Nodes `json:"nodes,omitempty"`
+	ExcludedByNode bool   `json:"excluded,omitempty"`
 	// Impaired names the kinds of this replica's problems that harm the VIP's traffic here. They make it the last choice.
 	Impaired []string `json:"impaired,omitempty"`
 	// Connections counts the VIP's connections in this kernel. Ports lists the destinations that are closest to running
@@ -56,8 +56,8 @@ type VIP struct {
 
 	// WhyNotAssigned says why the address is not on the interface although this replica holds the VIP. Conflict says that
 	// another host claims it as well. A status lists both among its problems.
-	Unclaimed string `json:"-"`
-	Conflict  string `json:"-"`
+	WhyNotAssigned string `json:"-"`
+	Conflict       string `json:"-"`
 }
 
 // VoteOnly is the value of VIP.WhyIneligible on a replica that is configured never to hold a VIP. It is no fault.
@@ -81,7 +81,7 @@ type Failover struct {
 
 // Replication is the state of replicating one VIP's connections, as one gateway sees it.
 type Replication struct {
-	InStep    bool      `json:"inStep"` // on a standby: it has caught up with the holder
+	InSync    bool      `json:"inStep"` // on a standby: it has caught up with the holder
 	Standbys  []Standby `json:"standbys,omitempty"`
 	Bytes     uint64    `json:"bytes"`     // sent and received
 	Snapshots uint64    `json:"snapshots"` // sent
@@ -92,7 +92,7 @@ type Replication struct {
 // Standby is a standby as the holder sees it.
 type Standby struct {
 	Name       string  `json:"name"`
-	InStep     bool    `json:"inStep"` // it has caught up, apart from its lag
+	InSync     bool    `json:"inStep"` // it has caught up, apart from its lag
 	LagSeconds float64 `json:"lagSeconds"`
 	// Callbacks is always true: every standby gets the connections of callbacks.
 	Callbacks bool `json:"callbacks"`

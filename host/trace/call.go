@@ -28,49 +28,49 @@ func Caller(text string) (netip.Addr, error) {
 // itself, so it does not pass the holder.
 func (w *walk) hairpin() {
 	a := w.Agent
-	said, known := w.knowsCallbacks()
+	gw, known := w.callbackFacts()
 	if !known {
 		return
 	}
-	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(said.Call.Admitted, caller) })
-	if !w.serviceAnswers(said, a.Callers[max(0, allowed)]) {
+	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(gw.Call.Admitted, caller) })
+	if !w.serviceAnswers(gw, a.Callers[max(0, allowed)]) {
 		return
 	}
-	w.at("agent", a.Node).applied(a.Common)
+	w.beginStep("agent", a.Node).applied(a.Common)
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet))
 	w.readErrors(a.Common)
 }
 
 // callbackFacts returns the holder's facts about an inbound connection, or else any gateway's. If there are none, it adds a
 // step that says so and returns false.
-func (w *walk) knowsCallbacks() (said Gateway, known bool) {
+func (w *walk) callbackFacts() (gw Gateway, known bool) {
 	w.silentGateways()
 	if len(w.Gateways) == 0 {
 		w.noGatewayAnswered(w.Question.Packet.Dst)
-		return said, false
+		return gw, false
 	}
-	said = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
-	w.at("gateway", said.Node)
-	if said.Call == nil {
+	gw = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
+	w.beginStep("gateway", gw.Node)
+	if gw.Call == nil {
 		w.add(Unknown, "it reports no information about callbacks", "a gateway that supports callbacks", "check that it has loaded the cluster state, and upgrade it if it runs an older version")
-		return said, false
+		return gw, false
 	}
-	w.applied(said.Common)
-	return said, true
+	w.applied(gw.Common)
+	return gw, true
 }
 
 // call checks an inbound connection, from the external client to the Service's pod that serves it.
 func (w *walk) call() {
 	to := w.Question.Packet
-	if said, known := w.knowsCallbacks(); !known || !w.serviceAnswers(said, w.Question.From) {
+	if gw, known := w.callbackFacts(); !known || !w.serviceAnswers(gw, w.Question.From) {
 		return
 	}
 	holder, held := w.findHolder(to.Dst)
 	if !held {
 		return
 	}
-	w.at("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
-	w.lacking("gateway's tunnel", slices.Concat(holder.Tunnel.Device, holder.Tunnel.Rules, holder.Tunnel.Routes), "the routes to the pods are present")
+	w.beginStep("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
+	w.checkPresent("gateway's tunnel", slices.Concat(holder.PendingTunnel.Device, holder.PendingTunnel.Rules, holder.PendingTunnel.Routes), "the routes to the pods are present")
 	w.address(holder, to.Dst)
 	w.impairments(holder)
 	w.readErrors(holder.Common)
@@ -81,7 +81,7 @@ func (w *walk) call() {
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	call, to := g.Call, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")
-	w.at("consent", g.Node)
+	w.beginStep("consent", g.Node)
 	switch {
 	case len(call.Routes) == 0:
 		w.add(Wrong, fmt.Sprintf("%s is the VIP of no EgressRoute", to.Dst), "a route with this VIP", "correct the address, or give a route this VIP")
@@ -95,15 +95,15 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	if call.Service == "" {
 		found := fmt.Sprintf("no Service uses port %d/%s of %s", to.Port, to.Protocol, to.Dst)
 		cure := "create a Service with loadBalancerClass: sallyport.dev/vip, this port, and the route's name in the annotation sallyport.dev/egress-routes"
-		if len(call.Refused) > 0 {
-			found, cure = firstFew(call.Refused), "fix the reported problem"
+		if len(call.RefusedServices) > 0 {
+			found, cure = firstFew(call.RefusedServices), "fix the reported problem"
 		}
 		w.add(Wrong, found, "a Service that answers", cure)
 		return false
 	}
 	w.ok("Service %s answers", call.Service)
-	if len(call.Refused) > 0 {
-		w.add(Note, firstFew(call.Refused), "one Service for each port", "fix the reported problem, if that Service should answer")
+	if len(call.RefusedServices) > 0 {
+		w.add(Note, firstFew(call.RefusedServices), "one Service for each port", "fix the reported problem, if that Service should answer")
 	}
 	w.name = "caller"
 	switch {

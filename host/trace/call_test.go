@@ -13,15 +13,15 @@ import (
 // wellCall is a call that is answered.
 func wellCall() Facts {
 	to, list := cluster.Packet{Dst: vip, Protocol: cluster.TCP, Port: 443}, []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
-	call := cluster.Call{
+	call := cluster.CallbackExplanation{
 		Routes: []string{"payments"}, From: list, Service: "shop/hooks", Admitted: list, Pods: []netip.AddrPort{netip.MustParseAddrPort("10.244.1.10:8443")},
 	}
 	holder := Gateway{
-		Common: Common{Node: "n1", Live: true}, Name: "gw-0", Known: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2,
-		Call: &call, Has: []netip.Addr{vip}, Open: map[netip.Addr]time.Duration{vip: time.Second},
+		Common: Common{Node: "n1", Live: true}, Name: "gw-0", Configured: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2,
+		Call: &call, AssignedAddrs: []netip.Addr{vip}, FenceOpenFor: map[netip.Addr]time.Duration{vip: time.Second},
 	}
 	standby := holder
-	standby.Name, standby.Held, standby.Call = "gw-1", false, &cluster.Call{}
+	standby.Name, standby.Held, standby.Call = "gw-1", false, &cluster.CallbackExplanation{}
 	return Facts{Question: Question{From: netip.MustParseAddr("198.51.100.7"), Packet: to}, Gateways: []Gateway{standby, holder}}
 }
 
@@ -32,11 +32,11 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 		step, found string // of the first that is wrong
 	}{
 		{"well", func(*Facts, *Gateway) {}, "", ""},
-		{"no route", func(_ *Facts, h *Gateway) { h.Call = &cluster.Call{} }, "consent", "192.0.2.10 is the VIP of no EgressRoute"},
+		{"no route", func(_ *Facts, h *Gateway) { h.Call = &cluster.CallbackExplanation{} }, "consent", "192.0.2.10 is the VIP of no EgressRoute"},
 		{"no consent", func(_ *Facts, h *Gateway) { h.Call.From = nil }, "consent", "payments has no callback on port 443/tcp"},
 		{"no Service", func(_ *Facts, h *Gateway) { h.Call.Service = "" }, "service", "no Service uses port 443/tcp"},
 		{"refused", func(_ *Facts, h *Gateway) {
-			h.Call.Service, h.Call.Refused = "", []string{"Service shop/hooks: the route does not admit it"}
+			h.Call.Service, h.Call.RefusedServices = "", []string{"Service shop/hooks: the route does not admit it"}
 		}, "service", "does not admit it"},
 		{"not listed", func(f *Facts, _ *Gateway) { f.Question.From = netip.MustParseAddr("203.0.113.1") }, "caller", "203.0.113.1 is not among the allowed callers: 198.51.100.0/24"},
 		{"not listed by the Service", func(_ *Facts, h *Gateway) { h.Call.Admitted = nil }, "caller", "allows fewer callers than the route"},
@@ -45,9 +45,9 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 			f.Gateways[0].Call = h.Call
 			f.Gateways[0].Holder, h.Holder, h.Held = "", "", false
 		}, "holder", "no gateway holds 192.0.2.10"},
-		{"not in the kernel", func(_ *Facts, h *Gateway) { h.Filter = missing(true, "set callers", "element missing") }, "admission", "set callers"},
-		{"no way to the pod", func(_ *Facts, h *Gateway) { h.Tunnel.Routes = []string{"add route"} }, "gateway's tunnel", "add route"},
-		{"no address", func(_ *Facts, h *Gateway) { h.Has = nil }, "address", "no interface"},
+		{"not in the kernel", func(_ *Facts, h *Gateway) { h.PendingFilter = missing(true, "set callers", "element missing") }, "admission", "set callers"},
+		{"no way to the pod", func(_ *Facts, h *Gateway) { h.PendingTunnel.Routes = []string{"add route"} }, "gateway's tunnel", "add route"},
+		{"no address", func(_ *Facts, h *Gateway) { h.AssignedAddrs = nil }, "address", "no interface"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f := wellCall()
@@ -59,10 +59,10 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 				}
 			}
 			switch {
-			case !r.Asked || r.From != f.Question.From.String() || r.Pod != "":
+			case !r.Complete || r.From != f.Question.From.String() || r.Pod != "":
 				t.Errorf("%+v", r)
-			case test.step == "" && r.First == 0 && len(r.Steps) >= 9:
-			case r.First == 0 || r.Steps[r.First-1].Name != test.step || !strings.Contains(r.Steps[r.First-1].Found, test.found):
+			case test.step == "" && r.FirstWrong == 0 && len(r.Steps) >= 9:
+			case r.FirstWrong == 0 || r.Steps[r.FirstWrong-1].Name != test.step || !strings.Contains(r.Steps[r.FirstWrong-1].Found, test.found):
 				t.Errorf("%+v", r)
 			}
 		})
@@ -75,7 +75,7 @@ func TestACallThatNobodyTellsOfIsNotWell(t *testing.T) {
 	none := wellCall()
 	none.Gateways, none.Silent = nil, []Silent{{"gateway", "n1", "refused"}}
 	for _, f := range []Facts{f, none} {
-		if r := Walk(f); r.Asked || r.First != 0 || len(r.Unasked()) == 0 {
+		if r := Walk(f); r.Complete || r.FirstWrong != 0 || len(r.Unchecked()) == 0 {
 			t.Errorf("%+v", r)
 		}
 	}

@@ -14,36 +14,36 @@ import (
 
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
-	w.at("connections", w.Agent.Node)
+	w.beginStep("connections", w.Agent.Node)
 	old := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
 	switch {
 	case old < 0:
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
 		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[old].From.Port()),
-			vip.String(), doctor.PastIPVS)
+			vip.String(), doctor.IPVSAdvice)
 	default:
 		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[old].From.Port()),
 			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")
 	}
 	var unanswered []netip.AddrPort // connections that entered the tunnel correctly, but got no reply
-	back := false
+	gotReply := false
 	for _, c := range w.Agent.Connections {
 		switch {
 		case c.Mark != w.Agent.Mark:
-		case c.As.Addr() != w.Agent.View.Addr:
-			w.add(Wrong, fmt.Sprintf("the connection from port %d enters the tunnel with source %s", c.From.Port(), c.As), w.Agent.View.Addr.String(),
+		case c.Translated.Addr() != w.Agent.View.Addr:
+			w.add(Wrong, fmt.Sprintf("the connection from port %d enters the tunnel with source %s", c.From.Port(), c.Translated), w.Agent.View.Addr.String(),
 				"other software SNATs it on the pod's node: sallyport doctor shows the chain")
 		case c.Answered:
-			back = true
+			gotReply = true
 		default:
-			unanswered = append(unanswered, c.As)
+			unanswered = append(unanswered, c.Translated)
 		}
 	}
 	// A connection keeps a VIP that has left its route.
 	h.Connections = slices.DeleteFunc(slices.Clone(h.Connections), func(c Connection) bool {
-		return c.As.Addr() != vip && slices.Contains(h.VIPs, h.Blocks.VIP(c.As.Addr()))
+		return c.Translated.Addr() != vip && slices.Contains(h.VIPs, h.Blocks.VIP(c.Translated.Addr()))
 	})
-	if !back && len(h.Errors) == 0 {
+	if !gotReply && len(h.Errors) == 0 {
 		w.lostInTunnel(h, unanswered)
 	}
 	w.where = h.Node
@@ -57,19 +57,19 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		if c.Answered {
 			answered++
 		}
-		if c.As.Addr() != vip {
+		if c.Translated.Addr() != vip {
 			w.add(Wrong, fmt.Sprintf("the connection from port %d is SNATed to %s",
-				c.From.Port(), c.As), vip.String(), "another SNAT rule on the gateway's host comes first: sallyport doctor shows the chain")
+				c.From.Port(), c.Translated), vip.String(), "another SNAT rule on the gateway's host comes first: sallyport doctor shows the chain")
 		}
 	}
-	w.carried = back && slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && c.As.Addr() == vip })
+	w.sawWorkingConnection = gotReply && slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && c.Translated.Addr() == vip })
 	switch n := len(h.Connections); {
 	case n > 0 && answered == 0:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, none was answered", n, vip), "answers", "check that the partner, and any firewall on the path, allows "+vip.String())
 	case answered < n:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, %d got no answer", n, vip, n-answered), "an answer to each",
 			"older connections can outlast a block: check that the partner, and any firewall on the path, still allows "+vip.String()+"; --probe opens a new connection")
-	case back && len(unanswered) > 0:
+	case gotReply && len(unanswered) > 0:
 		w.where = w.Agent.Node
 		w.add(Note, fmt.Sprintf("%d went into the tunnel and got no answer, although others did", len(unanswered)), "an answer to each",
 			"older connections can outlast a block: check the holder's dropped packets in sallyport status; --probe opens a new connection")
@@ -90,7 +90,7 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", to)
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
-		found, from, at = "replies went into the tunnel to "+tunnelEnd(h.Back)+", and none came out of it", h.Node, node
+		found, from, at = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
 	default:
 		return
 	}

@@ -50,22 +50,22 @@ type Silent struct{ Program, Where, Why string }
 
 // Common is the part of the response to GET /trace that agents and gateways share.
 type Common struct {
-	Node  string `json:"node"`
-	Live  bool   `json:"live"`  // its view comes from the source, not from the saved file
-	Apply string `json:"apply"` // why the last view is not in the kernel, "" when it is
+	Node       string `json:"node"`
+	Live       bool   `json:"live"`  // its view comes from the source, not from the saved file
+	ApplyError string `json:"apply"` // why the last view is not in the kernel, "" when it is
 	// View is what should happen to the packet according to the program's view.
 	View cluster.Explanation `json:"view"`
 	// PendingFilter and PendingTunnel are the wanted state that the kernel lacks: in nftables, and for the tunnel.
-	Filter   []netfilter.Pending `json:"filter,omitempty"`
-	Tunnel   tunnel.Pending      `json:"tunnel"`
-	Settings []string            `json:"settings,omitempty"` // the host's settings that keep the tunnel from working
-	Device   string              `json:"device"`             // of the tunnel
+	PendingFilter []netfilter.Pending `json:"filter,omitempty"`
+	PendingTunnel tunnel.Pending      `json:"tunnel"`
+	Settings      []string            `json:"settings,omitempty"` // the host's settings that keep the tunnel from working
+	Device        string              `json:"device"`             // of the tunnel
 	// KernelRoute is the kernel's route: on an agent for the marked packet to the destination, on a gateway for the reply to
 	// the pod.
-	Way   tunnel.Lookup `json:"way"`
-	NoWay string        `json:"noWay,omitempty"` // set if the lookup failed
+	KernelRoute      tunnel.Lookup `json:"way"`
+	KernelRouteError string        `json:"noWay,omitempty"` // set if the lookup failed
 	// NodeProblems are mistakes in this host's Node, because of which other hosts reject its tunnel packets.
-	Refused []string `json:"refused,omitempty"`
+	NodeProblems []string `json:"refused,omitempty"`
 	// Errors are what could not be read.
 	Errors []string `json:"errors,omitempty"`
 	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
@@ -77,32 +77,32 @@ type Common struct {
 
 // AddNodeProblems adds to NodeProblems the program's problems with its own Node, such as a Node that lacks the address that the
 // program sends from.
-func (c *Common) Refuse(own []cluster.Problem) {
+func (c *Common) AddNodeProblems(own []cluster.Problem) {
 	for _, p := range own {
 		if p.Reason == cluster.UnknownNode {
-			c.Refused = append(c.Refused, p.String())
+			c.NodeProblems = append(c.NodeProblems, p.String())
 		}
 	}
 }
 
 // Connection as conntrack has it.
 type Connection struct {
-	From     netip.AddrPort `json:"from"`
-	As       netip.AddrPort `json:"as"` // after translation
-	Answered bool           `json:"answered"`
-	Mark     uint32         `json:"mark"`
+	From       netip.AddrPort `json:"from"`
+	Translated netip.AddrPort `json:"as"` // after translation
+	Answered   bool           `json:"answered"`
+	Mark       uint32         `json:"mark"`
 }
 
 // Agent is the answer of the agent on the pod's node.
 type Agent struct {
 	Common
 	// Mark is the mark that the node's kernel should give packets for the VIP.
-	Mark   uint32     `json:"mark"`
-	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
-	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
+	Mark          uint32     `json:"mark"`
+	Remote        netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
+	InterfaceGone bool       `json:"left,omitempty"`  // the pod's interface is gone
 	// DivertedAt lists the devices at which Sallyport's BPF programs divert pods' packets to netfilter, which they would
 	// otherwise bypass.
-	Caught []string `json:"caught,omitempty"`
+	DivertedAt []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
 	// Callers is set if the packet's destination is a VIP. It has the pod's address and its node's: a route may allow either.
@@ -116,34 +116,34 @@ type Agent struct {
 // Gateway is the answer of one gateway replica.
 type Gateway struct {
 	Common
-	Name  string `json:"name"`
-	Known bool   `json:"known"` // it is configured to hold the VIP
+	Name       string `json:"name"`
+	Configured bool   `json:"known"` // it is configured to hold the VIP
 	// VIPs are all that it is configured to hold.
 	VIPs   []netip.Addr   `json:"vips,omitempty"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
 	// Call is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
 	// traced, or if the gateway has no view.
-	Call   *cluster.Call `json:"call,omitempty"`
-	Held   bool          `json:"held"`
-	Holder string        `json:"holder"`
-	Voters []string      `json:"voters"`
-	Quorum int           `json:"quorum"`
-	Barred string        `json:"barred,omitempty"` // why it is not eligible to hold the VIP
-	Inside netip.Addr    `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
+	Call          *cluster.CallbackExplanation `json:"call,omitempty"`
+	Held          bool                         `json:"held"`
+	Holder        string                       `json:"holder"`
+	Voters        []string                     `json:"voters"`
+	Quorum        int                          `json:"quorum"`
+	WhyIneligible string                       `json:"barred,omitempty"` // why it is not eligible to hold the VIP
+	Inside        netip.Addr                   `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
 	// Nodes describes the VIP's node selectors, node= and prefer=. ExcludedByNode is true if this gateway's node does not match
 	// node=.
-	Nodes    string `json:"nodes,omitempty"`
-	Excluded bool   `json:"excluded,omitempty"`
+	Nodes          string `json:"nodes,omitempty"`
+	ExcludedByNode bool   `json:"excluded,omitempty"`
 	// AssignedAddrs lists those of the VIP's addresses that the kernel has. FenceOpenFor is how much longer the fence lets each
 	// through.
-	Has  []netip.Addr                 `json:"has,omitempty"`
-	Open map[netip.Addr]time.Duration `json:"open,omitempty"`
+	AssignedAddrs []netip.Addr                 `json:"has,omitempty"`
+	FenceOpenFor  map[netip.Addr]time.Duration `json:"open,omitempty"`
 	// PartnerRoute is the kernel's route to the partner.
-	Outward   tunnel.Lookup `json:"outward"`
-	Interface string        `json:"interface,omitempty"` // of the VIP
-	NoOutward string        `json:"noOutward,omitempty"`
-	Conflict  string        `json:"conflict,omitempty"` // another host that claims the VIP
-	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
+	PartnerRoute      tunnel.Lookup `json:"outward"`
+	Interface         string        `json:"interface,omitempty"` // of the VIP
+	PartnerRouteError string        `json:"noOutward,omitempty"`
+	Conflict          string        `json:"conflict,omitempty"` // another host that claims the VIP
+	ReplyTunnelEnd    netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
 	// Impairments are the gateway's problems that harm the VIP's traffic.
 	Impairments []string `json:"impairments,omitempty"`
 	// RouteProblems are the holder's problems with the packet's route.
@@ -166,7 +166,7 @@ type Probe struct {
 }
 
 // ReportsSource reports whether the server has named the address as the source, or as one of several addresses.
-func (p Probe) Shows(addr netip.Addr) bool {
+func (p Probe) ReportsSource(addr netip.Addr) bool {
 	return addr.IsValid() && (p.Seen == addr || slices.Contains(p.Listed, addr))
 }
 

@@ -27,7 +27,7 @@ func (w *walk) gateways() {
 func (w *walk) silentGateways() {
 	for _, s := range w.Silent {
 		if s.Program == "gateway" {
-			w.at("gateway", s.Where).add(Note, "it does not answer: "+s.Why, "every gateway answers", "start it, or see its log")
+			w.beginStep("gateway", s.Where).add(Note, "it does not answer: "+s.Why, "every gateway answers", "start it, or see its log")
 		}
 	}
 }
@@ -40,21 +40,21 @@ func (w *walk) noGatewayAnswered(vip netip.Addr) {
 			found += "; " + s.Why
 		}
 	}
-	w.at("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways"+w.onHosts(", or query their hosts too with --http ssh://HOST,ssh://HOST"))
+	w.beginStep("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways"+w.ifNoCluster(", or query their hosts too with --http ssh://HOST,ssh://HOST"))
 }
 
 // findHolder returns the VIP's holder. It returns false unless exactly one gateway answered that it holds the VIP.
 func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	var holders, known []Gateway
 	for _, g := range w.Gateways {
-		if g.Known {
+		if g.Configured {
 			known = append(known, g)
 		}
 		if g.Held {
 			holders = append(holders, g)
 		}
 	}
-	w.at("holder", "gateways")
+	w.beginStep("holder", "gateways")
 	switch {
 	case len(w.Gateways) == 0:
 		w.noGatewayAnswered(vip)
@@ -109,7 +109,7 @@ func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
 func (w *walk) silentHolder(known []Gateway) string {
 	holder := known[0].Holder
 	for _, g := range w.Gateways {
-		if g.Name == holder || g.Known && g.Holder != holder {
+		if g.Name == holder || g.Configured && g.Holder != holder {
 			return ""
 		}
 	}
@@ -122,8 +122,8 @@ func (w *walk) mtu() {
 	if p == nil {
 		return
 	}
-	w.at("mtu", w.Agent.Node)
-	switch found, cure := p.Narrow(); {
+	w.beginStep("mtu", w.Agent.Node)
+	switch found, cure := p.MTUTooSmall(); {
 	case found != "":
 		w.add(Wrong, found, fmt.Sprintf("%d bytes pass to %s and back", p.Size, p.To), cure)
 	case p.Error != "":
@@ -143,16 +143,16 @@ func (w *walk) whyNoHolder(known []Gateway) string {
 			return fmt.Sprintf("%s reports %s as the holder, but that gateway did not confirm it", g.Name, g.Holder)
 		}
 	}
-	if i := slices.IndexFunc(known, func(g Gateway) bool { return !g.Excluded && len(g.Voters) >= g.Quorum }); best.Excluded && i >= 0 {
+	if i := slices.IndexFunc(known, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
 		best = known[i]
 	}
 	switch {
 	case len(best.Voters) < best.Quorum:
 		return fmt.Sprintf("%s reaches %d of the %d gateways needed for a quorum", best.Name, len(best.Voters), best.Quorum)
-	case best.Excluded:
+	case best.ExcludedByNode:
 		return "it may be held " + best.Nodes + ", and no such gateway is in the quorum"
-	case best.Barred != "":
-		return fmt.Sprintf("%s reports: %s", best.Name, best.Barred)
+	case best.WhyIneligible != "":
+		return fmt.Sprintf("%s reports: %s", best.Name, best.WhyIneligible)
 	}
 	return best.Name + " has a quorum, and an election is in progress"
 }
@@ -160,7 +160,7 @@ func (w *walk) whyNoHolder(known []Gateway) string {
 // impairments adds a step if the holder knows of problems that harm the VIP's traffic.
 func (w *walk) impairments(h Gateway) {
 	if len(h.Impairments) > 0 {
-		w.at("impaired", h.Node).add(Wrong, firstFew(h.Impairments), "a holder without such a problem", "follow the advice in the message; `sallyport status` shows the other gateways' problems")
+		w.beginStep("impaired", h.Node).add(Wrong, firstFew(h.Impairments), "a holder without such a problem", "follow the advice in the message; `sallyport status` shows the other gateways' problems")
 	}
 }
 
@@ -168,8 +168,8 @@ func (w *walk) impairments(h Gateway) {
 // the tunnel.
 func (w *walk) holder(h Gateway, vip netip.Addr) {
 	a := w.Agent
-	w.at("gateway", h.Node).applied(h.Common)
-	w.at("admission", h.Node)
+	w.beginStep("gateway", h.Node).applied(h.Common)
+	w.beginStep("admission", h.Node)
 	switch {
 	case h.View.Disputed:
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputeCure)
@@ -185,15 +185,15 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 		return strings.Contains(p.Text, "snat") || strings.Contains(p.Text, "SNAT")
 	}
 	rest, snat := h.Common, h.Common
-	rest.Filter = slices.DeleteFunc(slices.Clone(h.Filter), isSNAT)
-	snat.Filter = slices.DeleteFunc(slices.Clone(h.Filter), func(p netfilter.Pending) bool { return !isSNAT(p) })
+	rest.PendingFilter = slices.DeleteFunc(slices.Clone(h.PendingFilter), isSNAT)
+	snat.PendingFilter = slices.DeleteFunc(slices.Clone(h.PendingFilter), func(p netfilter.Pending) bool { return !isSNAT(p) })
 	w.filter(rest, "admission", "gateway's rules", fmt.Sprintf("%s to %s from node %s is allowed", a.View.Addr, w.Question.Packet, a.Node))
 	w.limits(h)
 	var missing []string
-	for _, p := range snat.Filter {
+	for _, p := range snat.PendingFilter {
 		missing = append(missing, p.String())
 	}
-	w.lacking("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
+	w.checkPresent("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
 	w.address(h, vip)
 	if a.Remote.IsValid() && h.Inside.IsValid() && a.Remote != h.Inside {
 		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s", a.Node, a.Remote, h.Inside),
@@ -201,30 +201,30 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	}
 	w.name = "way out"
 	switch {
-	case h.NoOutward != "":
-		w.add(Wrong, h.NoOutward, "a route to the destination", "give the gateway's host a route to it")
-	case h.Outward.Device == h.Device:
+	case h.PartnerRouteError != "":
+		w.add(Wrong, h.PartnerRouteError, "a route to the destination", "give the gateway's host a route to it")
+	case h.PartnerRoute.Device == h.Device:
 		w.add(Wrong, "the gateway's host routes the destination into the tunnel", "an interface of the host", "find the responsible rule with ip rule and ip route get")
-	case h.Interface != "" && h.Outward.Device != h.Interface:
-		w.add(Wrong, fmt.Sprintf("the VIP is on %s, but its traffic leaves through %s", h.Interface, h.Outward.Device), "the interface of the VIP",
-			fmt.Sprintf("give the gateway's host a route to %s through %s, or put the VIP on %s", w.Question.Packet.Dst, h.Interface, h.Outward.Device))
+	case h.Interface != "" && h.PartnerRoute.Device != h.Interface:
+		w.add(Wrong, fmt.Sprintf("the VIP is on %s, but its traffic leaves through %s", h.Interface, h.PartnerRoute.Device), "the interface of the VIP",
+			fmt.Sprintf("give the gateway's host a route to %s through %s, or put the VIP on %s", w.Question.Packet.Dst, h.Interface, h.PartnerRoute.Device))
 	default:
-		w.ok("to %s through %s", w.Question.Packet.Dst, h.Outward.Device)
+		w.ok("to %s through %s", w.Question.Packet.Dst, h.PartnerRoute.Device)
 	}
-	w.lacking("reply rule", h.Tunnel.Rules, "replies have their ip rule")
+	w.checkPresent("reply rule", h.PendingTunnel.Rules, "replies have their ip rule")
 	w.device("gateway's tunnel", h.Common)
-	w.lacking("reply route", h.Tunnel.Routes, fmt.Sprintf("the route to %s through the tunnel is present", a.View.Addr))
+	w.checkPresent("reply route", h.PendingTunnel.Routes, fmt.Sprintf("the route to %s through the tunnel is present", a.View.Addr))
 	w.name = "reply"
 	switch {
-	case h.NoWay != "":
-		w.add(Wrong, h.NoWay, fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.Back)), "see the steps above")
-	case h.Way.Device != h.Device || h.Way.Remote != h.Back:
-		w.add(Wrong, fmt.Sprintf("the kernel routes replies by table %d to device %s, tunnel end %s", h.Way.Table, h.Way.Device, tunnelEnd(h.Way.Remote)),
-			fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.Back)), "see the steps above; if they pass, an ip rule of other software comes first: check ip rule")
+	case h.KernelRouteError != "":
+		w.add(Wrong, h.KernelRouteError, fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.ReplyTunnelEnd)), "see the steps above")
+	case h.KernelRoute.Device != h.Device || h.KernelRoute.Remote != h.ReplyTunnelEnd:
+		w.add(Wrong, fmt.Sprintf("the kernel routes replies by table %d to device %s, tunnel end %s", h.KernelRoute.Table, h.KernelRoute.Device, tunnelEnd(h.KernelRoute.Remote)),
+			fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.ReplyTunnelEnd)), "see the steps above; if they pass, an ip rule of other software comes first: check ip rule")
 	default:
-		w.ok("replies go through device %s to tunnel end %s", h.Way.Device, h.Way.Remote)
+		w.ok("replies go through device %s to tunnel end %s", h.KernelRoute.Device, h.KernelRoute.Remote)
 	}
-	w.refused(h.Common)
+	w.nodeProblems(h.Common)
 	w.impairments(h)
 	w.connections(h, a.View.EgressIP())
 	w.readErrors(h.Common)
@@ -236,9 +236,9 @@ func (w *walk) address(h Gateway, vip netip.Addr) {
 	for _, addr := range slices.Compact([]netip.Addr{vip, h.Inside}) {
 		switch {
 		case !addr.IsValid():
-		case !slices.Contains(h.Has, addr):
+		case !slices.Contains(h.AssignedAddrs, addr):
 			w.add(Wrong, fmt.Sprintf("no interface of the holder has %s", addr), "the address on an interface", "read the gateway's log to see why the VIP was not claimed, or was removed")
-		case h.Open[addr] <= 0:
+		case h.FenceOpenFor[addr] <= 0:
 			w.add(Wrong, fmt.Sprintf("the fence is closed for %s", addr), "open while the lease lasts", "see the gateway's log: the holder does not renew its lease")
 		default:
 			w.ok("%s is on the holder, the fence is open", addr)

@@ -11,9 +11,9 @@ import (
 
 // hostnameShadowed adds a step if one of the pod's routes lists the hostname, but its address matches another route with
 // precedence and a different VIP. That happens without any edit when two partners share an address of a CDN.
-func (w *walk) overruled() {
+func (w *walk) hostnameShadowed() {
 	view, name := w.Agent.View, w.Question.Host
-	listing := slices.DeleteFunc(slices.Clone(view.Chances), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
+	listing := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
 	if len(listing) == 0 || slices.ContainsFunc(listing, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
 		return
 	}

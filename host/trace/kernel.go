@@ -18,34 +18,34 @@ const repairCure = "Sallyport restores it within 30 s; if it disappears again, f
 // node checks the pod's node: sets, rules, mark, routing table and tunnel.
 func (w *walk) node() bool {
 	a := w.Agent
-	w.at("agent", a.Node).applied(a.Common)
-	if len(a.Caught) > 0 && a.Apply == "" {
-		w.at("BPF programs", a.Node).ok("packets that bypass netfilter are handed to it at %s", strings.Join(a.Caught, ", "))
+	w.beginStep("agent", a.Node).applied(a.Common)
+	if len(a.DivertedAt) > 0 && a.ApplyError == "" {
+		w.beginStep("BPF programs", a.Node).ok("packets that bypass netfilter are handed to it at %s", strings.Join(a.DivertedAt, ", "))
 	}
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark))
-	w.lacking("ip rule", a.Tunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))
+	w.checkPresent("ip rule", a.PendingTunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))
 	// A device that is down has no routes either.
 	w.device("tunnel", a.Common)
-	w.lacking("table", a.Tunnel.Routes, fmt.Sprintf("the route into the tunnel to %s is present", a.Remote))
-	w.at("route", a.Node)
+	w.checkPresent("table", a.PendingTunnel.Routes, fmt.Sprintf("the route into the tunnel to %s is present", a.Remote))
+	w.beginStep("route", a.Node)
 	switch {
-	case a.NoWay != "":
-		w.add(Wrong, a.NoWay, fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above")
-	case a.Way.Device != a.Device || a.Way.Remote != a.Remote:
-		w.add(Wrong, fmt.Sprintf("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.Way.Table, a.Way.Device, tunnelEnd(a.Way.Remote)),
+	case a.KernelRouteError != "":
+		w.add(Wrong, a.KernelRouteError, fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above")
+	case a.KernelRoute.Device != a.Device || a.KernelRoute.Remote != a.Remote:
+		w.add(Wrong, fmt.Sprintf("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, tunnelEnd(a.KernelRoute.Remote)),
 			fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above; if they pass, an ip rule of other software comes first: check ip rule")
 	default:
-		w.ok("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.Way.Table, a.Way.Device, a.Way.Remote)
+		w.ok("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, a.KernelRoute.Remote)
 	}
-	w.refused(a.Common)
+	w.nodeProblems(a.Common)
 	w.readErrors(a.Common)
 	return true
 }
 
 // applied checks that the program could apply its last view to the kernel.
 func (w *walk) applied(c Common) {
-	if c.Apply != "" {
-		w.add(Wrong, "the latest rules could not be applied: "+c.Apply, "the latest rules in the kernel", "fix the cause in the error message; the apply is retried automatically")
+	if c.ApplyError != "" {
+		w.add(Wrong, "the latest rules could not be applied: "+c.ApplyError, "the latest rules in the kernel", "fix the cause in the error message; the apply is retried automatically")
 		return
 	}
 	w.ok("the latest rules are in the kernel")
@@ -54,19 +54,19 @@ func (w *walk) applied(c Common) {
 // filter checks the packet filter in two steps, one for the sets and one for the rules.
 func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	var inSets, inRules []string
-	for _, p := range c.Filter {
+	for _, p := range c.PendingFilter {
 		if p.Set {
 			inSets = append(inSets, p.String())
 		} else {
 			inRules = append(inRules, p.String())
 		}
 	}
-	w.lacking(sets, inSets, foundSets)
-	w.lacking(rules, inRules, "all of Sallyport's rules are present")
+	w.checkPresent(sets, inSets, foundSets)
+	w.checkPresent(rules, inRules, "all of Sallyport's rules are present")
 }
 
 // checkPresent adds the step name. It is wrong if missing lists anything, and otherwise passes with the text ok.
-func (w *walk) lacking(name string, missing []string, ok string) {
+func (w *walk) checkPresent(name string, missing []string, ok string) {
 	w.name = name
 	if len(missing) == 0 {
 		w.ok("%s", ok)
@@ -78,8 +78,8 @@ func (w *walk) lacking(name string, missing []string, ok string) {
 // device checks the tunnel's device, and the host's settings that keep packets from arriving.
 func (w *walk) device(name string, c Common) {
 	up := fmt.Sprintf("device %s is up", c.Device)
-	if len(c.Tunnel.Device) > 0 || len(c.Settings) == 0 {
-		w.lacking(name, slices.Concat(c.Tunnel.Device, c.Settings), up)
+	if len(c.PendingTunnel.Device) > 0 || len(c.Settings) == 0 {
+		w.checkPresent(name, slices.Concat(c.PendingTunnel.Device, c.Settings), up)
 		return
 	}
 	w.name = name
@@ -90,16 +90,16 @@ func (w *walk) device(name string, c Common) {
 func firstFew(all []string) string { return escape.Few(all, "; ", 3) }
 
 // nodeProblems adds a wrong step if the other end of the tunnel refuses what the program sends.
-func (w *walk) refused(c Common) {
-	if len(c.Refused) > 0 {
-		w.add(Wrong, firstFew(c.Refused), "a Node with the address of --node-ip", "correct the Node, or the flags --node-name and --node-ip")
+func (w *walk) nodeProblems(c Common) {
+	if len(c.NodeProblems) > 0 {
+		w.add(Wrong, firstFew(c.NodeProblems), "a Node with the address of --node-ip", "correct the Node, or the flags --node-name and --node-ip")
 	}
 }
 
 // readErrors adds a step if the agent or gateway could not read all of its kernel's state.
 func (w *walk) readErrors(c Common) {
 	if len(c.Errors) > 0 {
-		w.at("kernel", c.Node).add(Unknown, firstFew(c.Errors), "a readable kernel state", "read the log of the agent or gateway")
+		w.beginStep("kernel", c.Node).add(Unknown, firstFew(c.Errors), "a readable kernel state", "read the log of the agent or gateway")
 	}
 }
 

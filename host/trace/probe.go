@@ -19,7 +19,7 @@ func (w *walk) probe() {
 	if p == nil {
 		return
 	}
-	w.at(probeStep, "outside")
+	w.beginStep(probeStep, "outside")
 	var vip netip.Addr
 	if w.Agent != nil {
 		vip = w.Agent.View.EgressIP()
@@ -53,7 +53,7 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 	case protocol == cluster.SCTP:
 		w.add(Unknown, "the probe cannot open SCTP associations", "a connection", "let the application connect, and trace without --probe")
 	case w.Question.Host != "" && !p.Address.IsValid():
-		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.onHosts("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
+		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.ifNoCluster("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
 	case protocol == cluster.UDP && strings.HasSuffix(p.Error, "i/o timeout"): // most servers ignore the probe's datagram
 		w.add(Unknown, "the probe's datagram got no answer", "an answer, if the destination runs sallyport reflect",
 			"for another server, let the application send, and trace without --probe; otherwise "+allowed)
@@ -66,7 +66,7 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 // own faults are only notes.
 func (w *walk) echo(e Echo, vip netip.Addr) {
 	const other = "give --echo-url a service that answers with its client's address"
-	if e.Shows(e.EgressIP) {
+	if e.ReportsSource(e.EgressIP) {
 		e.Seen = e.EgressIP
 	}
 	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.Seen)
@@ -106,7 +106,7 @@ func (w *walk) source(server string, seen, vip netip.Addr) {
 		w.ok("%s, the VIP", found)
 	case !private(vip):
 		w.add(Wrong, found, vip.String(), cure)
-	case !private(seen) && w.carried && !wrongBefore:
+	case !private(seen) && w.sawWorkingConnection && !wrongBefore:
 		w.add(Note, fmt.Sprintf("%s, and the holder SNATs to the private VIP %s: a NAT at the site explains that", found, vip), "the public address that the site's NAT gives the VIP",
 			fmt.Sprintf("check that the NAT always maps %s, and no other host, to %s, and give the partner that address", vip, seen))
 	default:

@@ -18,7 +18,7 @@ var (
 func answered(f *Facts) {
 	unanswered(f)
 	f.Agent.Connections[0].Answered = true
-	f.Gateways[0].Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(f.Agent.View.EgressIP(), 7), Answered: true}}
+	f.Gateways[0].Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(f.Agent.View.EgressIP(), 7), Answered: true}}
 }
 
 // echoes makes the destination an ordinary partner, and adds an echo service whose route has the egress IP.
@@ -40,9 +40,9 @@ func privateSource(f *Facts, seen netip.Addr) {
 func withHostname(f *Facts) *cluster.RouteVerdict {
 	f.Question.Host = "api.bank.example"
 	f.Probe.Address = netip.AddrPortFrom(packet.Dst, packet.Port)
-	bank := cluster.RouteVerdict{Route: "bank", By: cluster.ByAnnotation, Exists: true, Admits: true, Hosts: []string{"*.bank.example"}, EgressIPs: []netip.Addr{vip.Next()}}
-	f.Agent.View.Chances = append(f.Agent.View.Chances, bank)
-	return &f.Agent.View.Chances[1]
+	bank := cluster.RouteVerdict{Route: "bank", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Hosts: []string{"*.bank.example"}, EgressIPs: []netip.Addr{vip.Next()}}
+	f.Agent.View.Candidates = append(f.Agent.View.Candidates, bank)
+	return &f.Agent.View.Candidates[1]
 }
 
 func TestTheVerdictOnRealConnections(t *testing.T) {
@@ -68,11 +68,11 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 		"the partner closes the connection at once": {func(f *Facts) { f.Probe = &Probe{Connected: true, Error: "the server closed it"} }, Note, "connected, but the server closed it"},
 		"an old connection works, and a new one gets no answer": {func(f *Facts) {
 			answered(f)
-			f.Gateways[0].Connections = append(f.Gateways[0].Connections, Connection{As: netip.AddrPortFrom(vip, 8)})
+			f.Gateways[0].Connections = append(f.Gateways[0].Connections, Connection{Translated: netip.AddrPortFrom(vip, 8)})
 		}, Note, "2 SNATed to 192.0.2.10, 1 got no answer"},
 		"an old connection works, and a new one does not pass the holder": {func(f *Facts) {
 			answered(f)
-			f.Agent.Connections = append(f.Agent.Connections, Connection{As: netip.AddrPortFrom(podAddr, 8), Mark: f.Agent.Mark})
+			f.Agent.Connections = append(f.Agent.Connections, Connection{Translated: netip.AddrPortFrom(podAddr, 8), Mark: f.Agent.Mark})
 		}, Note, "1 went into the tunnel and got no answer"},
 		"an old connection works, and the holder has a problem with the route": {func(f *Facts) {
 			answered(f)
@@ -123,7 +123,7 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 				worst = s.Verdict
 			}
 		}
-		if said := fmt.Sprint(r.Steps); worst != c.want || !strings.Contains(said, c.says) || (worst == Unknown) != (len(r.Unasked()) > 0) {
+		if said := fmt.Sprint(r.Steps); worst != c.want || !strings.Contains(said, c.says) || (worst == Unknown) != (len(r.Unchecked()) > 0) {
 			t.Errorf("%s: want %s and %q, got %s: %s", name, c.want, c.says, worst, said)
 		}
 	}
@@ -144,7 +144,7 @@ func TestCorrectRulesProveNoConnection(t *testing.T) {
 		f := wellFacts()
 		f.Probe = nil
 		c.change(&f)
-		if r := Walk(f); r.First != 0 || (r.Unseen != "") != c.unseen {
+		if r := Walk(f); r.FirstWrong != 0 || (r.WhyUnproven != "") != c.unseen {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}

@@ -13,14 +13,14 @@ import (
 // routes, the pod and its namespace. The report has no Destination.
 func Routes(q Question, view cluster.Snapshot) Report {
 	w := &walk{Facts: Facts{Question: q}}
-	w.at("pod", "API")
+	w.beginStep("pod", "API")
 	switch pod, _ := view.FindPod(q.Namespace, q.Pod); {
 	case pod == nil:
 		w.add(Wrong, "there is no Pod "+q.name(), "a running pod", "correct the name or the namespace")
 	case pod.HostNetwork:
 		w.add(Wrong, "the pod uses hostNetwork", "an address of its own", "remove hostNetwork from the pod, or use the proxy")
 	default:
-		w.at("selection", "API").routes(view, pod)
+		w.beginStep("selection", "API").routes(view, pod)
 	}
 	r := reportOf(q, w.steps)
 	r.Destination = ""
@@ -42,16 +42,16 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	for _, c := range cluster.Verdicts(view, pod, cluster.Packet{}) {
 		switch {
 		case !c.Exists:
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", c.By, c.Route), "", "correct the annotation sallyport.dev/egress-routes")
-		case !c.Admits && c.By != "":
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", c.By, c.Route, pod.Namespace), "", "remove the route from the annotation")
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", c.SelectedBy, c.Route), "", "correct the annotation sallyport.dev/egress-routes")
+		case !c.Admits && c.SelectedBy != "":
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", c.SelectedBy, c.Route, pod.Namespace), "", "remove the route from the annotation")
 		case !c.Admits:
 			foreign = append(foreign, c.Route)
-		case c.By == "":
+		case c.SelectedBy == "":
 			w.missedBy(routes[c.Route], pod)
 			cure = "if a route that allows the namespace is meant for the pod, list it in the pod's annotation sallyport.dev/egress-routes"
 		default:
-			w.selectedBy(routes[c.Route], c.By)
+			w.selectedBy(routes[c.Route], c.SelectedBy)
 			selected = true
 		}
 	}

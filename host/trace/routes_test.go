@@ -35,9 +35,9 @@ func TestNoAdviceLeadsToAnotherTeamsRoute(t *testing.T) {
 	q := Question{Namespace: "shop", Pod: "web", Packet: cluster.Packet{Dst: netip.MustParseAddr("203.0.113.9"), Protocol: cluster.TCP, Port: 443}}
 	for _, annotation := range []string{"", "batch", "ledger"} {
 		view := cluster.Explain(twoTeams(annotation), q.Namespace, q.Pod, q.Packet)
-		view.Chances = append(view.Chances, cluster.RouteVerdict{Route: "batch of an older agent", By: cluster.BySelector, Exists: true})
+		view.Candidates = append(view.Candidates, cluster.RouteVerdict{Route: "batch of an older agent", SelectedBy: cluster.BySelector, Exists: true})
 		r := Walk(Facts{Question: q, Agent: &Agent{Common: Common{Live: true, View: view}}})
-		wrong := r.Steps[r.First-1]
+		wrong := r.Steps[r.FirstWrong-1]
 		if !strings.HasSuffix(wrong.Cure, "the destination: payments") || strings.Contains(wrong.Cure, "label") ||
 			strings.Contains(fmt.Sprint(r.Steps), "batch") != (annotation == "batch") {
 			t.Errorf("with the annotation %q, the advice leads to another team's route: %+v", annotation, r.Steps)
@@ -56,7 +56,7 @@ func TestRoutesSaysWhyARouteDoesNotSelect(t *testing.T) {
 	} {
 		r := Routes(Question{Namespace: "shop", Pod: "web"}, twoTeams(annotation))
 		for _, want := range wants {
-			if !strings.Contains(fmt.Sprint(r.Steps), want) || (r.First == 0) != (annotation == "payments") {
+			if !strings.Contains(fmt.Sprint(r.Steps), want) || (r.FirstWrong == 0) != (annotation == "payments") {
 				t.Errorf("with the annotation %q, want %q: %+v", annotation, want, r)
 			}
 		}
@@ -66,7 +66,7 @@ func TestRoutesSaysWhyARouteDoesNotSelect(t *testing.T) {
 func TestAMistypedNamespaceIsNotBlamedOnThePodSelector(t *testing.T) {
 	q := Question{Namespace: "shop", Pod: "web", Packet: cluster.Packet{Dst: netip.MustParseAddr("192.0.2.99"), Protocol: cluster.TCP, Port: 443}}
 	r := Walk(Facts{Question: q, Agent: &Agent{Common: Common{Live: true, View: cluster.Explain(twoTeams(""), q.Namespace, q.Pod, q.Packet)}}})
-	if found := r.Steps[r.First-1].Found; !strings.Contains(found, "no route with this destination allows namespace shop") {
+	if found := r.Steps[r.FirstWrong-1].Found; !strings.Contains(found, "no route with this destination allows namespace shop") {
 		t.Error(found)
 	}
 }

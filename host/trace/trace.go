@@ -111,20 +111,20 @@ type Report struct {
 	Destination string `json:"destination"`
 	Steps       []Step `json:"steps"`
 	// FirstWrong is the number, from 1, of the first step that is wrong; 0: none is.
-	First int `json:"first"`
+	FirstWrong int `json:"first"`
 	// Complete is false if any step's verdict is Unknown.
-	Asked bool `json:"asked"`
+	Complete bool `json:"asked"`
 	// Host is the hostname that was traced, and Address the one of its addresses that the steps are about.
 	Host    string     `json:"host,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
 	// WhyUnproven says what is missing for proof that the path works. It is "" if a working connection was seen, or a step is
 	// wrong.
-	Unseen string `json:"unseen,omitempty"`
+	WhyUnproven string `json:"unseen,omitempty"`
 }
 
 // Unchecked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
 // ended at such a step, all later ones.
-func (r Report) Unasked() (names []string) {
+func (r Report) Unchecked() (names []string) {
 	ended, all := -1, Steps[:len(Steps)-1]
 	var probe []string
 	if r.From != "" {
@@ -149,7 +149,7 @@ func (r Report) Unasked() (names []string) {
 }
 
 func reportOf(q Question, steps []Step) Report {
-	r := Report{Pod: q.name(), Destination: q.Packet.String(), Steps: steps, Asked: true}
+	r := Report{Pod: q.name(), Destination: q.Packet.String(), Steps: steps, Complete: true}
 	if q.Host != "" {
 		r.Host = q.Host
 		r.Address = q.Packet.Dst
@@ -158,10 +158,10 @@ func reportOf(q Question, steps []Step) Report {
 		r.Pod, r.From = "", q.From.String()
 	}
 	for i, s := range steps {
-		if s.Verdict == Wrong && r.First == 0 {
-			r.First = i + 1
+		if s.Verdict == Wrong && r.FirstWrong == 0 {
+			r.FirstWrong = i + 1
 		}
-		r.Asked = r.Asked && s.Verdict != Unknown
+		r.Complete = r.Complete && s.Verdict != Unknown
 	}
 	return r
 }

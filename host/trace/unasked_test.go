@@ -31,7 +31,7 @@ func TestUnaskedSteps(t *testing.T) {
 			return r
 		}(), []string{"reply", "impaired", "connections"}},
 	} {
-		if got := c.r.Unasked(); !slices.Equal(got, c.want) {
+		if got := c.r.Unchecked(); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

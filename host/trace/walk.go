@@ -17,7 +17,7 @@ type walk struct {
 	where string // the node that the current step is about, or the API
 	// sawWorkingConnection is true if the holder has SNATed a connection of the pod to the destination, and replies have
 	// reached the pod's node.
-	carried bool
+	sawWorkingConnection bool
 }
 
 // add appends a result for the current step: what was found, what was expected, and how to fix it.
@@ -29,7 +29,7 @@ func (w *walk) add(v Verdict, found, expected, cure string) {
 func (w *walk) ok(format string, args ...any) { w.add(OK, fmt.Sprintf(format, args...), "", "") }
 
 // ifNoCluster returns advice that applies only without a cluster.
-func (w *walk) onHosts(advice string) string {
+func (w *walk) ifNoCluster(advice string) string {
 	if w.API != nil {
 		return ""
 	}
@@ -37,7 +37,7 @@ func (w *walk) onHosts(advice string) string {
 }
 
 // beginStep sets the name and the place of the step that add and ok report on.
-func (w *walk) at(name, where string) *walk {
+func (w *walk) beginStep(name, where string) *walk {
 	w.name, w.where = name, where
 	return w
 }
@@ -64,17 +64,17 @@ func Walk(f Facts) Report {
 		f.Question.Packet = f.Dialled
 	}
 	r := reportOf(f.Question, w.steps)
-	if r.First == 0 {
-		r.Unseen = w.unseen()
+	if r.FirstWrong == 0 {
+		r.WhyUnproven = w.whyUnproven()
 	}
 	return r
 }
 
 // whyUnproven says why no connection proves that the path works, or returns "" if one does. Correct rules are no proof: a
 // firewall or the partner may still reject the VIP.
-func (w *walk) unseen() string {
+func (w *walk) whyUnproven() string {
 	switch {
-	case w.carried || (w.Probe != nil && w.Probe.Connected && w.Probe.Error == ""):
+	case w.sawWorkingConnection || (w.Probe != nil && w.Probe.Connected && w.Probe.Error == ""):
 		return ""
 	case w.Question.From.IsValid():
 		return "trace checks only the rules for a callback: connect from " + w.Question.From.String() + " to test it"
@@ -92,7 +92,7 @@ func (w *walk) unseen() string {
 func (w *walk) pod() bool {
 	name := w.Question.name()
 	if api := w.API; api != nil {
-		w.at("pod", "API")
+		w.beginStep("pod", "API")
 		switch {
 		case !api.Found:
 			w.add(Wrong, "there is no Pod "+name, "a running pod", "correct the name or the namespace")
@@ -104,32 +104,32 @@ func (w *walk) pod() bool {
 		w.ok("Pod %s is on node %s with address %s", name, api.Node, list(api.Addrs))
 	}
 	if w.Agent == nil {
-		w.at("agent", "")
+		w.beginStep("agent", "")
 		why := "no agent of the pod's node was queried"
 		for _, s := range w.Silent {
 			if s.Program == "agent" {
 				w.where, why = s.Where, "it does not answer: "+s.Why
 			}
 		}
-		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.onHosts(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
+		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.ifNoCluster(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
 		return false
 	}
-	w.at("agent's view", w.Agent.Node)
+	w.beginStep("agent's view", w.Agent.Node)
 	view := w.Agent.View
 	switch {
-	case !view.Found && w.Question.Source().IsValid() && w.Agent.Apply == "":
+	case !view.Found && w.Question.Source().IsValid() && w.Agent.ApplyError == "":
 		w.add(Wrong, "no Pod has the address "+name, "a Pod with that address, or with its subnet", "attach the container to a network that a Pod stands for, or add a Pod to the manifests")
 	case !view.Found:
 		found := "Pod " + name + " is not in the agent's cluster state"
-		if w.Agent.Apply != "" {
-			found += "; " + w.Agent.Apply
+		if w.Agent.ApplyError != "" {
+			found += "; " + w.Agent.ApplyError
 		}
 		w.add(Wrong, found, "the pod", "correct the name, or check --source; if the API server has the pod, read the agent's log to see why its state is stale")
 	case view.HostNetwork:
 		w.add(Wrong, "the pod uses hostNetwork", "an address of its own", "remove hostNetwork from the pod, or use the proxy: the node's own traffic is never steered")
 	case view.Ended:
 		w.add(Wrong, "the pod has ended", "a running pod", "trace a running pod")
-	case w.Agent.Left:
+	case w.Agent.InterfaceGone:
 		w.add(Wrong, "the interface of the pod's address is gone from the node", "an interface that leads to the pod's address",
 			"delete the pod if it no longer runs; if its sandbox was recreated, the agent finds the address again after 10 s")
 	case len(view.Addrs) == 0:
@@ -165,10 +165,10 @@ func (w *walk) selection() bool {
 		to += ", the endpoint of Service " + w.Dialled.String()
 	}
 	if view.Route != "" {
-		i := slices.IndexFunc(view.Chances, func(c cluster.RouteVerdict) bool { return c.Route == view.Route })
+		i := slices.IndexFunc(view.Candidates, func(c cluster.RouteVerdict) bool { return c.Route == view.Route })
 		if i >= 0 {
-			w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", view.Route, view.Chances[i].By)
-			w.at("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
+			w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", view.Route, view.Candidates[i].SelectedBy)
+			w.beginStep("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
 		}
 		vip := view.VIP.String()
 		if view.Source.IsValid() {
@@ -177,8 +177,8 @@ func (w *walk) selection() bool {
 		if len(view.Pool) > 0 {
 			vip += fmt.Sprintf(", the pod's VIP in a pool of %d", len(view.Pool))
 		}
-		w.at("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, vip)
-		w.overruled()
+		w.beginStep("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, vip)
+		w.hostnameShadowed()
 		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftpPort {
 			w.add(Note, "port 21 is FTP, whose active mode does not work through a VIP: the server would have to connect to the pod", "passive mode",
 				"configure the client for passive mode (PASV, EPSV), and add the server's passive ports to the route")
@@ -190,21 +190,21 @@ func (w *walk) selection() bool {
 		return true
 	}
 	var selected, admitted []cluster.RouteVerdict
-	var would []string
-	for _, c := range view.Chances {
+	var candidates []string
+	for _, c := range view.Candidates {
 		switch {
-		case c.By != "" && c.Exists && c.Admits:
+		case c.SelectedBy != "" && c.Exists && c.Admits:
 			admitted = append(admitted, c)
-		case c.By != "" && c.By != cluster.BySelector: // older agents report the podSelector of any namespace's route
+		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector: // older agents report the podSelector of any namespace's route
 			selected = append(selected, c)
 		case c.Admits:
-			would = append(would, c.Route)
+			candidates = append(candidates, c.Route)
 		}
 	}
 	// A route that does not allow the namespace has another team's egress IP, so no advice may lead to it.
 	instead := "ask the platform team for a route that allows namespace " + w.Question.Namespace + " and has the destination"
-	if len(would) > 0 {
-		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(would, ", ")
+	if len(candidates) > 0 {
+		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(candidates, ", ")
 	}
 	// Among the routes that select the pod, those that have the destination are most likely the ones that were meant.
 	slices.SortStableFunc(selected, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
@@ -212,30 +212,30 @@ func (w *walk) selection() bool {
 	case len(selected) > 0 && (len(admitted) == 0 || selected[0].Exists && selected[0].Refuses == ""):
 		c := selected[0]
 		if !c.Exists {
-			w.at("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.By, c.Route),
+			w.beginStep("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route),
 				"the name of an existing route", "create it, or correct the annotation sallyport.dev/egress-routes")
 			break
 		}
-		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.By)
-		w.at("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
+		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.SelectedBy)
+		w.beginStep("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
 			"a route that allows the namespace", "remove the route from the annotation; "+instead)
 	case len(admitted) > 0 && admitted[0].Excluded():
-		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
-		w.at("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", admitted[0].Route, admitted[0].Refuses), "an address that a route can match",
+		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
+		w.beginStep("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", admitted[0].Route, admitted[0].Refuses), "an address that a route can match",
 			"trace the partner's own address: no route can match this one (for a Service, connect from a pod first, so that the node knows the endpoint)")
 	case len(admitted) > 0:
 		var why []string
 		for _, c := range admitted {
 			why = append(why, fmt.Sprintf("EgressRoute %s: %s", c.Route, c.Refuses))
 		}
-		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
+		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
 		cure := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + instead
-		w.at("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(admitted), cure))
-	case len(would) == 0:
-		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
+		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(admitted), cure))
+	case len(candidates) == 0:
+		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
 			"a route that selects the pod", instead)
 	default:
-		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: neither it nor its namespace has the annotation, and no podSelector matches",
+		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: neither it nor its namespace has the annotation, and no podSelector matches",
 			"a route that selects the pod", instead)
 	}
 	return false

@@ -26,27 +26,27 @@ var (
 func wellFacts() Facts {
 	view := cluster.Explanation{
 		Found: true, Node: "n2", Addrs: []netip.Addr{podAddr}, Route: "payments", VIP: vip, Addr: podAddr,
-		Chances: []cluster.RouteVerdict{{Route: "payments", By: cluster.ByAnnotation, Exists: true, Admits: true}},
+		Candidates: []cluster.RouteVerdict{{Route: "payments", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true}},
 	}
 	return Facts{
 		Question: Question{Namespace: "shop", Pod: "bank", Packet: packet},
 		API:      &Pod{Found: true, Node: "n2", Phase: "Running", Addrs: []netip.Addr{podAddr}},
 		Agent: &Agent{
-			Common: Common{Node: "n2", Live: true, View: view, Device: "sally0", Way: tunnel.Lookup{Device: "sally0", Table: 5321, Remote: vip}},
+			Common: Common{Node: "n2", Live: true, View: view, Device: "sally0", KernelRoute: tunnel.Lookup{Device: "sally0", Table: 5321, Remote: vip}},
 			Mark:   0x1500, Remote: vip, Path: &doctor.Path{To: vip, Device: "sally0", Size: 1500, Largest: 1500},
 		},
 		Gateways: []Gateway{
-			{Common: Common{Node: "n1", Live: true, View: view, Device: "sally0", Way: tunnel.Lookup{Device: "sally0", Table: 5331, Remote: nodeEnd}},
-				Name: "gw-0", Known: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2, Inside: vip,
-				Has: []netip.Addr{vip}, Open: map[netip.Addr]time.Duration{vip: time.Second}, Outward: tunnel.Lookup{Device: "eth0", Table: 254}, Back: nodeEnd},
-			{Common: Common{Node: "n2", Live: true, View: view}, Name: "gw-1", Known: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2},
+			{Common: Common{Node: "n1", Live: true, View: view, Device: "sally0", KernelRoute: tunnel.Lookup{Device: "sally0", Table: 5331, Remote: nodeEnd}},
+				Name: "gw-0", Configured: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2, Inside: vip,
+				AssignedAddrs: []netip.Addr{vip}, FenceOpenFor: map[netip.Addr]time.Duration{vip: time.Second}, PartnerRoute: tunnel.Lookup{Device: "eth0", Table: 254}, ReplyTunnelEnd: nodeEnd},
+			{Common: Common{Node: "n2", Live: true, View: view}, Name: "gw-1", Configured: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2},
 		},
 		Probe: &Probe{Connected: true, Seen: vip},
 	}
 }
 
 func TestNothingIsWrong(t *testing.T) {
-	if r := Walk(wellFacts()); r.First != 0 || !r.Asked || r.Pod != "shop/bank" || r.Destination != "203.0.113.9:443 tcp" {
+	if r := Walk(wellFacts()); r.FirstWrong != 0 || !r.Complete || r.Pod != "shop/bank" || r.Destination != "203.0.113.9:443 tcp" {
 		t.Errorf("%+v", r)
 	}
 }
@@ -90,7 +90,7 @@ func TestVotersAreNotPartOfTheQuorum(t *testing.T) {
 
 // unselected takes the route away and leaves these chances.
 func unselected(f *Facts, chances ...cluster.RouteVerdict) {
-	f.Agent.View.Route, f.Agent.View.VIP, f.Agent.View.Chances = "", netip.Addr{}, chances
+	f.Agent.View.Route, f.Agent.View.VIP, f.Agent.View.Candidates = "", netip.Addr{}, chances
 	f.Probe = nil
 }
 
@@ -106,7 +106,7 @@ func missing(set bool, object, text string) []netfilter.Pending {
 
 // unanswered is a connection that the pod's node sends into the tunnel.
 func unanswered(f *Facts) {
-	f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(podAddr, 7), Mark: f.Agent.Mark}}
+	f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(podAddr, 7), Mark: f.Agent.Mark}}
 }
 
 // wrongs are one thing wrong each, and the step that tells it.
@@ -120,33 +120,33 @@ var wrongs = []struct {
 	{"unknown to the agent", func(f *Facts) { f.Agent.View = cluster.Explanation{} }, "agent's view", "is not in the agent's cluster state"},
 	{"host network", func(f *Facts) { f.Agent.View.HostNetwork = true }, "agent's view", "uses hostNetwork"},
 	{"ended", func(f *Facts) { f.Agent.View.Ended = true }, "agent's view", "has ended"},
-	{"interface gone", func(f *Facts) { f.Agent.Left = true }, "agent's view", "interface"},
+	{"interface gone", func(f *Facts) { f.Agent.InterfaceGone = true }, "agent's view", "interface"},
 	{"agent has another address", func(f *Facts) { f.API.Addrs = []netip.Addr{nodeEnd} }, "agent's view", "the API server has 192.0.2.2"},
 	{"two pods of one address", func(f *Facts) { f.Agent.View.Disputed = true }, "agent's view", "another pod has address"},
 	{"not selected", func(f *Facts) { unselected(f) }, "selection", "no route selects the pod"},
-	{"named and not there", func(f *Facts) { unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByNamespace}) }, "selection", "lists EgressRoute x, which does not exist"},
+	{"named and not there", func(f *Facts) { unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByNamespace}) }, "selection", "lists EgressRoute x, which does not exist"},
 	{"not admitted", func(f *Facts) {
-		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true})
+		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true})
 	}, "access", "x does not allow namespace shop"},
 	{"not admitted, and another route of the pod's does not have it", func(f *Facts) {
-		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true},
-			cluster.RouteVerdict{Route: "y", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "elsewhere"})
+		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true},
+			cluster.RouteVerdict{Route: "y", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "elsewhere"})
 	}, "access", "x does not allow namespace shop"},
 	{"excepted", func(f *Facts) {
-		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "it is in except"})
+		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "it is in except"})
 	}, "destination", "EgressRoute x: it is in except"},
-	{"not applied", func(f *Facts) { f.Agent.Apply = "no room" }, "agent", "no room"},
-	{"set", func(f *Facts) { f.Agent.Filter = missing(true, "set routes-sources", "element missing") }, "sets", "routes-sources"},
-	{"rule", func(f *Facts) { f.Agent.Filter = missing(false, "chain steer", "rule missing") }, "rules", "chain steer"},
-	{"ip rule", func(f *Facts) { f.Agent.Tunnel.Rules = []string{"add ip rule 95"} }, "ip rule", "add ip rule 95"},
+	{"not applied", func(f *Facts) { f.Agent.ApplyError = "no room" }, "agent", "no room"},
+	{"set", func(f *Facts) { f.Agent.PendingFilter = missing(true, "set routes-sources", "element missing") }, "sets", "routes-sources"},
+	{"rule", func(f *Facts) { f.Agent.PendingFilter = missing(false, "chain steer", "rule missing") }, "rules", "chain steer"},
+	{"ip rule", func(f *Facts) { f.Agent.PendingTunnel.Rules = []string{"add ip rule 95"} }, "ip rule", "add ip rule 95"},
 	{"tunnel", func(f *Facts) {
-		f.Agent.Tunnel = tunnel.Pending{Device: []string{"device sally0 is down"}, Routes: []string{"add route"}}
+		f.Agent.PendingTunnel = tunnel.Pending{Device: []string{"device sally0 is down"}, Routes: []string{"add route"}}
 	}, "tunnel", "is down"},
 	{"rp_filter", func(f *Facts) { f.Agent.Settings = []string{"rp_filter is 1"} }, "tunnel", "rp_filter is 1"},
-	{"table", func(f *Facts) { f.Agent.Tunnel.Routes = []string{"add route"} }, "table", "add route"},
-	{"another's rule first", func(f *Facts) { f.Agent.Way.Device = "wg0" }, "route", "to device wg0"},
-	{"no way", func(f *Facts) { f.Agent.NoWay = "unreachable" }, "route", "unreachable"},
-	{"no gateway has the VIP", func(f *Facts) { f.Gateways[0].Known, f.Gateways[1].Known = false, false }, "holder", "no gateway is configured"},
+	{"table", func(f *Facts) { f.Agent.PendingTunnel.Routes = []string{"add route"} }, "table", "add route"},
+	{"another's rule first", func(f *Facts) { f.Agent.KernelRoute.Device = "wg0" }, "route", "to device wg0"},
+	{"no way", func(f *Facts) { f.Agent.KernelRouteError = "unreachable" }, "route", "unreachable"},
+	{"no gateway has the VIP", func(f *Facts) { f.Gateways[0].Configured, f.Gateways[1].Configured = false, false }, "holder", "no gateway is configured"},
 	{"nobody holds", func(f *Facts) {
 		for i := range f.Gateways {
 			f.Gateways[i].Held, f.Gateways[i].Holder, f.Gateways[i].Voters = false, "", f.Gateways[i].Voters[:1]
@@ -154,7 +154,7 @@ var wrongs = []struct {
 	}, "holder", "reaches 1 of the 2 gateways needed for a quorum"},
 	{"nobody can hold", func(f *Facts) {
 		for i := range f.Gateways {
-			f.Gateways[i].Held, f.Gateways[i].Holder, f.Gateways[i].Barred = false, "", "eth0 has no carrier"
+			f.Gateways[i].Held, f.Gateways[i].Holder, f.Gateways[i].WhyIneligible = false, "", "eth0 has no carrier"
 		}
 	}, "holder", "eth0 has no carrier"},
 	{"nobody holds yet", func(f *Facts) {
@@ -164,47 +164,47 @@ var wrongs = []struct {
 	}, "holder", "no gateway holds 192.0.2.10: gw-0 has a quorum, and an election is in progress"},
 	{"two hold", func(f *Facts) { f.Gateways[1].Held = true }, "holder", "gw-0 and gw-1 hold"},
 	{"large packets do not pass", func(f *Facts) { f.Agent.Path.Largest = 1400 }, "mtu", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
-	{"not applied by the holder", func(f *Facts) { f.Gateways[0].Apply = "no room" }, "gateway", "the latest rules could not be applied: no room"},
+	{"not applied by the holder", func(f *Facts) { f.Gateways[0].ApplyError = "no room" }, "gateway", "the latest rules could not be applied: no room"},
 	{"gateway's view is older", func(f *Facts) { f.Gateways[0].View.Route = "" }, "admission", "matches no route"},
 	{"a pod of another node has the address", func(f *Facts) { f.Gateways[0].View.Disputed = true }, "admission", "another pod has address 10.244.2.10, too"},
-	{"admission", func(f *Facts) { f.Gateways[0].Filter = missing(true, "set peers", "element missing") }, "admission", "set peers"},
-	{"gateway's rules", func(f *Facts) { f.Gateways[0].Filter = missing(false, "chain inner", "is missing") }, "gateway's rules", "chain inner"},
+	{"admission", func(f *Facts) { f.Gateways[0].PendingFilter = missing(true, "set peers", "element missing") }, "admission", "set peers"},
+	{"gateway's rules", func(f *Facts) { f.Gateways[0].PendingFilter = missing(false, "chain inner", "is missing") }, "gateway's rules", "chain inner"},
 	{"translation", func(f *Facts) {
-		f.Gateways[0].Filter = missing(false, "chain source", `rule "snat to 192.0.2.10" is missing`)
+		f.Gateways[0].PendingFilter = missing(false, "chain source", `rule "snat to 192.0.2.10" is missing`)
 	}, "SNAT", "snat to"},
-	{"address", func(f *Facts) { f.Gateways[0].Has = nil }, "address", "no interface of the holder has 192.0.2.10"},
+	{"address", func(f *Facts) { f.Gateways[0].AssignedAddrs = nil }, "address", "no interface of the holder has 192.0.2.10"},
 	{"an agent without via=", func(f *Facts) {
 		h := &f.Gateways[0]
 		h.Inside = vip.Next()
-		h.Has = append(h.Has, h.Inside)
-		h.Open[h.Inside] = time.Second
+		h.AssignedAddrs = append(h.AssignedAddrs, h.Inside)
+		h.FenceOpenFor[h.Inside] = time.Second
 	}, "address", "the holder accepts the tunnel only at 192.0.2.11"},
-	{"fence", func(f *Facts) { f.Gateways[0].Open = nil }, "address", "the fence is closed"},
+	{"fence", func(f *Facts) { f.Gateways[0].FenceOpenFor = nil }, "address", "the fence is closed"},
 	{"conflict", func(f *Facts) { f.Gateways[0].Conflict = "another host claims it" }, "address", "another host"},
 	{"impaired holder", func(f *Facts) { f.Gateways[0].Impairments = []string{"the next hop is silent"} }, "impaired", "the next hop is silent"},
-	{"no way out", func(f *Facts) { f.Gateways[0].NoOutward = "unreachable" }, "way out", "unreachable"},
+	{"no way out", func(f *Facts) { f.Gateways[0].PartnerRouteError = "unreachable" }, "way out", "unreachable"},
 	{"out by another interface than the VIP's", func(f *Facts) { f.Gateways[0].Interface = "partners" }, "way out", "is on partners, but its traffic leaves through"},
-	{"out into the tunnel", func(f *Facts) { f.Gateways[0].Outward.Device = "sally0" }, "way out", "into the tunnel"},
-	{"reply rule", func(f *Facts) { f.Gateways[0].Tunnel.Rules = []string{"add ip rule"} }, "reply rule", "add ip rule"},
-	{"reply route", func(f *Facts) { f.Gateways[0].Tunnel.Routes = []string{"add route"} }, "reply route", "add route"},
-	{"agent of no Node", func(f *Facts) { f.Agent.Refuse(ownNode) }, "route", "Node n1: status.addresses: 192.0.2.1 is not among them"},
-	{"gateway of no Node", func(f *Facts) { f.Gateways[0].Refuse(ownNode) }, "reply", "Node n1: status.addresses: 192.0.2.1 is not among them"},
-	{"reply to another node", func(f *Facts) { f.Gateways[0].Way.Remote = vip }, "reply", "tunnel end 192.0.2.10"},
+	{"out into the tunnel", func(f *Facts) { f.Gateways[0].PartnerRoute.Device = "sally0" }, "way out", "into the tunnel"},
+	{"reply rule", func(f *Facts) { f.Gateways[0].PendingTunnel.Rules = []string{"add ip rule"} }, "reply rule", "add ip rule"},
+	{"reply route", func(f *Facts) { f.Gateways[0].PendingTunnel.Routes = []string{"add route"} }, "reply route", "add route"},
+	{"agent of no Node", func(f *Facts) { f.Agent.AddNodeProblems(ownNode) }, "route", "Node n1: status.addresses: 192.0.2.1 is not among them"},
+	{"gateway of no Node", func(f *Facts) { f.Gateways[0].AddNodeProblems(ownNode) }, "reply", "Node n1: status.addresses: 192.0.2.1 is not among them"},
+	{"reply to another node", func(f *Facts) { f.Gateways[0].KernelRoute.Remote = vip }, "reply", "tunnel end 192.0.2.10"},
 	{"a masquerade on the pod's node", func(f *Facts) {
-		f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(f.Agent.View.Addr, 7), As: netip.AddrPortFrom(nodeEnd, 8), Mark: f.Agent.Mark}}
+		f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(f.Agent.View.Addr, 7), Translated: netip.AddrPortFrom(nodeEnd, 8), Mark: f.Agent.Mark}}
 	}, "connections", "the connection from port 7 enters the tunnel with source 192.0.2.2:8"},
 	{"another translation", func(f *Facts) {
-		f.Gateways[0].Connections = []Connection{{As: netip.AddrPortFrom(nodeEnd, 7)}}
+		f.Gateways[0].Connections = []Connection{{Translated: netip.AddrPortFrom(nodeEnd, 7)}}
 	}, "connections", "is SNATed to 192.0.2.2:7"},
 	{"lost on the way to the gateway", func(f *Facts) { unanswered(f) }, "connections", "1 went into the tunnel to 192.0.2.10, and none came out of it"},
 	{"lost on the way back", func(f *Facts) {
 		unanswered(f)
-		f.Gateways[0].Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(vip, 7), Answered: true}}
+		f.Gateways[0].Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(vip, 7), Answered: true}}
 	}, "connections", "replies went into the tunnel to 192.0.2.2, and none came out of it"},
 	{"nothing of any size passes", func(f *Facts) { f.Agent.Path.Largest = 0 }, "connections", "no ping of any size comes back from 192.0.2.10"},
 	{"a Service by kube-proxy's mode ipvs", func(f *Facts) {
 		f.Dialled = cluster.Packet{Dst: netip.MustParseAddr("10.96.0.7"), Protocol: cluster.TCP, Port: 443}
-		f.Agent.IPVS, f.Agent.Connections = true, []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(nodeEnd, 8)}}
+		f.Agent.IPVS, f.Agent.Connections = true, []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(nodeEnd, 8)}}
 	}, "connections", "the connection from port 7 is not steered"},
 	{"no connection", func(f *Facts) { f.Probe = &Probe{Error: "timeout"} }, "probe", "timeout"},
 	{"seen as the node", func(f *Facts) { f.Probe.Seen = nodeEnd }, "probe", "the server saw 192.0.2.2"},
@@ -238,7 +238,7 @@ func TestStepsAreAllThatThereAre(t *testing.T) {
 	for _, spoil := range unasked {
 		walk(spoil)
 	}
-	walk(func(f *Facts) { f.Agent.Caught = []string{"eth0"} })
+	walk(func(f *Facts) { f.Agent.DivertedAt = []string{"eth0"} })
 	walk(func(f *Facts) {
 		for i := range f.Gateways {
 			f.Gateways[i].Limits.Megabits = 30
@@ -255,10 +255,10 @@ func TestTheFirstThingWrong(t *testing.T) {
 			f := wellFacts()
 			test.spoil(&f)
 			r := Walk(f)
-			if r.First == 0 {
+			if r.FirstWrong == 0 {
 				t.Fatalf("nothing is wrong: %+v", r.Steps)
 			}
-			if s := r.Steps[r.First-1]; s.Name != test.step || !strings.Contains(s.Found, test.found) || s.Cure == "" || s.Expected == "" {
+			if s := r.Steps[r.FirstWrong-1]; s.Name != test.step || !strings.Contains(s.Found, test.found) || s.Cure == "" || s.Expected == "" {
 				t.Errorf("%+v", s)
 			}
 		})
@@ -268,9 +268,9 @@ func TestTheFirstThingWrong(t *testing.T) {
 func TestAConnectionMayKeepAFormerVIP(t *testing.T) {
 	f := wellFacts()
 	f.Gateways[0].VIPs = []netip.Addr{vip, vip.Next()}
-	f.Gateways[0].Connections = []Connection{{As: netip.AddrPortFrom(vip.Next(), 7), Answered: true}}
-	if r := Walk(f); r.First != 0 {
-		t.Errorf("%+v", r.Steps[r.First-1])
+	f.Gateways[0].Connections = []Connection{{Translated: netip.AddrPortFrom(vip.Next(), 7), Answered: true}}
+	if r := Walk(f); r.FirstWrong != 0 {
+		t.Errorf("%+v", r.Steps[r.FirstWrong-1])
 	}
 }
 
@@ -278,13 +278,13 @@ func TestWhatCouldNotBeAskedIsNotWell(t *testing.T) {
 	for name, spoil := range unasked {
 		f := wellFacts()
 		spoil(&f)
-		if r := Walk(f); r.Asked || r.First != 0 {
+		if r := Walk(f); r.Complete || r.FirstWrong != 0 {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
 	f := wellFacts()
 	f.Silent = []Silent{{"gateway", "n3", "refused"}} // one of three: the path is known
-	if r := Walk(f); !r.Asked || r.First != 0 {
+	if r := Walk(f); !r.Complete || r.FirstWrong != 0 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -298,22 +298,22 @@ func TestWhatMayBeWell(t *testing.T) {
 		},
 		"the partner is away": func(f *Facts) {
 			unanswered(f)
-			f.Gateways[0].Connections = []Connection{{As: netip.AddrPortFrom(vip, 7)}}
+			f.Gateways[0].Connections = []Connection{{Translated: netip.AddrPortFrom(vip, 7)}}
 		},
 		"a connection from before the route": func(f *Facts) {
-			f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(nodeEnd, 8), Answered: true}}
+			f.Agent.Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(nodeEnd, 8), Answered: true}}
 		},
 	} {
 		f := wellFacts()
 		spoil(&f)
-		if r := Walk(f); r.First != 0 {
-			t.Errorf("%s: %+v", name, r.Steps[r.First-1])
+		if r := Walk(f); r.FirstWrong != 0 {
+			t.Errorf("%s: %+v", name, r.Steps[r.FirstWrong-1])
 		}
 	}
 	f := wellFacts()
 	unanswered(&f)
 	f.Gateways[0].Errors = []string{"no answer"}
-	if r := Walk(f); r.First != 0 || r.Asked {
+	if r := Walk(f); r.FirstWrong != 0 || r.Complete {
 		t.Errorf("a gateway that cannot read its connections: %+v", r)
 	}
 }

@@ -15,34 +15,34 @@ import (
 
 // UseRoster makes the View keep all pods in the roster, a compact store, and ignore changes of the pods that a gateway does not
 // need. Snapshot and the saved view then have only the pods that Pods returned last. Call UseRoster before Run.
-func (v *View) Narrow(pods *podstore.Roster) {
+func (v *View) UseRoster(pods *podstore.Store) {
 	v.roster = pods
-	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {
+	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Store) }); can {
 		s.KeepPodsIn(pods)
 		v.sourceFillsRoster = true
 	}
 }
 
 // Pods returns the pods that a gateway needs under s, and those at the extra addresses. It requires UseRoster. See
-// podstore.Roster.View.
-func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
-	pods := v.roster.View(s, further)
+// podstore.Store.View.
+func (v *View) Pods(s cluster.Snapshot, extra []netip.Addr) []cluster.Pod {
+	pods := v.roster.View(s, extra)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.live && (v.podsDue || len(pods) != len(v.snap.Pods)) {
+	if v.live && (v.podsOutdated || len(pods) != len(v.snap.Pods)) {
 		v.markDirty()
 	}
 	v.snap.Pods = pods
-	v.podsDue = false
+	v.podsOutdated = false
 	return pods
 }
 
 // moveToRoster moves the pods of a source's view into the roster, and reports whether the view needs an apply. The caller holds
 // mu.
-func (v *View) narrow(s *cluster.Snapshot) bool {
+func (v *View) moveToRoster(s *cluster.Snapshot) bool {
 	changed := v.sourceFillsRoster || v.roster.ReplacePods(s.Pods)
 	s.Pods = v.snap.Pods
 	changed = changed || !v.live || !reflect.DeepEqual(*s, v.snap)
-	v.podsDue = v.podsDue || changed
+	v.podsOutdated = v.podsOutdated || changed
 	return changed
 }

@@ -19,7 +19,7 @@ func TestANarrowViewAppliesAndSavesOnlySelectedPods(t *testing.T) {
 		applies := 0
 		var pods []cluster.Pod
 		v, source, _ := run(t, &older, func(v *View) {
-			v.Narrow(podstore.New("n1"))
+			v.UseRoster(podstore.New("n1"))
 			v.changed = func() {
 				s, _ := v.Snapshot()
 				pods = v.Pods(s, nil)

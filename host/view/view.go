@@ -36,19 +36,19 @@ type View struct {
 	changed func()
 	log     *slog.Logger
 	// roster has all pods after UseRoster, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
-	roster            *podstore.Roster
+	roster            *podstore.Store
 	sourceFillsRoster bool
 	outside           cluster.Outside
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
 	joined       cluster.Memo[joinedNodes] // see withOutside
-	have         bool                      // snap is set, by the source or from the saved file
+	hasSnapshot  bool                      // snap is set, by the source or from the saved file
 	live         bool                      // snap comes from the source
-	podsDue      bool                      // snap has changed since the last call of Pods
+	podsOutdated bool                      // snap has changed since the last call of Pods
 	lastComplete time.Time                 // when the view was last known to be complete and current; zero: never
 	// savedRemainder is the part of the saved view that is still in use (see deliver); nil if none is.
-	older *cluster.Snapshot
+	savedRemainder *cluster.Snapshot
 
 	dirty chan struct{} // signals that the view must be saved
 }
@@ -78,7 +78,7 @@ func (v *View) File() string { return v.file }
 func (v *View) Snapshot() (cluster.Snapshot, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.withOutside(v.snap), v.have
+	return v.withOutside(v.snap), v.hasSnapshot
 }
 
 // Live reports whether the view comes from the source rather than from the saved file.
@@ -104,7 +104,7 @@ func (v *View) refreshAge(now time.Time) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.live && !v.snap.Doubtful() {
+	if v.live && !v.snap.Incomplete() {
 		v.lastComplete = now
 	}
 }
@@ -154,23 +154,23 @@ func (v *View) Run(ctx context.Context) error {
 // rejected. deliver reports whether the view has changed.
 func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
-	if v.older != nil {
+	if v.savedRemainder != nil {
 		switch {
 		case s.Empty():
 			s.Problems = append(s.Problems, cluster.Problem{
 				Object: cluster.Object{Name: "source"}, Reason: cluster.Unreadable,
 				Message: "it has no objects at all: using the saved cluster state until it has some",
 			})
-		case !s.Doubtful():
-			*v.older = s.Refused(*v.older)
+		case !s.Incomplete():
+			*v.savedRemainder = s.LastValidVersions(*v.savedRemainder)
 		}
-		s = s.WithMissing(*v.older)
-		if v.older.Empty() {
-			v.older = nil
+		s = s.WithMissing(*v.savedRemainder)
+		if v.savedRemainder.Empty() {
+			v.savedRemainder = nil
 		}
 	}
-	changed := v.roster == nil || v.narrow(&s)
-	v.snap, v.have, v.live = s, true, true
+	changed := v.roster == nil || v.moveToRoster(&s)
+	v.snap, v.hasSnapshot, v.live = s, true, true
 	v.mu.Unlock()
 	v.refreshAge(time.Now())
 	if changed {
@@ -187,7 +187,7 @@ func (v *View) open() {
 	case err != nil:
 		v.log.Error("the saved cluster state cannot be used", "error", err)
 	default:
-		v.older = &s
+		v.savedRemainder = &s
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		if v.roster != nil {
@@ -208,9 +208,9 @@ func (v *View) restore(ctx context.Context) error {
 	case <-time.After(sourceTimeout):
 	}
 	v.mu.Lock()
-	take := !v.have && v.older != nil
+	take := !v.hasSnapshot && v.savedRemainder != nil
 	if take {
-		v.snap, v.have = *v.older, true
+		v.snap, v.hasSnapshot = *v.savedRemainder, true
 	}
 	v.mu.Unlock()
 	if take {

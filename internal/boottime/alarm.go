@@ -42,12 +42,12 @@ func NewAlarm(ring func()) (*Alarm, error) {
 		return nil, fmt.Errorf("make a timer of CLOCK_BOOTTIME: %w", err)
 	}
 	a := &Alarm{ring: ring, polled: polled, backstop: backstop, file: os.NewFile(uintptr(polled), "timerfd")}
-	a.readers.Go(a.poll)
-	a.readers.Go(a.block)
+	a.readers.Go(a.readPolled)
+	a.readers.Go(a.readBackstop)
 	return a, nil
 }
 
-func (a *Alarm) poll() {
+func (a *Alarm) readPolled() {
 	for count := make([]byte, 8); ; a.ring() {
 		if _, err := a.file.Read(count); err != nil {
 			return
@@ -55,7 +55,7 @@ func (a *Alarm) poll() {
 	}
 }
 
-func (a *Alarm) block() {
+func (a *Alarm) readBackstop() {
 	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
 	for count := make([]byte, 8); ; {
 		if _, err := unix.Read(a.backstop, count); errors.Is(err, unix.EINTR) {

@@ -43,8 +43,8 @@ func (t Table) Listing() string {
 				who = Socket{src.Addr, src.Protocol, src.Port}
 			}
 			fmt.Fprintf(&b, "  %s is of class %d\n", who, src.Class)
-			if src.Then > 0 {
-				fmt.Fprintf(&b, "    and then of class %d\n", src.Then-1)
+			if src.Fallback > 0 {
+				fmt.Fprintf(&b, "    and then of class %d\n", src.Fallback-1)
 			}
 		}
 		for i, targets := range c.Classes {
@@ -53,10 +53,10 @@ func (t Table) Listing() string {
 				fmt.Fprintf(&b, "    %s\n", t)
 			}
 		}
-		if len(c.Others) > 0 {
+		if len(c.DefaultTargets) > 0 {
 			b.WriteString("  others\n")
 		}
-		for _, t := range c.Others {
+		for _, t := range c.DefaultTargets {
 			fmt.Fprintf(&b, "    %s\n", t)
 		}
 	}
@@ -65,7 +65,7 @@ func (t Table) Listing() string {
 			fmt.Fprintf(&b, "map %s: %s is %s\n", m.Name, Masked{mark, m.Mask}, m.To[mark])
 		}
 	}
-	for _, s := range t.Spreads {
+	for _, s := range t.LoadBalancers {
 		fmt.Fprintf(&b, "spread %s\n", s.Name)
 		for _, p := range s.Ports {
 			by := "nobody"
@@ -174,8 +174,8 @@ func (m Match) String() string {
 	if m.ConnMarkIn != nil {
 		add(true, "connmark in %#x/%#x", m.ConnMarkIn.Values, m.ConnMarkIn.Mask)
 	}
-	if m.Asks != nil {
-		add(true, "a question for %s at %d", m.Asks.Name, m.Asks.At)
+	if m.DNSQuery != nil {
+		add(true, "a question for %s at %d", m.DNSQuery.Name, m.DNSQuery.At)
 	}
 	add(m.NoDNSAnswer, "no DNS answer")
 	add(m.Zone != 0, "zone %d", m.Zone)
@@ -237,13 +237,13 @@ func actionText(a Action) string {
 	case DNAT:
 		return "dnat by " + a.By
 	case GotoBySource:
-		return "goto by source" + addressed(a)
+		return "goto by source" + formatByAddress(a)
 	case GotoByDestination:
-		return "goto by destination" + addressed(a)
+		return "goto by destination" + formatByAddress(a)
 	case GotoByMark:
-		return fmt.Sprintf("goto by mark/%#x%s", a.Mask, numbered(a.To))
+		return fmt.Sprintf("goto by mark/%#x%s", a.Mask, formatByNumber(a.To))
 	case GotoByConnMark:
-		return fmt.Sprintf("goto by connmark/%#x%s", a.Mask, numbered(a.To))
+		return fmt.Sprintf("goto by connmark/%#x%s", a.Mask, formatByNumber(a.To))
 	case KeepSource:
 		return "keep source"
 	case KeepDestination:
@@ -253,16 +253,16 @@ func actionText(a Action) string {
 	case ClampMSS:
 		return "clamp mss"
 	case Classify:
-		return "classify by " + a.By + numbered(a.To)
+		return "classify by " + a.By + formatByNumber(a.To)
 	case Remember:
 		return fmt.Sprintf("remember the source in %s for %s", a.Set, a.For)
 	case CountConnMark:
-		return fmt.Sprintf("count connmark/%#x%s", a.Mask, numbered(a.Names))
+		return fmt.Sprintf("count connmark/%#x%s", a.Mask, formatByNumber(a.Names))
 	}
 	return fmt.Sprintf("%T", a)
 }
 
-func numbered(names map[uint32]string) string {
+func formatByNumber(names map[uint32]string) string {
 	var s string
 	for _, v := range slices.Sorted(maps.Keys(names)) {
 		s += fmt.Sprintf(" %#x:%s", v, names[v])
@@ -270,7 +270,7 @@ func numbered(names map[uint32]string) string {
 	return s
 }
 
-func addressed(names map[netip.Addr]string) string {
+func formatByAddress(names map[netip.Addr]string) string {
 	var s string
 	for _, a := range slices.SortedFunc(maps.Keys(names), netip.Addr.Compare) {
 		s += fmt.Sprintf(" %s:%s", a, names[a])

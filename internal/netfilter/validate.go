@@ -32,21 +32,21 @@ func (t Table) Validate() error {
 	for _, s := range t.SenderSets {
 		sets[s.Name] = true
 	}
-	classifiers, everybody := map[string]bool{}, map[string]bool{}
+	classifiers, hasDefault := map[string]bool{}, map[string]bool{}
 	for _, c := range t.Classifiers {
-		classifiers[c.Name], everybody[c.Name] = true, len(c.Others) > 0
+		classifiers[c.Name], hasDefault[c.Name] = true, len(c.DefaultTargets) > 0
 		for i, s := range c.Sources {
 			if s.Class < 0 || s.Class >= len(c.Classes) {
 				bad("classifier %s: source %s has class %d of %d", c.Name, s.Addr, s.Class, len(c.Classes))
 			}
-			if s.Then < 0 || s.Then > len(c.Classes) || (s.Then > 0 && (c.Inbound || c.BeforeDNAT)) {
-				bad("classifier %s: source %s cannot have the second class %d", c.Name, s.Addr, s.Then-1)
+			if s.Fallback < 0 || s.Fallback > len(c.Classes) || (s.Fallback > 0 && (c.Inbound || c.BeforeDNAT)) {
+				bad("classifier %s: source %s cannot have the second class %d", c.Name, s.Addr, s.Fallback-1)
 			}
 			if i > 0 && c.Sources[i-1].compare(s) >= 0 {
 				bad("classifier %s: source %s comes twice, or out of order", c.Name, s.Addr)
 			}
 		}
-		for _, targets := range slices.Concat(c.Classes, [][]Target{c.Others}) {
+		for _, targets := range slices.Concat(c.Classes, [][]Target{c.DefaultTargets}) {
 			if slices.ContainsFunc(targets, func(t Target) bool { return t.Value == 0 || !t.CIDR.IsValid() }) {
 				bad("classifier %s: a target has no destination or the value 0", c.Name)
 			}
@@ -56,7 +56,7 @@ func (t Table) Validate() error {
 		}
 	}
 	spreads := map[string]bool{}
-	for _, s := range t.Spreads {
+	for _, s := range t.LoadBalancers {
 		spreads[s.Name] = true
 	}
 	for _, name := range t.CounterNames() {
@@ -76,7 +76,7 @@ func (t Table) Validate() error {
 			if r.Match.Unselected != "" && !classifiers[r.Match.Unselected] {
 				bad("%s: there is no classifier %s", at, r.Match.Unselected)
 			}
-			if everybody[r.Match.Unselected] {
+			if hasDefault[r.Match.Unselected] {
 				bad("%s: classifier %s has a class for every source", at, r.Match.Unselected)
 			}
 			if len(r.Match.Protocol) == 0 && (r.Match.DstPort != 0 || r.Match.SrcPorts != Ports{} || r.Match.SrcPortIn != nil || r.Match.NotSrcSocket != "") {

@@ -8,6 +8,6 @@ type Writes struct {
 	// iptables targets that copy one mark to the other count for Mark.
 	Mark, ConnMark uint32
 	Zones          []uint16 // the conntrack zones that the rules put packets in
-	// MutesNew means that a rule suppresses the conntrack events of new connections.
-	MutesNew bool
+	// SuppressesNewEvents means that a rule suppresses the conntrack events of new connections.
+	SuppressesNewEvents bool
 }

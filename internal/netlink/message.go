@@ -60,9 +60,9 @@ func Attributes[B []byte | string](b B, each func(kind uint16, value B) error) e
 	return nil
 }
 
-// Refusal returns the error in an NLMSG_ERROR or NLMSG_DONE, with the kernel's extended ACK message if there is one. It
+// ParseError returns the error in an NLMSG_ERROR or NLMSG_DONE, with the kernel's extended ACK message if there is one. It
 // returns nil for an acknowledgement.
-func Refusal(h Header, body []byte) error {
+func ParseError(h Header, body []byte) error {
 	if len(body) < 4 {
 		return ErrTruncated
 	}
@@ -74,17 +74,17 @@ func Refusal(h Header, body []byte) error {
 	if h.Type == unix.NLMSG_ERROR {
 		details = details[min(unix.NLMSG_HDRLEN, len(details)):] // the header of the refused request
 	}
-	var said string
+	var extAck string
 	if h.Flags&unix.NLM_F_ACK_TLVS != 0 {
 		_ = Attributes(details, func(kind uint16, value []byte) error { // the errno matters more than its details
 			if kind == unix.NLMSGERR_ATTR_MSG {
-				said = unix.ByteSliceToString(value)
+				extAck = unix.ByteSliceToString(value)
 			}
 			return nil
 		})
 	}
-	if said != "" {
-		return fmt.Errorf("%w: %s", errno, said)
+	if extAck != "" {
+		return fmt.Errorf("%w: %s", errno, extAck)
 	}
 	return errno
 }

@@ -65,7 +65,7 @@ func FuzzMessages(f *testing.F) {
 			return nil
 		}
 		_ = Messages(datagram, func(h Header, body []byte) error {
-			_ = Refusal(h, body)
+			_ = ParseError(h, body)
 			return walk(0, body)
 		})
 	})

@@ -142,7 +142,7 @@ func (s *Socket) Ask(r *Request, each func(body []byte) error) error {
 			switch done = h.Type == unix.NLMSG_DONE || h.Type == unix.NLMSG_ERROR; {
 			case failure != nil:
 			case done:
-				failure = Refusal(h, body)
+				failure = ParseError(h, body)
 			default:
 				failure = each(body)
 			}

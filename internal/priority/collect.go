@@ -26,9 +26,9 @@ const (
 	// It takes about a millisecond for each live MB.
 	smallHeap     = 32 << 20
 	tolerantLease = 100 * time.Millisecond
-	// longestRest is the longest time between two collections. It pre-empts the one that the runtime forces after two minutes
+	// maxGCInterval is the longest time between two collections. It pre-empts the one that the runtime forces after two minutes
 	// (runtime.forcegcperiod).
-	longestRest = 100 * time.Second
+	maxGCInterval = 100 * time.Second
 )
 
 // gogc is the GOGC value that disableGC replaced. It is negative if collection was off already.
@@ -59,13 +59,13 @@ func Collect(ctx context.Context, lease time.Duration) {
 	// Reading the heap's size also spins, waiting for threads that are allocating.
 	NotRealTime(func() {
 		c := newCollector(gogc)
-		var idle spares
+		var idle threadReserve
 		for {
 			idle.replenish()
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(max(soonestCheck, time.Duration(c.room()/fastestGrowth)*time.Millisecond)):
+			case <-time.After(max(soonestCheck, time.Duration(c.headroom()/fastestGrowth)*time.Millisecond)):
 				c.collectIfDue(lease)
 			}
 		}
@@ -76,7 +76,7 @@ func Collect(ctx context.Context, lease time.Duration) {
 // its own. So a small heap always peaks at the same size.
 type collector struct {
 	percent uint64 // GOGC
-	least   uint64 // see leastGoal
+	minGoal uint64 // see minGoalFor
 	goal    uint64 // the size at which a collection is due
 	heap    []metrics.Sample
 	last    time.Time // when the goal was set
@@ -86,14 +86,14 @@ func newCollector(percent int) *collector {
 	c := &collector{percent: uint64(percent), heap: []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
 	}}
-	c.least = leastGoal(c.percent, memoryLimit(os.DirFS("/")))
+	c.minGoal = minGoalFor(c.percent, memoryLimit(os.DirFS("/")))
 	c.setGoal()
 	return c
 }
 
-// leastGoal returns minHeap, or less if GOGC or a memory limit asks for less. The limit must also hold the program and
+// minGoalFor returns minHeap, or less if GOGC or a memory limit asks for less. The limit must also hold the program and
 // the eBPF maps.
-func leastGoal(percent, limit uint64) uint64 { return min(minHeap, minHeap*percent/100, limit/4) }
+func minGoalFor(percent, limit uint64) uint64 { return min(minHeap, minHeap*percent/100, limit/4) }
 
 // read returns the size of the pages in use, and the live heap after the last collection.
 func (c *collector) read() (size, live uint64) {
@@ -104,38 +104,38 @@ func (c *collector) read() (size, live uint64) {
 	return size, c.heap[0].Value.Uint64()
 }
 
-// room returns by how many bytes the heap may grow before a collection is due.
-func (c *collector) room() uint64 {
+// headroom returns by how many bytes the heap may grow before a collection is due.
+func (c *collector) headroom() uint64 {
 	size, _ := c.read()
 	return max(size, c.goal) - size
 }
 
-// reserve touches the memory that garbage will fill before each collection, and frees it. The runtime keeps those pages.
+// prefault touches the memory that garbage will fill before each collection, and frees it. The runtime keeps those pages.
 // Otherwise heartbeats would take them from the kernel one by one, and wait for each on a host that is short of memory.
-func (c *collector) reserve() {
+func (c *collector) prefault() {
 	const chunk = 8 << 10 // a page of the runtime, so that it also allocates as many span records as small objects need
-	whileAll(niced, func() {
-		for range c.room() / chunk {
-			reserved = make([]byte, chunk)
-			reserved[0] = 1
-			reserved[chunk-1] = 1
+	withAllThreadsIn(niced, func() {
+		for range c.headroom() / chunk {
+			prefaultSink = make([]byte, chunk)
+			prefaultSink[0] = 1
+			prefaultSink[chunk-1] = 1
 		}
 		c.collect(1)
 	})
 }
 
-// reserved makes the chunks of prefault escape to the heap.
-var reserved []byte
+// prefaultSink makes the chunks of prefault escape to the heap.
+var prefaultSink []byte
 
 func (c *collector) collectIfDue(lease time.Duration) {
-	if size, live := c.read(); size >= c.goal || time.Since(c.last) > longestRest {
-		level, procs := collection(live, lease)
-		whileAll(level, func() { c.collect(procs) })
+	if size, live := c.read(); size >= c.goal || time.Since(c.last) > maxGCInterval {
+		level, procs := collectionSettings(live, lease)
+		withAllThreadsIn(level, func() { c.collect(procs) })
 	}
 }
 
-// collection returns the scheduling class and the number of Ps for a collection. See Collect.
-func collection(live uint64, lease time.Duration) (level class, procs int) {
+// collectionSettings returns the scheduling class and the number of Ps for a collection. See Collect.
+func collectionSettings(live uint64, lease time.Duration) (level schedClass, procs int) {
 	if live <= smallHeap && lease >= tolerantLease {
 		return realtime, 1
 	}
@@ -158,6 +158,6 @@ func (c *collector) collect(procs int) {
 func (c *collector) setGoal() {
 	size, live := c.read()
 	c.last = time.Now()
-	c.goal = max(c.least, size+size*c.percent/100)
+	c.goal = max(c.minGoal, size+size*c.percent/100)
 	debug.SetGCPercent(int(200 * c.goal / max(live, runtimeMinHeap)))
 }

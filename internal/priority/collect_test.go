@@ -41,10 +41,10 @@ func collectChild() string {
 	}
 	said := ""
 	Ordinary(func() {
-		for _, level := range []class{niced, realtime} {
+		for _, level := range []schedClass{niced, realtime} {
 			var m Mutex
 			m.Lock()
-			whileAll(level, func() {
+			withAllThreadsIn(level, func() {
 				m.Unlock() // a Mutex must neither lower nor raise a thread now
 				m.Lock()
 				said += classes(level)
@@ -63,10 +63,10 @@ func collectChild() string {
 		said = afterwards()
 	}
 	// The runtime's own thread makes some that are like it.
-	if err := set(os.Getpid(), niced); err != nil {
+	if err := setClass(os.Getpid(), niced); err != nil {
 		return err.Error()
 	}
-	whileAll(niced, func() {})
+	withAllThreadsIn(niced, func() {})
 	if said == "fine" {
 		said = afterwards()
 	}
@@ -74,7 +74,7 @@ func collectChild() string {
 }
 
 // classes says which thread is not at a level, and which program that is started.
-func classes(level class) (said string) {
+func classes(level schedClass) (said string) {
 	tids, err := threads()
 	if err != nil {
 		return err.Error()
@@ -153,7 +153,7 @@ func watcherChild() string {
 		}()
 	}
 	for range many {
-		if tid := <-ran; exempt.classes[tid] != (class{}) {
+		if tid := <-ran; exempt.classes[tid] != (schedClass{}) {
 			return "a goroutine runs on it"
 		}
 	}
@@ -176,7 +176,7 @@ func reserveChild() string {
 	for range 8000 {
 		go func() { select {} }()
 	}
-	for c := newCollector(gogc); c.room() > 0; {
+	for c := newCollector(gogc); c.headroom() > 0; {
 		garbage = make([]byte, 4<<10)
 		garbage[0] = 1
 	}
@@ -192,10 +192,10 @@ func sparesChild() string {
 	if said, raised := Raise(RealTime); !raised {
 		return said
 	}
-	if err := set(0, niced); err != nil { // as if sysmon had created this thread
+	if err := setClass(0, niced); err != nil { // as if sysmon had created this thread
 		return err.Error()
 	}
-	new(spares).replenish()
+	new(threadReserve).replenish()
 	before, _ := threads()
 	for range 3 * spareThreads {
 		var tid int
@@ -223,7 +223,7 @@ func TestCollectingInRealTime(t *testing.T) {
 
 func TestTheReserveRespectsGOGCAndAMemoryLimit(t *testing.T) {
 	for _, c := range []struct{ gogc, limitMiB, wantMiB uint64 }{{100, 1024, 80}, {400, 4096, 80}, {50, 1024, 40}, {100, 96, 24}} {
-		if got := leastGoal(c.gogc, c.limitMiB<<20) >> 20; got != c.wantMiB {
+		if got := minGoalFor(c.gogc, c.limitMiB<<20) >> 20; got != c.wantMiB {
 			t.Errorf("%+v: %d MiB", c, got)
 		}
 	}
@@ -233,9 +233,9 @@ func TestOnlyASmallHeapWithATolerantLeaseIsCollectedInRealTime(t *testing.T) {
 	for _, c := range []struct {
 		liveMiB uint64
 		lease   time.Duration
-		want    class
+		want    schedClass
 	}{{8, 100 * time.Millisecond, realtime}, {8, 30 * time.Millisecond, niced}, {100, time.Second, niced}} {
-		if level, procs := collection(c.liveMiB<<20, c.lease); level != c.want || (level == realtime && procs != 1) {
+		if level, procs := collectionSettings(c.liveMiB<<20, c.lease); level != c.want || (level == realtime && procs != 1) {
 			t.Errorf("%+v: %v on %d Ps", c, level, procs)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // minMemoryLimitToLock is the lowest memory limit under which the executable is locked into memory. It fits the executable
 // and the largest gateway of docs/reference/sizing.md. A gateway may fit into a lower limit only because the kernel evicts
 // its unused code, and mlock would then get it OOM-killed.
-const roomyLimit = 512 << 20
+const minMemoryLimitToLock = 512 << 20
 
 // LockProgram locks the whole executable into memory with mlock(2), and returns its size. After an error nothing is locked.
 //
@@ -24,8 +24,8 @@ const roomyLimit = 512 << 20
 func LockProgram() (bytes uint64, err error) { return lockProgram(os.DirFS("/")) }
 
 func lockProgram(root fs.FS) (bytes uint64, err error) {
-	if limit := memoryLimit(root); limit < roomyLimit {
-		return 0, fmt.Errorf("the memory limit of %d MiB is below %d MiB", limit>>20, roomyLimit>>20)
+	if limit := memoryLimit(root); limit < minMemoryLimitToLock {
+		return 0, fmt.Errorf("the memory limit of %d MiB is below %d MiB", limit>>20, minMemoryLimitToLock>>20)
 	}
 	mappings, err := programMappings(root)
 	if err != nil {

@@ -14,13 +14,13 @@ import (
 type Mutex struct {
 	mu      sync.Mutex
 	waiting atomic.Int32
-	lifted  bool  // Lock has raised the holder's thread
-	before  class // that thread's scheduling class before Lock
+	lifted  bool       // Lock has raised the holder's thread
+	before  schedClass // that thread's scheduling class before Lock
 }
 
 // Lock locks m.
 func (m *Mutex) Lock() {
-	before, lifted := lift()
+	before, lifted := raiseToCeiling()
 	m.waiting.Add(1)
 	m.mu.Lock()
 	m.waiting.Add(-1)
@@ -39,15 +39,15 @@ func (m *Mutex) Unlock() {
 	if m.waiting.Load() > 0 {
 		runtime.Gosched() // the next holder is queued on this thread's Go processor
 	}
-	if !levelled.Load() { // otherwise whileAll restores the class
-		_ = set(0, before)
+	if !allInOneClass.Load() { // otherwise withAllThreadsIn restores the class
+		_ = setClass(0, before)
 	}
 	runtime.UnlockOSThread()
 }
 
-// lift raises the calling thread if its class is below the election's. The goroutine then stays locked to that thread.
-func lift() (before class, lifted bool) {
-	if !isRaised.Load() || levelled.Load() {
+// raiseToCeiling raises the calling thread if its class is below the election's. The goroutine then stays locked to that thread.
+func raiseToCeiling() (before schedClass, lifted bool) {
+	if !isRaised.Load() || allInOneClass.Load() {
 		return before, false
 	}
 	ceiling := niced
@@ -55,7 +55,7 @@ func lift() (before class, lifted bool) {
 		ceiling = realtime
 	}
 	runtime.LockOSThread()
-	if c, err := classOf(0); err == nil && ceiling.before(c) && set(0, ceiling) == nil {
+	if c, err := classOf(0); err == nil && ceiling.outranks(c) && setClass(0, ceiling) == nil {
 		return c, true
 	}
 	runtime.UnlockOSThread()

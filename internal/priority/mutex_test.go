@@ -45,7 +45,7 @@ func TestMutexRaisesOnlyAnOrdinaryHolder(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		policy           Policy
-		ceiling, process class
+		ceiling, process schedClass
 	}{
 		"nice":       {Nice, niced, niced},
 		"real time":  {RealTime, realtime, realtime},

@@ -54,7 +54,7 @@ func NotRealTime(do func()) {
 // InRealTime reports whether the process has real-time priority.
 func InRealTime() bool { return inRealTime.Load() }
 
-func runAs(c class, do func()) {
+func runAs(c schedClass, do func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -65,12 +65,12 @@ func runAs(c class, do func()) {
 }
 
 // exempt lists the threads whose scheduling class differs from the rest of the process.
-var exempt = exceptions{classes: map[int]class{}}
+var exempt = exemptThreads{classes: map[int]schedClass{}}
 
-// exceptions maps thread IDs to the classes that those threads keep when the rest of the process is changed.
-type exceptions struct {
+// exemptThreads maps thread IDs to the classes that those threads keep when the rest of the process is changed.
+type exemptThreads struct {
 	mu      sync.Mutex // held while threads are changed
-	classes map[int]class
+	classes map[int]schedClass
 	sysmon  int // thread ID of runtime.sysmon
 }
 
@@ -80,18 +80,18 @@ type exceptions struct {
 //
 // Lowering a priority needs no capability. If a seccomp filter forbids it anyway, the thread keeps the process's
 // priority.
-func (e *exceptions) enter(c class) (leave func()) {
+func (e *exemptThreads) enter(c schedClass) (leave func()) {
 	runtime.LockOSThread()
 	tid := unix.Gettid()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.classes[tid] = c
-	_ = set(tid, c)
+	_ = setClass(tid, c)
 	return func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		delete(e.classes, tid)
-		if e.sysmon != 0 && set(tid, realtime) == nil {
+		if e.sysmon != 0 && setClass(tid, realtime) == nil {
 			runtime.UnlockOSThread()
 		}
 	}
@@ -99,10 +99,10 @@ func (e *exceptions) enter(c class) (leave func()) {
 
 // addSysmon takes the sysmon thread out of real time. There it would get no timer slack, and each wake-up would preempt
 // the kernel's packet processing. No thread waits for sysmon, by spinning or otherwise.
-func (e *exceptions) addSysmon() {
+func (e *exemptThreads) addSysmon() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if tid := sysmonThread(); tid > 0 && set(tid, niced) == nil {
+	if tid := sysmonThread(); tid > 0 && setClass(tid, niced) == nil {
 		e.classes[tid], e.sysmon = niced, tid
 	}
 }
@@ -123,46 +123,46 @@ func sysmonThread() (first int) {
 // blocked threads, and there are enough Ps (see extraProcs).
 const sysmonSlack = 2 * time.Millisecond
 
-// Relax gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)). It
+// RelaxSysmon gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)). It
 // returns the thread's ID, or 0, because the caller must keep that thread out of real time, where slack is ignored. Threads
 // that sysmon creates may inherit the slack; handovers were not visibly slower even when all threads had it. Without
 // CAP_SYS_NICE nothing changes.
-func Relax() (tid int) {
+func RelaxSysmon() (tid int) {
 	if tid = sysmonThread(); tid > 0 {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), strconv.AppendInt(nil, sysmonSlack.Nanoseconds(), 10), 0)
 	}
 	return tid
 }
 
-// levelled is true while whileAll holds all threads in one scheduling class.
-var levelled atomic.Bool
+// allInOneClass is true while withAllThreadsIn holds all threads in one scheduling class.
+var allInOneClass atomic.Bool
 
-// whileAll runs do with every thread of a real-time process in one class, and then restores the threads' classes. It
+// withAllThreadsIn runs do with every thread of a real-time process in one class, and then restores the threads' classes. It
 // ignores changes that the kernel refuses.
-func whileAll(level class, do func()) {
+func withAllThreadsIn(level schedClass, do func()) {
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()
-	_ = setAlone(0, level) // first, so that no half-done change waits for a CPU
-	levelled.Store(true)
+	_ = setResetOnFork(0, level) // first, so that no half-done change waits for a CPU
+	allInOneClass.Store(true)
 	_ = setAll(level, exempt.classes)
 	for tid := range exempt.classes {
 		if tid == exempt.sysmon {
-			_ = set(tid, level)
+			_ = setClass(tid, level)
 		} else {
-			_ = setAlone(tid, level)
+			_ = setResetOnFork(tid, level)
 		}
 	}
 	do()
-	levelled.Store(false)
+	allInOneClass.Store(false)
 	_ = setAll(realtime, exempt.classes) // also the threads that sysmon has created since the last time
 	self := unix.Gettid()
 	for tid, c := range exempt.classes {
 		if tid != self {
-			_ = set(tid, c)
+			_ = setClass(tid, c)
 		}
 	}
-	Relax() // real time has reset sysmon's timer slack
+	RelaxSysmon() // real time has reset sysmon's timer slack
 	if c, is := exempt.classes[self]; is {
-		_ = set(self, c)
+		_ = setClass(self, c)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // besideChild says what is wrong with what runs beside a raised process.
-func besideChild(w Policy, run func(func()), raisedTo, want class) string {
+func besideChild(w Policy, run func(func()), raisedTo, want schedClass) string {
 	before := runtime.GOMAXPROCS(0)
 	if said, raised := Raise(w); !raised {
 		return said
@@ -18,7 +18,7 @@ func besideChild(w Policy, run func(func()), raisedTo, want class) string {
 		return "ordinary threads have no room beside"
 	}
 	if exempt.sysmon != 0 { // this test uses up the spare threads, and sysmon's new ones would have its class
-		_ = set(exempt.sysmon, realtime)
+		_ = setClass(exempt.sysmon, realtime)
 	}
 	said := ""
 	run(func() {
@@ -27,7 +27,7 @@ func besideChild(w Policy, run func(func()), raisedTo, want class) string {
 			return
 		}
 		// Threads that are made meanwhile are the process's, not this one's.
-		release := onThreads(16)
+		release := occupyThreads(16)
 		defer release()
 		tids, err := threads()
 		if err != nil {
@@ -51,7 +51,7 @@ func besideChild(w Policy, run func(func()), raisedTo, want class) string {
 		return said
 	}
 	// Whatever runs next is urgent again, on as many threads as there may be.
-	classes := make(chan class)
+	classes := make(chan schedClass)
 	for range 32 {
 		go func() {
 			runtime.LockOSThread()

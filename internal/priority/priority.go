@@ -22,14 +22,14 @@ const (
 	RealTime Policy = "realtime"
 )
 
-// class is a thread's scheduling policy and priority (sched(7)).
-type class struct {
+// schedClass is a thread's scheduling policy and priority (sched(7)).
+type schedClass struct {
 	policy uint32
 	rank   uint32 // real-time priority, 1 to 99
 	nice   int32  // for the other policies
 }
 
-func (c class) String() string {
+func (c schedClass) String() string {
 	switch {
 	case c.policy == unix.SCHED_RR:
 		return fmt.Sprintf("real time %d", c.rank)
@@ -41,9 +41,9 @@ func (c class) String() string {
 
 var (
 	// The lowest real-time priority, so that programs that ask for more go first.
-	realtime = class{policy: unix.SCHED_RR, rank: 1}
-	niced    = class{nice: -20}
-	ordinary = class{} // SCHED_OTHER at nice 0
+	realtime = schedClass{policy: unix.SCHED_RR, rank: 1}
+	niced    = schedClass{nice: -20}
+	ordinary = schedClass{} // SCHED_OTHER at nice 0
 )
 
 // inRealTime is true once Raise has succeeded with RealTime.
@@ -55,9 +55,9 @@ var isRaised atomic.Bool
 // Raise raises the priority of every thread of the process. inEffect describes the result for the log and the status:
 // "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
 // serves at normal priority. Call Raise once, before anything else in this package.
-func Raise(w Policy) (inForce string, raised bool) {
+func Raise(w Policy) (inEffect string, raised bool) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
-	defer Relax() // last, because a change of class resets the timer slack
+	defer RelaxSysmon() // last, because a change of class resets the timer slack
 	if w != RealTime {
 		return raise(niced)
 	}
@@ -69,9 +69,9 @@ func Raise(w Policy) (inForce string, raised bool) {
 		isRaised.Store(true)
 		exempt.addSysmon()
 		if gogc >= 0 {
-			NotRealTime(func() { newCollector(gogc).reserve() })
+			NotRealTime(func() { newCollector(gogc).prefault() })
 		}
-		new(spares).replenish()
+		new(threadReserve).replenish()
 		return worst.String(), true
 	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) - realTimeProcs)
@@ -79,15 +79,15 @@ func Raise(w Policy) (inForce string, raised bool) {
 	if errors.Is(err, unix.EPERM) {
 		err = errors.New("its cgroup has no real-time budget (cpu.rt_runtime_us), as in any pod on a kernel with RT_GROUP_SCHED")
 	}
-	inForce, raised = raise(niced)
+	inEffect, raised = raise(niced)
 	if raised { // so CAP_SYS_NICE is not what is missing
-		inForce = fmt.Sprintf("%s, real time refused: %v", inForce, err)
+		inEffect = fmt.Sprintf("%s, real time refused: %v", inEffect, err)
 	}
-	return inForce, false
+	return inEffect, false
 }
 
 // raise gives all threads the class, and reads back whether they have it. Its results are as those of Raise.
-func raise(to class) (inForce string, raised bool) {
+func raise(to schedClass) (inEffect string, raised bool) {
 	err := setAll(to, nil)
 	worst, readErr := lowest()
 	switch {
@@ -106,7 +106,7 @@ func raise(to class) (inForce string, raised bool) {
 
 // setAll sets the class of every thread except those in but. sched_setattr(2) changes only one thread, and a new thread
 // inherits its creator's class, so setAll lists the threads again until it finds no new one.
-func setAll(to class, but map[int]class) error {
+func setAll(to schedClass, but map[int]schedClass) error {
 	done := map[int]bool{}
 	for {
 		tids, err := threads()
@@ -120,7 +120,7 @@ func setAll(to class, but map[int]class) error {
 			}
 			found = true
 			done[tid] = true
-			if err := set(tid, to); err != nil && !errors.Is(err, unix.ESRCH) {
+			if err := setClass(tid, to); err != nil && !errors.Is(err, unix.ESRCH) {
 				return fmt.Errorf("set %v on thread %d: %w", to, tid, err)
 			}
 		}
@@ -130,31 +130,33 @@ func setAll(to class, but map[int]class) error {
 	}
 }
 
-// set sets the class of one thread; 0 is the calling thread. Its new threads and child processes inherit the class.
-func set(tid int, to class) error { return change(tid, to, 0) }
+// setClass sets the class of one thread; 0 is the calling thread. Its new threads and child processes inherit the class.
+func setClass(tid int, to schedClass) error { return change(tid, to, 0) }
 
-// setAlone is like set, but the thread's new threads and child processes get normal priority (SCHED_FLAG_RESET_ON_FORK).
-func setAlone(tid int, to class) error { return change(tid, to, unix.SCHED_FLAG_RESET_ON_FORK) }
+// setResetOnFork is like set, but the thread's new threads and child processes get normal priority (SCHED_FLAG_RESET_ON_FORK).
+func setResetOnFork(tid int, to schedClass) error {
+	return change(tid, to, unix.SCHED_FLAG_RESET_ON_FORK)
+}
 
-func change(tid int, to class, flags uint64) error {
+func change(tid int, to schedClass, flags uint64) error {
 	return unix.SchedSetAttr(tid, &unix.SchedAttr{
 		Size: unix.SizeofSchedAttr, Flags: flags, Policy: to.policy, Priority: to.rank, Nice: to.nice,
 	}, 0)
 }
 
-func classOf(tid int) (class, error) {
+func classOf(tid int) (schedClass, error) {
 	attr, err := unix.SchedGetAttr(tid, 0)
 	if err != nil {
-		return class{}, err
+		return schedClass{}, err
 	}
 	if attr.Policy == unix.SCHED_RR {
-		return class{policy: attr.Policy, rank: attr.Priority}, nil
+		return schedClass{policy: attr.Policy, rank: attr.Priority}, nil
 	}
-	return class{policy: attr.Policy, nice: attr.Nice}, nil
+	return schedClass{policy: attr.Policy, nice: attr.Nice}, nil
 }
 
-// before reports whether class c has a higher priority than class d.
-func (c class) before(d class) bool {
+// outranks reports whether class c has a higher priority than class d.
+func (c schedClass) outranks(d schedClass) bool {
 	if c.rank != d.rank {
 		return c.rank > d.rank
 	}
@@ -162,26 +164,26 @@ func (c class) before(d class) bool {
 }
 
 // lowest returns the class of the thread with the lowest priority.
-func lowest() (class, error) {
+func lowest() (schedClass, error) {
 	tids, err := threads()
 	if err != nil {
-		return class{}, err
+		return schedClass{}, err
 	}
-	var worst *class
+	var worst *schedClass
 	for _, tid := range tids {
 		c, err := classOf(tid)
 		if errors.Is(err, unix.ESRCH) {
 			continue
 		}
 		if err != nil {
-			return class{}, fmt.Errorf("read the scheduling of thread %d: %w", tid, err)
+			return schedClass{}, fmt.Errorf("read the scheduling of thread %d: %w", tid, err)
 		}
-		if worst == nil || worst.before(c) {
+		if worst == nil || worst.outranks(c) {
 			worst = &c
 		}
 	}
 	if worst == nil {
-		return class{}, errors.New("no thread could be read")
+		return schedClass{}, errors.New("no thread could be read")
 	}
 	return *worst, nil
 }

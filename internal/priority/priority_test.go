@@ -62,9 +62,9 @@ func TestMain(m *testing.M) {
 // raiseChild says what is in force: several threads exist before, and more are made
 // after.
 func raiseChild(w Policy) string {
-	release := onThreads(8)
+	release := occupyThreads(8)
 	said, raised := Raise(w)
-	later := onThreads(8)
+	later := occupyThreads(8)
 	defer later()
 	defer release()
 	tids, err := threads()
@@ -92,7 +92,7 @@ func needsRealTime(t *testing.T) {
 	refused := make(chan error)
 	go func() {
 		runtime.LockOSThread() // for good
-		refused <- set(0, realtime)
+		refused <- setClass(0, realtime)
 	}()
 	if err := await.From(t, refused); err != nil {
 		t.Skipf("real time: %v", err)

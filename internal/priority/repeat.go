@@ -22,22 +22,22 @@ const (
 // load, and always in a real-time process, they run on the caller's thread. A step must itself call Ordinary for unbounded
 // work.
 func Repeat(step func() (work int, err error)) (err error) {
-	while := func(light bool) {
-		for work := 0; err == nil && light == (!inRealTime.Load() && repeated.add(work, time.Now())); work++ {
+	stepWhile := func(light bool) {
+		for work := 0; err == nil && light == (!inRealTime.Load() && repeatLoad.add(work, time.Now())); work++ {
 			work, err = step()
 		}
 	}
 	for err == nil {
 		var plain sync.WaitGroup
-		plain.Go(func() { while(true) })
+		plain.Go(func() { stepWhile(true) })
 		plain.Wait()
-		while(false)
+		stepWhile(false)
 	}
 	return err
 }
 
-// repeated is the combined load of all Repeat loops in the process.
-var repeated workload
+// repeatLoad is the combined load of all Repeat loops in the process.
+var repeatLoad workload
 
 // workload measures the work of all loops of Repeat.
 type workload struct {

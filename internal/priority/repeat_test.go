@@ -15,7 +15,7 @@ func TestOnlyLightStepsLeaveTheOrdinaryThread(t *testing.T) {
 	defer inRealTime.Store(inRealTime.Load())
 	for realTime, want := range map[bool][]bool{false: {false, false, true, true, false}, true: {true, true, true, true, true}} {
 		inRealTime.Store(realTime)
-		repeated = workload{}
+		repeatLoad = workload{}
 		var got []bool
 		var err error
 		synctest.Test(t, func(*testing.T) {

@@ -14,15 +14,15 @@ const spareThreads = 16
 
 // threadReserve keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last
 // top-up.
-type spares struct{ threads uint64 }
+type threadReserve struct{ threads uint64 }
 
 // replenish tops up the idle threads and gives them real-time priority. It does so only if the process's thread count has
 // changed, which suggests that they ran out.
-func (s *spares) replenish() {
+func (s *threadReserve) replenish() {
 	if countThreads() == s.threads {
 		return
 	}
-	onThreads(spareThreads)()
+	occupyThreads(spareThreads)()
 	s.threads = countThreads()
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()
@@ -37,8 +37,8 @@ func countThreads() uint64 {
 	return uint64(stat.Nlink) - 2
 }
 
-// onThreads occupies n threads until release is called. They are then idle.
-func onThreads(n int) (release func()) {
+// occupyThreads occupies n threads until release is called. They are then idle.
+func occupyThreads(n int) (release func()) {
 	var running, ended sync.WaitGroup
 	stop := make(chan struct{})
 	running.Add(n)

@@ -8,19 +8,19 @@ import (
 
 // Condition is an abnormal state of the host that counts only if it persists. The zero value is the normal state.
 type Condition struct {
-	What     string        // describes the state; "" means normal
-	Patience time.Duration // how long it must last
+	What        string        // describes the state; "" means normal
+	MinDuration time.Duration // how long it must last
 }
 
 // AwaitPersistent calls read after each value from changes, until read has returned the same abnormal Condition for its
 // MinDuration. It returns that condition's What, or "" when ctx is done.
-func Lasting(ctx context.Context, changes <-chan struct{}, log *slog.Logger, read func() (Condition, error)) (what string) {
+func AwaitPersistent(ctx context.Context, changes <-chan struct{}, log *slog.Logger, read func() (Condition, error)) (what string) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	var before string
 	var since time.Time
 	l := New("host", log, nil)
-	l.Settle = 100 * time.Millisecond // read may list all routes
+	l.Debounce = 100 * time.Millisecond // read may list all routes
 	l.MaxRetry = 10 * time.Second
 	l.Failure = "cannot read the host's interfaces"
 	l.FailureLevel = slog.LevelWarn
@@ -30,7 +30,7 @@ func Lasting(ctx context.Context, changes <-chan struct{}, log *slog.Logger, rea
 			before = now.What
 			since = time.Now()
 		}
-		l.Resync = now.Patience - time.Since(since)
+		l.Resync = now.MinDuration - time.Since(since)
 		switch {
 		case now.What == "":
 			l.Resync = time.Hour

@@ -19,9 +19,9 @@ func TestOnlyAConditionWithoutABreakLasts(t *testing.T) {
 			}
 		}()
 		began := time.Now()
-		what := Lasting(t.Context(), changes, quiet(), func() (Condition, error) {
+		what := AwaitPersistent(t.Context(), changes, quiet(), func() (Condition, error) {
 			if missing.Load() {
-				return Condition{What: "missing", Patience: 10 * time.Second}, nil
+				return Condition{What: "missing", MinDuration: 10 * time.Second}, nil
 			}
 			return Condition{}, nil
 		})

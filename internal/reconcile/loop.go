@@ -15,10 +15,10 @@ import (
 type Loop struct {
 	Name string
 	Do   func(context.Context) error
-	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
-	Settle time.Duration
-	// Paced keeps constant requests from taking more than about 7% of a CPU. One run then serves more of them.
-	Paced bool
+	// Debounce is how long a request waits for related requests, so that one run serves them all; default 2 ms.
+	Debounce time.Duration
+	// RateLimited keeps constant requests from taking more than about 7% of a CPU. One run then serves more of them.
+	RateLimited bool
 	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
 	// MaxRetry is the longest wait after a failure; default Resync.
@@ -32,22 +32,22 @@ type Loop struct {
 
 	kick, hurry chan struct{}
 
-	mu         sync.Mutex
-	progressed time.Time     // when the current run began or last made progress; zero between runs
-	err        error         // of the last run
-	backoff    time.Duration // the wait after the last run; 0 if it succeeded
-	logged     time.Time     // when err was logged
-	repaired   []time.Time   // start times of the last minute's runs that Repair asked for
-	repairing  bool          // Repair has asked for a run that has not begun yet
-	undone     string        // the object that other software changed last
+	mu          sync.Mutex
+	progressed  time.Time     // when the current run began or last made progress; zero between runs
+	err         error         // of the last run
+	backoff     time.Duration // the wait after the last run; 0 if it succeeded
+	logged      time.Time     // when err was logged
+	repaired    []time.Time   // start times of the last minute's runs that Repair asked for
+	repairing   bool          // Repair has asked for a run that has not begun yet
+	lastChanged string        // the object that other software changed last
 }
 
 // The runs of a RateLimited loop begin intervalFactor times their duration apart, and at most maxInterval. The first
 // requestBurst requests after a quiet time do not wait.
 const (
-	paceFactor  = 15
-	longestPace = 300 * time.Millisecond
-	paceBurst   = 10
+	intervalFactor = 15
+	maxInterval    = 300 * time.Millisecond
+	requestBurst   = 10
 )
 
 // logAgainAfter is how long a loop does not log the same error again.
@@ -57,7 +57,7 @@ const logAgainAfter = 30 * time.Second
 func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 	return &Loop{
 		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
-		Settle: 2 * time.Millisecond, Retry: 200 * time.Millisecond, Resync: 30 * time.Second,
+		Debounce: 2 * time.Millisecond, Retry: 200 * time.Millisecond, Resync: 30 * time.Second,
 		Failure: "apply failed, will be retried", FailureLevel: slog.LevelError,
 	}
 }
@@ -106,7 +106,7 @@ func (l *Loop) Run(ctx context.Context) error { return l.RunOn(ctx, nil) }
 func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 	ctx = context.WithValue(ctx, loopKey{}, l)
 	var next <-chan time.Time
-	pace := rate.NewLimiter(rate.Inf, paceBurst)
+	limiter := rate.NewLimiter(rate.Inf, requestBurst)
 	for {
 		select {
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 			l.Kick()
 			continue
 		case <-l.kick:
-			if !l.awaitTurn(ctx, pace) {
+			if !l.awaitRateLimit(ctx, limiter) {
 				return nil
 			}
 			select { // this run also serves the kicks that came meanwhile
@@ -130,8 +130,8 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 		l.beginRun()
 		began := time.Now()
 		err := l.Do(ctx)
-		if l.Paced {
-			pace.SetLimit(rate.Every(min(paceFactor*time.Since(began), longestPace)))
+		if l.RateLimited {
+			limiter.SetLimit(rate.Every(min(intervalFactor*time.Since(began), maxInterval)))
 		}
 		if ctx.Err() != nil {
 			l.endRun(nil)
@@ -142,23 +142,23 @@ func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 }
 
 // awaitRateLimit waits for Debounce, and for the limiter unless Hurry is called. It returns false if the context ends first.
-func (l *Loop) awaitTurn(ctx context.Context, pace *rate.Limiter) bool {
-	turn := pace.Reserve()
-	if !Pause(ctx, l.Settle) {
+func (l *Loop) awaitRateLimit(ctx context.Context, limiter *rate.Limiter) bool {
+	reservation := limiter.Reserve()
+	if !Pause(ctx, l.Debounce) {
 		return false
 	}
 	select { // also without a wait, or this Hurry would speed up a later run
 	case <-l.hurry:
-		turn.Cancel()
+		reservation.Cancel()
 		return true
 	default:
 	}
-	if wait := turn.Delay(); wait > 0 {
+	if wait := reservation.Delay(); wait > 0 {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-l.hurry:
-			turn.Cancel()
+			reservation.Cancel()
 		case <-time.After(wait):
 		}
 	}

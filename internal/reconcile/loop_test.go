@@ -112,12 +112,12 @@ func TestRepairsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		l.Repair("ip rule 95")
 		time.Sleep(50 * time.Millisecond)
 		synctest.Wait()
-		if len(*runs) != promptRepairs || l.Undone() != "" {
-			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), promptRepairs, l.Undone())
+		if len(*runs) != immediateRepairs || l.Undone() != "" {
+			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), immediateRepairs, l.Undone())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most := promptRepairs + 6 + int(time.Minute/maxRepairDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
+		if most := immediateRepairs + 6 + int(time.Minute/maxRepairDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
 			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.Undone())
 		}
 		peace.Store(true)
@@ -197,7 +197,7 @@ func TestARecoveryResetsErrorAndBackoff(t *testing.T) {
 			}
 			return errors.New("no")
 		})
-		l.Settle = 0
+		l.Debounce = 0
 		l.Retry = time.Second
 		l.MaxRetry = 4 * time.Second
 		l.Kick()
@@ -231,7 +231,7 @@ func TestConstantKicksTakeLittleOfTheTimeOfAPacedLoop(t *testing.T) {
 			time.Sleep(run)
 			return nil
 		})
-		l.Paced = true
+		l.RateLimited = true
 		for range 500 {
 			l.Kick()
 			time.Sleep(2 * run)
@@ -245,10 +245,10 @@ func TestConstantKicksTakeLittleOfTheTimeOfAPacedLoop(t *testing.T) {
 			t.Errorf("%d of 3 hurried runs have begun", hurried)
 		}
 		time.Sleep(time.Second)
-		if got := (*runs)[paceBurst-1]; got != (paceBurst-1)*2*run+l.Settle {
+		if got := (*runs)[requestBurst-1]; got != (requestBurst-1)*2*run+l.Debounce {
 			t.Errorf("the last run of the burst is at %v", got)
 		}
-		if n := len(*runs); n < 66 || n > 72+paceBurst || (*runs)[n-1] < 499*2*run {
+		if n := len(*runs); n < 66 || n > 72+requestBurst || (*runs)[n-1] < 499*2*run {
 			t.Errorf("%d runs in 10 s, the last at %v; want about 70, and one after the last kick", n, (*runs)[n-1])
 		}
 	})

@@ -4,9 +4,9 @@ import "time"
 
 // These limits keep a Loop from fighting with other software that keeps changing the same rules or routes.
 const (
-	// promptRepairs is how many changes by other programs are undone immediately within a minute. A program that makes
+	// immediateRepairs is how many changes by other programs are undone immediately within a minute. A program that makes
 	// more is undoing our work just as fast, and the two would keep the host busy.
-	promptRepairs = 10
+	immediateRepairs = 10
 	// Further runs are delayed by firstRepairDelay, which doubles each time up to maxRepairDelay. Once the delay reaches
 	// fightDelay, Undone reports the object that keeps being changed.
 	firstRepairDelay = 100 * time.Millisecond
@@ -22,7 +22,7 @@ func (l *Loop) Repair(what string) {
 	if l.repairing {
 		return
 	}
-	l.repairing, l.undone = true, what
+	l.repairing, l.lastChanged = true, what
 	wait := l.repairDelay()
 	l.Log.Warn("other software changed Sallyport's rules or routes, restoring them", "changed", what, "in_ms", wait.Milliseconds())
 	if wait == 0 {
@@ -39,7 +39,7 @@ func (l *Loop) Undone() string {
 	if l.repairDelay() < fightDelay {
 		return ""
 	}
-	return l.undone
+	return l.lastChanged
 }
 
 // repairDelay returns how long the next Repair delays its run. The caller holds l.mu.
@@ -47,8 +47,8 @@ func (l *Loop) repairDelay() time.Duration {
 	for len(l.repaired) > 0 && time.Since(l.repaired[0]) > time.Minute {
 		l.repaired = l.repaired[1:]
 	}
-	if len(l.repaired) < promptRepairs {
+	if len(l.repaired) < immediateRepairs {
 		return 0
 	}
-	return min(firstRepairDelay<<min(len(l.repaired)-promptRepairs, 10), maxRepairDelay)
+	return min(firstRepairDelay<<min(len(l.repaired)-immediateRepairs, 10), maxRepairDelay)
 }

@@ -12,24 +12,24 @@ import (
 )
 
 // Read returns the contents of a regular file. It fails if the file is longer than maxBytes.
-func Read(path string, most int64) ([]byte, error) {
+func Read(path string, maxBytes int64) ([]byte, error) {
 	f, err := Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return All(f, path, most)
+	return ReadAll(f, path, maxBytes)
 }
 
-// Named is like Read, for a path that a user has given to be read once. That may be a pipe, such as a shell makes for
+// ReadFileOrPipe is like Read, for a path that a user has given to be read once. That may be a pipe, such as a shell makes for
 // <(COMMAND).
-func Named(path string, most int64) ([]byte, error) {
+func ReadFileOrPipe(path string, maxBytes int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return All(f, path, most)
+	return ReadAll(f, path, maxBytes)
 }
 
 // Open opens a regular file for reading, and refuses any other kind.
@@ -56,8 +56,8 @@ func Open(path string) (*os.File, error) {
 	return f, nil
 }
 
-// All reads r to its end, and fails if it is longer than maxBytes. name is for error messages.
-func All(r io.Reader, name string, most int64) ([]byte, error) {
+// ReadAll reads r to its end, and fails if it is longer than maxBytes. name is for error messages.
+func ReadAll(r io.Reader, name string, maxBytes int64) ([]byte, error) {
 	var text bytes.Buffer
 	size := int64(0)
 	if f, is := r.(*os.File); is {
@@ -65,15 +65,15 @@ func All(r io.Reader, name string, most int64) ([]byte, error) {
 			size = info.Size()
 		}
 	}
-	if size <= most {
+	if size <= maxBytes {
 		text.Grow(int(size) + bytes.MinRead)
-		if _, err := text.ReadFrom(io.LimitReader(r, most+1)); err != nil {
+		if _, err := text.ReadFrom(io.LimitReader(r, maxBytes+1)); err != nil {
 			return nil, fmt.Errorf("read %s: %w", name, err)
 		}
 		size = int64(text.Len())
 	}
-	if size > most {
-		return nil, fmt.Errorf("%s has more than %s, which is the size limit", name, formatSize(most))
+	if size > maxBytes {
+		return nil, fmt.Errorf("%s has more than %s, which is the size limit", name, formatSize(maxBytes))
 	}
 	return text.Bytes(), nil
 }

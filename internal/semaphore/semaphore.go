@@ -9,7 +9,7 @@ import (
 
 // Semaphore has a limited number of slots for clients, which are identified by address.
 type Semaphore struct {
-	all, each int
+	total, perClient int
 
 	mu    sync.Mutex
 	taken int
@@ -18,8 +18,8 @@ type Semaphore struct {
 }
 
 // New returns a Semaphore with total slots, of which one address can have at most perClient.
-func New(all, each int) *Semaphore {
-	return &Semaphore{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
+func New(total, perClient int) *Semaphore {
+	return &Semaphore{total: total, perClient: perClient, from: map[netip.Addr]int{}, freed: make(chan struct{})}
 }
 
 // Acquire takes a slot until release is called. It returns nil if no slot is free. Calling release again has no effect.
@@ -46,7 +46,7 @@ func (p *Semaphore) Wait(ctx context.Context, client netip.Addr) (release func()
 func (p *Semaphore) acquire(client netip.Addr) (release func(), freed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.taken >= p.all || p.from[client] >= p.each {
+	if p.taken >= p.total || p.from[client] >= p.perClient {
 		return nil, p.freed
 	}
 	p.taken++

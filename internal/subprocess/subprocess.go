@@ -28,7 +28,7 @@ const Timeout = reconcile.StuckAfter / 2
 // Run runs a program and returns its output. It starts the program on the caller's thread, which decides the network
 // namespace.
 func Run(ctx context.Context, input, name string, args ...string) (string, error) {
-	ctx, end := begin(ctx)
+	ctx, end := startTimeout(ctx)
 	defer end()
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stdout, stderr bytes.Buffer
@@ -49,10 +49,10 @@ func Run(ctx context.Context, input, name string, args ...string) (string, error
 	return stdout.String(), nil
 }
 
-// Limit gives the timeout of Run to a library that runs a program and takes no context. It finds that program among
+// WithTimeout gives the timeout of Run to a library that runs a program and takes no context. It finds that program among
 // the children of the calling thread, which needs a kernel with CONFIG_PROC_CHILDREN.
-func Limit(ctx context.Context, call func() error) error {
-	ctx, end := begin(ctx)
+func WithTimeout(ctx context.Context, call func() error) error {
+	ctx, end := startTimeout(ctx)
 	defer end()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -79,8 +79,8 @@ func Limit(ctx context.Context, call func() error) error {
 	return nil
 }
 
-// begin starts the timeout of one program. Its end counts as progress of the loop that waits for it.
-func begin(ctx context.Context) (_ context.Context, end func()) {
+// startTimeout starts the timeout of one program. Its end counts as progress of the loop that waits for it.
+func startTimeout(ctx context.Context) (_ context.Context, end func()) {
 	reconcile.Progress(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("killed after %v", Timeout))
 	return ctx, func() {

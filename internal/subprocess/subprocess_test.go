@@ -31,7 +31,7 @@ func TestAProgramThatHangsIsKilledWithItsChildren(t *testing.T) {
 			if err := bystander.Start(); err != nil {
 				return err
 			}
-			err := Limit(ctx, func() error {
+			err := WithTimeout(ctx, func() error {
 				_, err := exec.Command("sh", "-c", wrapper, pidFile).Output()
 				return err
 			})

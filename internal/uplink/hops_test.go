@@ -48,7 +48,7 @@ func TestEveryKindOfDefaultRouteIsRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for how, hops := range map[string][]Hop{"listed": all, "looked up": Hops(Anywhere(c.v6), 0), "looked up on eth0": Hops(Anywhere(c.v6), eth0.Index)} {
+			for how, hops := range map[string][]Hop{"listed": all, "looked up": Hops(DefaultRouteProbe(c.v6), 0), "looked up on eth0": Hops(DefaultRouteProbe(c.v6), eth0.Index)} {
 				var got []string
 				for _, hop := range hops {
 					switch {

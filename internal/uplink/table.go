@@ -40,7 +40,7 @@ func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, er
 	request.Begin(unix.RTM_GETROUTE, unix.NLM_F_DUMP, 0)
 	request.Append((&nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(v6), Table: table, Type: kind}}).Serialize()...)
 	request.End()
-	all, err := listwatch.Whole(func() (all []Route, err error) {
+	all, err := listwatch.RetryDump(func() (all []Route, err error) {
 		err = sock.Ask(&request, func(message []byte) error {
 			// A kernel without IPv6 answers with the routes of the other families.
 			if r := nl.DeserializeRtMsg(message); r.Family == familyOf(v6) && r.Table == table && wanted(int(r.Dst_len)) {
@@ -59,7 +59,7 @@ func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, er
 func routeOf(header *nl.RtMsg, attributes []byte) Route {
 	r := Route{Protocol: header.Protocol}
 	if header.Dst_len == 0 {
-		r.Dst = netip.PrefixFrom(Anywhere(header.Family == unix.AF_INET6), 0).Masked()
+		r.Dst = netip.PrefixFrom(DefaultRouteProbe(header.Family == unix.AF_INET6), 0).Masked()
 		r.Hops = hopsOf(attributes, 0)
 	}
 	_ = netlink.Attributes(attributes, func(kind uint16, value []byte) error { // the kernel's are well formed

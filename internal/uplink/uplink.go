@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Anywhere returns a reserved address that only a default route leads to (RFC 7600, RFC 9637). Looking
+// DefaultRouteProbe returns a reserved address that only a default route leads to (RFC 7600, RFC 9637). Looking
 // it up finds that route.
-func Anywhere(v6 bool) netip.Addr {
+func DefaultRouteProbe(v6 bool) netip.Addr {
 	if v6 {
 		return netip.MustParseAddr("3fff::1")
 	}
@@ -25,7 +25,7 @@ func Anywhere(v6 bool) netip.Addr {
 // WithDefault returns the indexes of all interfaces that have a default route of any metric, except those in a VRF. It
 // costs one lookup for each interface of the host.
 func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
-	all, err := listwatch.Whole(links.LinkList)
+	all, err := listwatch.RetryDump(links.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
@@ -45,7 +45,7 @@ func HasDefault(links *netlink.Handle, v6 bool, iface string) bool {
 }
 
 func hasDefault(v6 bool, index int) bool {
-	return slices.ContainsFunc(Hops(Anywhere(v6), index), func(h Hop) bool { return h.Index == index })
+	return slices.ContainsFunc(Hops(DefaultRouteProbe(v6), index), func(h Hop) bool { return h.Index == index })
 }
 
 // IsOurs reports whether an interface is Sallyport's tunnel or segment.
@@ -63,7 +63,7 @@ func Default(links *netlink.Handle, v6 bool, iface string) (hop Hop, name string
 		}
 		hop.Index = link.Attrs().Index
 	}
-	for _, h := range Hops(Anywhere(v6), hop.Index) {
+	for _, h := range Hops(DefaultRouteProbe(v6), hop.Index) {
 		if iface == "" || h.Index == hop.Index {
 			hop = h
 			break

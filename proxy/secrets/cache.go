@@ -12,9 +12,9 @@ const rereadAfter = time.Second
 
 // cache holds the last usable value that was read from a directory.
 type cache[T any] struct {
-	folder string
+	dir string
 	// read returns nil if nothing is usable. It may return a value together with an error about the unusable parts.
-	read func(folder string) (*T, error)
+	read func(dir string) (*T, error)
 	log  *slog.Logger
 
 	mu      sync.Mutex
@@ -24,9 +24,9 @@ type cache[T any] struct {
 }
 
 // newCache reads the directory for the first time. It fails only if nothing is usable.
-func newCache[T any](folder string, read func(string) (*T, error), log *slog.Logger) (*cache[T], error) {
-	c := &cache[T]{folder: folder, read: read, log: log}
-	value, err := read(folder)
+func newCache[T any](dir string, read func(string) (*T, error), log *slog.Logger) (*cache[T], error) {
+	c := &cache[T]{dir: dir, read: read, log: log}
+	value, err := read(dir)
 	if value == nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func (c *cache[T]) get() *T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.readAt) >= rereadAfter {
-		c.store(c.read(c.folder))
+		c.store(c.read(c.dir))
 	}
 	return c.value
 }
@@ -49,7 +49,7 @@ func (c *cache[T]) store(value *T, err error) {
 		lastErr = err.Error()
 	}
 	if lastErr != c.lastErr && lastErr != "" {
-		c.log.Warn("part of a Secret cannot be used", "folder", c.folder, "error", err)
+		c.log.Warn("part of a Secret cannot be used", "folder", c.dir, "error", err)
 	}
 	if value != nil {
 		c.value = value

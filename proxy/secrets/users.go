@@ -18,7 +18,7 @@ import (
 )
 
 // maxPasswordBytes is the maximum size of a password file, in bytes. SOCKS5 allows only 255.
-const mostPassword = 1 << 10
+const maxPasswordBytes = 1 << 10
 
 // Keys of a Secret of type kubernetes.io/basic-auth.
 const (
@@ -113,7 +113,7 @@ func readFolder(folder string) (map[string]string, error) {
 		if strings.HasPrefix(e.Name(), "..") { // the kubelet's own entries
 			continue
 		}
-		text, err := safefile.Read(filepath.Join(folder, e.Name()), mostPassword)
+		text, err := safefile.Read(filepath.Join(folder, e.Name()), maxPasswordBytes)
 		if err != nil {
 			errs, text = append(errs, err), nil
 		}

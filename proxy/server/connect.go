@@ -19,9 +19,9 @@ var KeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 1
 
 // connect dials the target and answers the client. The tunnel counts as open while it is being dialled.
 func (s *Server) connect(c *pendingClient) (*tunnel, error) {
-	partner, route, refusal := s.reach(c.Target)
+	partner, route, refusal := s.openTarget(c.Target)
 	// If the answer to an accepted client cannot be written, the tunnel will notice.
-	_ = c.conn.socket.SetDeadline(time.Now().Add(greetTimeout))
+	_ = c.conn.socket.SetDeadline(time.Now().Add(requestTimeout))
 	err := c.Answer(refusal)
 	if refusal != nil {
 		return nil, errors.Join(refusal, err)
@@ -31,7 +31,7 @@ func (s *Server) connect(c *pendingClient) (*tunnel, error) {
 }
 
 // openTarget checks the limit of tunnels, and dials the target if the route allows it.
-func (s *Server) reach(to proxy.Target) (_ *net.TCPConn, route string, refusal *proxy.Refusal) {
+func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refusal *proxy.Refusal) {
 	allowed, err := s.cfg.Allowed()
 	if err != nil {
 		return nil, "", proxy.Refuse(proxy.NotReady, "%v", err)
@@ -64,7 +64,7 @@ func dial(ctx context.Context, t proxy.Target, allowed *proxy.Allowed) (*net.TCP
 			return nil, proxy.Refuse(proxy.Unresolved, "%s has no address (%s): correct the name, or check the proxy's DNS server", t.Name, reason(err))
 		}
 	}
-	addrs, refusal := allowed.Addrs(t, addrs)
+	addrs, refusal := allowed.FilterAddrs(t, addrs)
 	if refusal != nil {
 		return nil, refusal
 	}
@@ -75,7 +75,7 @@ func dial(ctx context.Context, t proxy.Target, allowed *proxy.Allowed) (*net.TCP
 		return conn.(*net.TCPConn), nil
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, proxy.Refuse(proxy.Declined, "%s refuses the connection: check that it listens on this port, and allows EgressRoute %s's VIP", t, allowed.Route)
+		return nil, proxy.Refuse(proxy.ConnectionRefused, "%s refuses the connection: check that it listens on this port, and allows EgressRoute %s's VIP", t, allowed.Route)
 	}
 	return nil, proxy.Refuse(proxy.Unanswered, "%s does not answer (%s): check that it allows EgressRoute %s's VIP, and that a gateway holds the VIP", t, reason(err), allowed.Route)
 }

@@ -16,44 +16,44 @@ import (
 
 const (
 	// maxDelay is how long after an address's first connection its clients may wait.
-	doubtFor   = 5 * time.Second
-	doubtEvery = 50 * time.Millisecond
+	maxDelay      = 5 * time.Second
+	viewPollEvery = 50 * time.Millisecond
 	// delayedKeptFor is how long an address is remembered after its last connection, so that a node waits only once.
-	doubtedKeptFor = time.Hour
+	delayedKeptFor = time.Hour
 )
 
 // delayedClients remembers the unknown client addresses that a forward has delayed.
-type doubted struct {
+type delayedClients struct {
 	mu   sync.Mutex
-	seen map[netip.Addr]doubt
+	seen map[netip.Addr]checkTimes
 }
 
 // checkTimes has the times at which an address was first and last checked.
-type doubt struct{ first, last time.Time }
+type checkTimes struct{ first, last time.Time }
 
 // until returns the end of the address's wait.
-func (d *doubted) until(client netip.Addr) time.Time {
+func (d *delayedClients) until(client netip.Addr) time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.seen == nil {
-		d.seen = map[netip.Addr]doubt{}
+		d.seen = map[netip.Addr]checkTimes{}
 	}
 	now := time.Now()
 	seen, is := d.seen[client]
 	if !is {
 		seen.first = now
 	}
-	d.seen[client] = doubt{seen.first, now}
-	return seen.first.Add(doubtFor)
+	d.seen[client] = checkTimes{seen.first, now}
+	return seen.first.Add(maxDelay)
 }
 
 // forget drops the addresses that were not seen for delayedKeptFor, and those that the view now knows. The next pod with such
 // an address must wait again.
-func (d *doubted) forget(allowed *proxy.Allowed) {
+func (d *delayedClients) forget(allowed *proxy.Allowed) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.seen, func(addr netip.Addr, seen doubt) bool {
-		return allowed.Known[addr] || time.Since(seen.last) > doubtedKeptFor
+	maps.DeleteFunc(d.seen, func(addr netip.Addr, seen checkTimes) bool {
+		return allowed.KnownAddrs[addr] || time.Since(seen.last) > delayedKeptFor
 	})
 }
 
@@ -61,7 +61,7 @@ func (d *doubted) forget(allowed *proxy.Allowed) {
 func (s *Server) awaitView(client netip.Addr) {
 	for {
 		allowed, err := s.cfg.Allowed()
-		if err != nil || !allowed.Doubts(client) || time.Now().After(s.doubted.until(client)) || !reconcile.Pause(s.ended, doubtEvery) {
+		if err != nil || !allowed.MayBeDeniedPod(client) || time.Now().After(s.delayed.until(client)) || !reconcile.Pause(s.ended, viewPollEvery) {
 			return
 		}
 	}

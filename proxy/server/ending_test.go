@@ -29,7 +29,7 @@ type peer struct {
 // acknowledged waits until the other end has acknowledged all that the peer wrote.
 func (p peer) acknowledged() {
 	raw, _ := p.tcp.SyscallConn()
-	(&half{socket: &socket{raw: raw}}).flush()
+	(&tunnelConn{socket: &socket{raw: raw}}).flush()
 }
 
 func (p peer) reset() {
@@ -137,7 +137,7 @@ func TestAResetIsReadAfterAWriteTookTheError(t *testing.T) {
 	defer listener.Close()
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	must(t, err)
-	h := newHalf(conn.(*net.TCPConn))
+	h := newTunnelConn(conn.(*net.TCPConn))
 	defer h.reset()
 	other, err := listener.Accept()
 	must(t, err)

@@ -12,15 +12,15 @@ import (
 // them only by a TCP reset. This file reports those namespaces as problems, so that an operator sees the reason.
 
 // deniedReportedFor is how long a refused namespace stays a problem after its last attempt.
-const excludedFor = 10 * time.Minute
+const deniedReportedFor = 10 * time.Minute
 
 // deniedNamespaces has the time of the last refusal of each namespace.
-type exclusions struct {
+type deniedNamespaces struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-func (e *exclusions) note(namespace string) {
+func (e *deniedNamespaces) note(namespace string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.last == nil {
@@ -35,11 +35,11 @@ func (s *Server) Problems() (problems []cluster.Problem) {
 	if err != nil {
 		return nil
 	}
-	s.excluded.mu.Lock()
-	defer s.excluded.mu.Unlock()
-	maps.DeleteFunc(s.excluded.last, func(_ string, at time.Time) bool { return time.Since(at) > excludedFor })
-	for _, namespace := range allowed.Excluded {
-		if _, tried := s.excluded.last[namespace]; tried {
+	s.denied.mu.Lock()
+	defer s.denied.mu.Unlock()
+	maps.DeleteFunc(s.denied.last, func(_ string, at time.Time) bool { return time.Since(at) > deniedReportedFor })
+	for _, namespace := range allowed.DeniedPods {
+		if _, tried := s.denied.last[namespace]; tried {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindRoute.Named(allowed.Route), Field: "spec.namespaceSelector", Reason: cluster.NotAllowed, Effect: cluster.Drop,
 				Message: "a proxy's forward refuses the pods of namespace " + namespace + ": permit that namespace, or stop its calls",

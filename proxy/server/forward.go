@@ -10,14 +10,14 @@ import (
 // address: when the client connects, and again whenever the cluster state changes.
 
 // checkForwardClient returns why the client may not use a forward, or nil.
-func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
+func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
 	allowed, err := s.cfg.Allowed()
 	if err != nil { // openTarget reports it
 		return nil
 	}
-	refusal := allowed.Forward(client)
+	refusal := allowed.CheckForwardClient(client)
 	if refusal != nil {
-		s.excluded.note(allowed.Excluded[client])
+		s.denied.note(allowed.DeniedPods[client])
 	}
 	return refusal
 }
@@ -26,7 +26,7 @@ func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
 // connect before the view has it.
 func (s *Server) Recheck() {
 	if allowed, err := s.cfg.Allowed(); err == nil {
-		s.doubted.forget(allowed)
+		s.delayed.forget(allowed)
 	}
 	for t := range s.forwards.Range {
 		t.(*tunnel).recheck()
@@ -35,19 +35,19 @@ func (s *Server) Recheck() {
 
 // recheck resets the tunnel if its client is denied. It waits while the labels of the client's namespace are unknown.
 func (t *tunnel) recheck() {
-	if allowed, err := t.server.cfg.Allowed(); err == nil && allowed.Unseen[allowed.Excluded[t.from.Addr()]] {
+	if allowed, err := t.server.cfg.Allowed(); err == nil && allowed.UnknownNamespaces[allowed.DeniedPods[t.from.Addr()]] {
 		return
 	}
-	if refusal := t.server.excludes(t.from.Addr()); refusal != nil && t.why.Load() == nil {
+	if refusal := t.server.checkForwardClient(t.from.Addr()); refusal != nil && t.why.Load() == nil {
 		t.server.refused(t.from, "", t.target, refusal)
 		t.end(&broken)
 	}
 }
 
 // copyForward is like copyBothWays, and registers the tunnel for Recheck meanwhile.
-func (t *tunnel) carryForward() {
+func (t *tunnel) copyForward() {
 	t.server.forwards.Store(t, nil)
 	defer t.server.forwards.Delete(t)
 	t.recheck() // the view may have changed during the dial
-	t.carry()
+	t.copyBothWays()
 }

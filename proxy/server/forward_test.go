@@ -30,8 +30,8 @@ func TestAForwardResetsThePodsOfOtherNamespaces(t *testing.T) {
 		c.Allowed = func() (*proxy.Allowed, error) {
 			allowed := &proxy.Allowed{Route: "payments", Ranges: []cluster.Destination{{CIDR: netip.PrefixFrom(to.Addr, 32)}}}
 			if known.Load() {
-				allowed.Excluded = map[netip.Addr]string{to.Addr: "lab"}
-				allowed.Unseen = map[string]bool{"lab": unseen.Load()}
+				allowed.DeniedPods = map[netip.Addr]string{to.Addr: "lab"}
+				allowed.UnknownNamespaces = map[string]bool{"lab": unseen.Load()}
 			}
 			return allowed, nil
 		}

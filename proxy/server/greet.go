@@ -33,19 +33,19 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 }
 
 // readRequest reads the client's request and checks its credentials, after a TLS handshake if the client begins one.
-func (s *Server) greet(c *pendingClient) error {
+func (s *Server) readRequest(c *pendingClient) error {
 	conn := c.conn.socket
 	b := &peekedConn{conn, make([]byte, 1)}
-	leave := s.greeted.Acquire(c.from.Addr())
-	if leave == nil {
+	release := s.pending.Acquire(c.from.Addr())
+	if release == nil {
 		_ = conn.SetReadDeadline(time.Now().Add(overflowTimeout))
 		_, _ = io.ReadFull(conn, b.first) // a silent client is refused in HTTP
 		return wire.Reject(conn, b.first[0], proxy.Refuse(proxy.Full, "too many connections from %s have not sent a request yet: try again", c.from.Addr()))
 	}
-	defer leave()
+	defer release()
 	// Writes have longer, so that a client that is too slow can be told.
 	now := time.Now()
-	if err := errors.Join(conn.SetDeadline(now.Add(2*greetTimeout)), conn.SetReadDeadline(now.Add(greetTimeout))); err != nil {
+	if err := errors.Join(conn.SetDeadline(now.Add(2*requestTimeout)), conn.SetReadDeadline(now.Add(requestTimeout))); err != nil {
 		return err
 	}
 	// wire.Read gets the same timeout or EOF again, and answers it.
@@ -64,32 +64,32 @@ func (s *Server) greet(c *pendingClient) error {
 	}
 	ask, err := wire.Read(in, func(user, password string) *proxy.Refusal {
 		c.User = escape.Brief(user, longestUser) // for the log, in case the client is refused
-		return s.admit(c.from.Addr(), user, password)
+		return s.authenticate(c.from.Addr(), user, password)
 	})
 	if err == nil {
-		c.Ask = *ask
+		c.ClientRequest = *ask
 	}
 	return err
 }
 
 // authenticate checks a client's credentials. A wrong password costs a second, and one address gets only maxPasswordChecks
 // checks at a time, so that guessing over many connections is no faster.
-func (s *Server) admit(client netip.Addr, user, password string) *proxy.Refusal {
+func (s *Server) authenticate(client netip.Addr, user, password string) *proxy.Refusal {
 	if s.cfg.Admits == nil {
 		return nil
 	}
 	if user == "" && password == "" {
-		return proxy.Refuse(proxy.Unknown, "Proxy Authentication Required: configure the client with a user name and password for this proxy")
+		return proxy.Refuse(proxy.BadCredentials, "Proxy Authentication Required: configure the client with a user name and password for this proxy")
 	}
-	leave := s.guesses.Acquire(client)
-	if leave == nil {
-		ctx, cancel := context.WithTimeout(s.ended, greetTimeout/2)
+	release := s.passwordChecks.Acquire(client)
+	if release == nil {
+		ctx, cancel := context.WithTimeout(s.ended, requestTimeout/2)
 		defer cancel()
-		if leave = s.guesses.Wait(ctx, client); leave == nil {
-			return proxy.Refuse(proxy.Unknown, "too many wrong passwords come from %s: correct that client's credentials", client)
+		if release = s.passwordChecks.Wait(ctx, client); release == nil {
+			return proxy.Refuse(proxy.BadCredentials, "too many wrong passwords come from %s: correct that client's credentials", client)
 		}
 	}
-	defer leave()
+	defer release()
 	if s.cfg.Admits(user, password) {
 		return nil
 	}
@@ -97,5 +97,5 @@ func (s *Server) admit(client netip.Addr, user, password string) *proxy.Refusal 
 	case <-time.After(time.Second):
 	case <-s.ended.Done():
 	}
-	return proxy.Refuse(proxy.Unknown, "the name or the password is wrong: use the credentials of one of this proxy's users")
+	return proxy.Refuse(proxy.BadCredentials, "the name or the password is wrong: use the credentials of one of this proxy's users")
 }

@@ -13,27 +13,27 @@ import (
 )
 
 // tunnelConn is one of the two TCP connections of a proxy's tunnel: the client's or the partner's.
-type half struct {
+type tunnelConn struct {
 	socket *socket
 	secure *tls.Conn // on top of socket; nil without TLS
 }
 
 // newTunnelConn sets SO_LINGER to 0, so that closing the connection resets it by default. The kernel then also resets it if the
 // proxy is killed, and the peer does not take a truncated stream for a complete one.
-func newHalf(conn *net.TCPConn) *half {
+func newTunnelConn(conn *net.TCPConn) *tunnelConn {
 	_ = conn.SetLinger(0)
 	raw, _ := conn.SyscallConn() // fails only for a nil connection
-	return &half{socket: &socket{Conn: conn, tcp: conn, raw: raw}}
+	return &tunnelConn{socket: &socket{Conn: conn, tcp: conn, raw: raw}}
 }
 
-func (h *half) Read(p []byte) (int, error) {
+func (h *tunnelConn) Read(p []byte) (int, error) {
 	if h.secure != nil {
 		return h.secure.Read(p)
 	}
 	return h.socket.Read(p)
 }
 
-func (h *half) Write(p []byte) (int, error) {
+func (h *tunnelConn) Write(p []byte) (int, error) {
 	if h.secure != nil {
 		return h.secure.Write(p)
 	}
@@ -41,7 +41,7 @@ func (h *half) Write(p []byte) (int, error) {
 }
 
 // CloseWrite sends a FIN, after close_notify if the connection has TLS.
-func (h *half) CloseWrite() error {
+func (h *tunnelConn) CloseWrite() error {
 	if h.secure != nil {
 		if err := h.secure.CloseWrite(); err != nil {
 			return err
@@ -51,16 +51,16 @@ func (h *half) CloseWrite() error {
 }
 
 // close closes the connection without a reset.
-func (h *half) close() {
+func (h *tunnelConn) close() {
 	_ = h.socket.tcp.SetLinger(-1)
 	h.socket.Close()
 }
 
 // reset sends a RST. It bypasses TLS, whose close_notify would announce a complete stream.
-func (h *half) reset() { h.socket.Close() }
+func (h *tunnelConn) reset() { h.socket.Close() }
 
 // queued returns how many written bytes the peer has yet to acknowledge, or 0 if the connection is gone.
-func (h *half) queued() (n int) {
+func (h *tunnelConn) queued() (n int) {
 	if !h.socket.gone() {
 		_ = h.socket.raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	}
@@ -69,7 +69,7 @@ func (h *half) queued() (n int) {
 
 // flush waits until the peer has acknowledged all written bytes, or the connection is gone. It polls, because the
 // kernel has no event for an empty send queue.
-func (h *half) flush() {
+func (h *tunnelConn) flush() {
 	for pause := time.Millisecond; h.queued() > 0; pause = min(2*pause, 100*time.Millisecond) {
 		time.Sleep(pause)
 	}

@@ -158,8 +158,8 @@ func TestClientsAreRefusedInTheirOwnProtocol(t *testing.T) {
 	const tlsAlert = "\x15\x03\x03\x00\x02\x02\x28"
 	expect(t, start(t, nil).send("\x16\x03\x01"), tlsAlert) // the proxy has no certificate
 	b := start(t, nil)
-	for range mostPendingOfOne {
-		b.greeted.Acquire(netip.MustParseAddr("127.0.0.1"))
+	for range maxPendingPerAddr {
+		b.pending.Acquire(netip.MustParseAddr("127.0.0.1"))
 	}
 	for says, want := range map[string]string{"CONNECT": "HTTP/1.1 503 too many connections", "": "HTTP/1.1 503 ", "\x05\x01\x00": "\x05\xff", "\x16": tlsAlert} {
 		// If the machine stalls, the proxy misses the first byte and answers in HTTP.

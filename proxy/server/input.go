@@ -13,7 +13,7 @@ import (
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
 // copyStream writes the bytes in early, and then everything that it reads from the connection. It returns nil at EOF.
-func copyStream(to io.Writer, from *half, early []byte) error {
+func copyStream(to io.Writer, from *tunnelConn, early []byte) error {
 	if len(early) > 0 {
 		if _, err := to.Write(early); err != nil {
 			return err
@@ -39,23 +39,23 @@ func copyStream(to io.Writer, from *half, early []byte) error {
 
 // input reads from one connection of a tunnel, piece by piece.
 type input struct {
-	socket *socket
-	try    func(fd uintptr) bool // receive as a method value, which is allocated only once
-	buffer *[64 << 10]byte
-	n      int // with err, the result of the last read(2)
-	err    error
+	socket   *socket
+	readFunc func(fd uintptr) bool // receive as a method value, which is allocated only once
+	buffer   *[64 << 10]byte
+	n        int // with err, the result of the last read(2)
+	err      error
 
 	// A TLS connection is read into a buffer of its own: polling the socket would miss data that TLS has buffered.
 	secure io.Reader
 	record []byte
 }
 
-func newInput(conn *half) *input {
+func newInput(conn *tunnelConn) *input {
 	if conn.secure != nil {
 		return &input{secure: conn.secure, record: make([]byte, 16<<10)} // the most that a record has (RFC 8446, 5.1)
 	}
 	in := &input{socket: conn.socket}
-	in.try = in.receive
+	in.readFunc = in.receive
 	return in
 }
 
@@ -65,7 +65,7 @@ func (in *input) next() ([]byte, error) {
 		n, err := in.secure.Read(in.record)
 		return in.record[:n], err
 	}
-	if err := in.socket.raw.Read(in.try); err != nil {
+	if err := in.socket.raw.Read(in.readFunc); err != nil {
 		return nil, err
 	}
 	switch {

@@ -48,36 +48,36 @@ type Listener struct {
 
 const (
 	// requestTimeout is how long a client may take to send its request.
-	greetTimeout = 10 * time.Second
+	requestTimeout = 10 * time.Second
 	// overflowTimeout is how long the proxy waits for the first byte of a client beyond maxPending, to refuse the
 	// client in its own protocol.
 	overflowTimeout = 250 * time.Millisecond
 	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
 	// high because node ports and Services may give many clients the same address.
-	mostPending, mostPendingOfOne = 4096, 3072
+	maxPending, maxPendingPerAddr = 4096, 3072
 	// maxPasswordChecks is how many wrong passwords from one address are delayed at a time. Further clients from that address
 	// wait, even with the right password.
-	mostGuesses = 16
+	maxPasswordChecks = 16
 	// refusalLinger is how long a refused client has to read its refusal and close the connection.
 	refusalLinger = time.Second
 	// maxDiscardBytes is how much is read and discarded from a refused client that keeps sending. Many HTTP clients
 	// read the response only after their upload.
-	mostUnread = 16 << 20
+	maxDiscardBytes = 16 << 20
 )
 
 // Server is a proxy.
 type Server struct {
-	cfg      Config
-	records  records
-	metrics  *metrics
-	greeted  *semaphore.Semaphore // limits the clients that have not sent their request yet
-	guesses  *semaphore.Semaphore // limits the concurrent password checks
-	clients  sync.WaitGroup
-	forwards sync.Map // the open tunnels of forwards
-	excluded exclusions
-	doubted  doubted
-	stopping atomic.Bool
-	open     atomic.Int64 // tunnels, with those that are being opened
+	cfg            Config
+	records        records
+	metrics        *metrics
+	pending        *semaphore.Semaphore // limits the clients that have not sent their request yet
+	passwordChecks *semaphore.Semaphore // limits the concurrent password checks
+	clients        sync.WaitGroup
+	forwards       sync.Map // the open tunnels of forwards
+	denied         deniedNamespaces
+	delayed        delayedClients
+	stopping       atomic.Bool
+	open           atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
 	sent, received atomic.Int64
 	// Cancelling ended closes all tunnels that are still open.
@@ -89,7 +89,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, records: records{to: cfg.Records},
-		greeted: semaphore.New(mostPending, mostPendingOfOne), guesses: semaphore.New(mostPending, mostGuesses),
+		pending: semaphore.New(maxPending, maxPendingPerAddr), passwordChecks: semaphore.New(maxPending, maxPasswordChecks),
 	}
 	s.metrics = newMetrics(s)
 	s.ended, s.end = context.WithCancel(context.Background())
@@ -138,33 +138,33 @@ func (s *Server) accept(d Listener) {
 
 // pendingClient is a client that has no tunnel yet.
 type pendingClient struct {
-	wire.Ask
-	conn *half
+	wire.ClientRequest
+	conn *tunnelConn
 	from netip.AddrPort
 }
 
 // serve connects one client, or tells it why not.
 func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
-	c := &pendingClient{conn: newHalf(conn), from: conn.RemoteAddr().(*net.TCPAddr).AddrPort()}
+	c := &pendingClient{conn: newTunnelConn(conn), from: conn.RemoteAddr().(*net.TCPAddr).AddrPort()}
 	c.from = netip.AddrPortFrom(c.from.Addr().Unmap(), c.from.Port())
 	var err error
 	if to != nil {
 		c.Target = *to
 		s.awaitView(c.from.Addr())
-		if refusal := s.excludes(c.from.Addr()); refusal != nil {
+		if refusal := s.checkForwardClient(c.from.Addr()); refusal != nil {
 			err = refusal
 		}
 	} else {
-		err = s.greet(c)
+		err = s.readRequest(c)
 	}
 	if err == nil {
 		var t *tunnel
 		if t, err = s.connect(c); err == nil {
 			// A new goroutine needs only a quarter of the stack that this one has grown to.
 			if to != nil {
-				s.clients.Go(t.carryForward)
+				s.clients.Go(t.copyForward)
 			} else {
-				s.clients.Go(t.carry)
+				s.clients.Go(t.copyBothWays)
 			}
 			return
 		}
@@ -196,8 +196,8 @@ func (s *Server) refused(client netip.AddrPort, user string, to proxy.Target, wh
 
 // drainRefused lets a client read its refusal. Closing a connection with unread data resets it, and the client would
 // lose the answer.
-func drainRefused(conn *half) {
+func drainRefused(conn *tunnelConn) {
 	_ = conn.socket.SetDeadline(time.Now().Add(refusalLinger))
 	_ = conn.CloseWrite()
-	_, _ = io.CopyN(io.Discard, conn, mostUnread)
+	_, _ = io.CopyN(io.Discard, conn, maxDiscardBytes)
 }

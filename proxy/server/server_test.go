@@ -247,7 +247,7 @@ func TestRefusalsAreSentences(t *testing.T) {
 	refused(b, closed.Addr().String(), "403 EgressRoute payments does not have "+closed.Addr().String()+": add it", proxy.NotAllowed)
 	refused(b, "no-such-host.invalid:443", "502 no-such-host.invalid has no address (", proxy.Unresolved)
 	b.partner.Close()
-	refused(b, "", "502 "+b.partner.Addr().String()+" refuses the connection: ", proxy.Declined)
+	refused(b, "", "502 "+b.partner.Addr().String()+" refuses the connection: ", proxy.ConnectionRefused)
 	b = start(t, func(c *Config) {
 		c.Allowed = func() (*proxy.Allowed, error) { return nil, errors.New("there is no EgressRoute payments: create it") }
 	})
@@ -316,7 +316,7 @@ func TestAStoppingProxyLetsTunnelsEnd(t *testing.T) {
 	}
 }
 
-// To guess with a thousand connections is no faster than with mostGuesses, and whoever knows the password
+// To guess with a thousand connections is no faster than with maxPasswordChecks, and whoever knows the password
 // waits a second at most.
 func TestWrongPasswordsAreSlowedDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -324,20 +324,20 @@ func TestWrongPasswordsAreSlowedDown(t *testing.T) {
 		from := netip.MustParseAddr("198.51.100.7")
 		began := time.Now()
 		var answered sync.WaitGroup
-		for range 3 * mostGuesses {
+		for range 3 * maxPasswordChecks {
 			answered.Go(func() {
-				if s.admit(from, "shop", "guess") == nil {
+				if s.authenticate(from, "shop", "guess") == nil {
 					t.Error("a wrong password is admitted")
 				}
 			})
 		}
 		synctest.Wait()
-		if s.admit(netip.MustParseAddr("198.51.100.8"), "shop", "secret") != nil || time.Since(began) > 0 {
+		if s.authenticate(netip.MustParseAddr("198.51.100.8"), "shop", "secret") != nil || time.Since(began) > 0 {
 			t.Errorf("somebody else waited %s", time.Since(began))
 		}
 		answered.Wait()
 		if took := time.Since(began); took != 3*time.Second {
-			t.Errorf("%d guesses took %s", 3*mostGuesses, took)
+			t.Errorf("%d guesses took %s", 3*maxPasswordChecks, took)
 		}
 		s.end()
 	})

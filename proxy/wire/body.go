@@ -22,7 +22,7 @@ const (
 )
 
 // maxChunkLineBytes limits the line that gives a chunk's size and extensions.
-const mostChunkLineBytes = 4 << 10
+const maxChunkLineBytes = 4 << 10
 
 // framing returns how a message's body ends. It rejects every framing that two parsers could read differently.
 func (fs fields) framing(version string) (framing, error) {
@@ -113,7 +113,7 @@ func (s stream) copyChunks(decode bool) error {
 			return err
 		}
 		if size == 0 {
-			trailers, err := (&lines{s.in, mostRequestBytes}).fields(false)
+			trailers, err := (&lineReader{s.in, maxRequestBytes}).fields(false)
 			if err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func (s stream) copyChunks(decode bool) error {
 		if err := s.copy(size); err != nil {
 			return err
 		}
-		if end, err := (&lines{s.in, len("\r\n")}).raw(); err != nil && !isSyntax(err) {
+		if end, err := (&lineReader{s.in, len("\r\n")}).raw(); err != nil && !isSyntax(err) {
 			return err
 		} else if end != "\r\n" {
 			return syntaxError("a chunk does not end with CRLF")
@@ -134,9 +134,9 @@ func (s stream) copyChunks(decode bool) error {
 }
 
 func (s stream) chunkSize() (int64, error) {
-	line, err := (&lines{s.in, mostChunkLineBytes}).raw()
+	line, err := (&lineReader{s.in, maxChunkLineBytes}).raw()
 	if errors.Is(err, errTooLong) {
-		return 0, syntaxError(fmt.Sprintf("a chunk's size line has more than %d KiB", mostChunkLineBytes>>10))
+		return 0, syntaxError(fmt.Sprintf("a chunk's size line has more than %d KiB", maxChunkLineBytes>>10))
 	}
 	if err != nil {
 		return 0, err

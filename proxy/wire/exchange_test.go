@@ -153,7 +153,7 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 		post + chunks + "|0x1|a|0||",
 		post + chunks + "|1|abc0||",
 		post + chunks + "|10000000000000001|a|0||",
-		post + chunks + "|1;" + strings.Repeat("a", mostChunkLineBytes) + "|a|0||",
+		post + chunks + "|1;" + strings.Repeat("a", maxChunkLineBytes) + "|a|0||",
 		"POST http://a.example/ HTTP/1.0|" + chunks + "|0||",
 		"GET http://a.example/\ra HTTP/1.1||",
 		"GET http://a.example/ a HTTP/1.1||",
@@ -175,7 +175,7 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 func TestInvalidResponsesBecome502(t *testing.T) {
 	for _, response := range []string{
 		"", ok + "A: b", "SSH-2.0-OpenSSH_9.2|", "HTTP/1.1 20 OK||", ok + "Content-Length: 1, 2||", ok + "A: b\rc||",
-		"HTTP/1.1 101 Unasked|" + upgrade, ok + strings.Repeat("A: b|", mostResponseHeadBytes/6) + "|",
+		"HTTP/1.1 101 Unasked|" + upgrade, ok + strings.Repeat("A: b|", maxResponseHeadBytes/6) + "|",
 	} {
 		got := exchange(crlf(get), crlf(response), whole)
 		if !errors.As(got.err, new(*proxy.Refusal)) || !strings.HasPrefix(got.client, "HTTP/1.1 502 a.example:80 ") {

@@ -18,7 +18,7 @@ import (
 const longestPrinted = 80
 
 // maxFields is the maximum number of header fields. A short field takes many times its size in memory.
-const mostFields = 500
+const maxFields = 500
 
 // syntaxError means that a peer's HTTP message is invalid, as opposed to a failure of its connection.
 type syntaxError string
@@ -35,13 +35,13 @@ func isSyntax(err error) bool { return errors.As(err, new(syntaxError)) }
 
 // lineReader reads the lines of a message's head, and stops at a total size. The proxy does not use the parser of net/http,
 // which changes the case and order of fields, adds fields, and hides those that make the framing ambiguous.
-type lines struct {
+type lineReader struct {
 	in   *bufio.Reader
 	left int // bytes
 }
 
 // raw returns the next line with its line ending.
-func (l *lines) raw() (string, error) {
+func (l *lineReader) raw() (string, error) {
 	var line []byte
 	for {
 		if l.left <= 0 {
@@ -59,13 +59,13 @@ func (l *lines) raw() (string, error) {
 }
 
 // next returns the next line without its CRLF or bare LF (RFC 9112, 2.2).
-func (l *lines) next() (string, error) {
+func (l *lineReader) next() (string, error) {
 	line, err := l.raw()
 	return strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r"), err
 }
 
 // first skips empty lines and returns the start line (RFC 9112, 2.2).
-func (l *lines) first() (string, error) {
+func (l *lineReader) first() (string, error) {
 	for {
 		if line, err := l.next(); line != "" || err != nil {
 			return line, err
@@ -75,7 +75,7 @@ func (l *lines) first() (string, error) {
 
 // fields reads header or trailer fields up to the empty line. It rejects folded lines and whitespace before a colon,
 // which other parsers read in different ways (RFC 9112, 5). With repair it corrects both, as a proxy must in a response.
-func (l *lines) fields(repair bool) (fields, error) {
+func (l *lineReader) fields(repair bool) (fields, error) {
 	var unfolded [][]byte
 	for {
 		line, err := l.next()
@@ -90,8 +90,8 @@ func (l *lines) fields(repair bool) (fields, error) {
 		} else {
 			unfolded = append(unfolded, []byte(line))
 		}
-		if len(unfolded) > mostFields {
-			return nil, syntaxError(fmt.Sprintf("more than %d header fields", mostFields))
+		if len(unfolded) > maxFields {
+			return nil, syntaxError(fmt.Sprintf("more than %d header fields", maxFields))
 		}
 	}
 	var all fields

@@ -26,7 +26,7 @@ type request struct {
 
 // http reads a CONNECT request, or a request for an http:// URL. After one without credentials it reads the next: many
 // clients send theirs only when challenged, on the same connection (RFC 9110, 9.3.6 and 11.7).
-func (c client) http(admit Admit) (*Ask, error) {
+func (c client) http(admit Admit) (*ClientRequest, error) {
 	var asked error // the challenge, once one was sent
 	for {
 		r, err := c.readRequest()
@@ -44,7 +44,7 @@ func (c client) http(admit Admit) (*Ask, error) {
 		}
 		user, password, given := (&http.Request{Header: http.Header{"Authorization": r.fields.values("Proxy-Authorization")}}).BasicAuth()
 		if refusal := admit(user, password); refusal != nil {
-			again := refusal.Reason == proxy.Unknown && !given && r.keepsAlive()
+			again := refusal.Reason == proxy.BadCredentials && !given && r.keepsAlive()
 			if err := r.writeRefusal(c, refusal.Reason.HTTP(), refusal, again); err != nil || !again {
 				return nil, errors.Join(err, refusal)
 			}
@@ -56,18 +56,18 @@ func (c client) http(admit Admit) (*Ask, error) {
 			if refusal != nil {
 				return nil, refuse(refusal)
 			}
-			return &Ask{User: user, Target: x.target, Exchange: x, answer: r.answer}, nil
+			return &ClientRequest{User: user, Target: x.target, Exchange: x, answer: r.answer}, nil
 		}
 		target, err := proxy.ParseTarget(r.target)
 		if err != nil {
 			return nil, refuse(proxy.Refuse(proxy.Malformed, "%v", err))
 		}
-		return &Ask{User: user, Target: target, answer: r.answer}, nil
+		return &ClientRequest{User: user, Target: target, answer: r.answer}, nil
 	}
 }
 
 func (c client) readRequest() (*request, error) {
-	head := &lines{c.in, mostRequestBytes}
+	head := &lineReader{c.in, maxRequestBytes}
 	line, err := head.first()
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (c client) readError(err error) error {
 	var why *proxy.Refusal
 	switch {
 	case errors.Is(err, errTooLong):
-		why = proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", mostRequestBytes>>10)
+		why = proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", maxRequestBytes>>10)
 	case isSyntax(err):
 		why = proxy.Refuse(proxy.Malformed, "this is no request of HTTP or SOCKS5 (%v): check the client's proxy settings", err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -125,7 +125,7 @@ func (r *request) refuse(w io.Writer, why *proxy.Refusal) error {
 // connection open for another request.
 func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, again bool) error {
 	header := ""
-	if why.Reason == proxy.Unknown {
+	if why.Reason == proxy.BadCredentials {
 		header = "Proxy-Authenticate: Basic realm=\"sallyport\", charset=\"UTF-8\"\r\n"
 	}
 	if why.Reason == proxy.Unsupported {

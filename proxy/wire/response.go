@@ -15,7 +15,7 @@ import (
 )
 
 // maxResponseHeadBytes limits the status line and header fields of a partner's response.
-const mostResponseHeadBytes = 64 << 10
+const maxResponseHeadBytes = 64 << 10
 
 // Receive streams the partner's interim responses and its final response to the client.
 func (x *Exchange) Receive(client io.Writer, partner io.Reader) error {
@@ -27,7 +27,7 @@ func (x *Exchange) Receive(client io.Writer, partner io.Reader) error {
 		case errors.Is(err, io.EOF):
 			return x.refuse(client, proxy.Refuse(proxy.Unanswered, "%s closed the connection without a response: check that it serves plain HTTP on this port", x.target))
 		case errors.Is(err, errTooLong):
-			return x.refuse(client, proxy.Refuse(proxy.Unanswered, "%s sent more than %d KiB of headers: use CONNECT or SOCKS5", x.target, mostResponseHeadBytes>>10))
+			return x.refuse(client, proxy.Refuse(proxy.Unanswered, "%s sent more than %d KiB of headers: use CONNECT or SOCKS5", x.target, maxResponseHeadBytes>>10))
 		case isSyntax(err):
 			return x.refuse(client, proxy.Refuse(proxy.Unanswered, "%s sent an invalid response (%v): check that it serves plain HTTP on this port, or use CONNECT or SOCKS5", x.target, err))
 		case err != nil:
@@ -58,7 +58,7 @@ func (r *response) final() bool {
 }
 
 func (x *Exchange) readResponse(s stream) (*response, error) {
-	head := &lines{s.in, mostResponseHeadBytes}
+	head := &lineReader{s.in, maxResponseHeadBytes}
 	line, err := head.first()
 	if err != nil {
 		return nil, err

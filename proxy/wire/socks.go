@@ -27,7 +27,7 @@ const addressTypeNotSupported = 8
 
 // socks reads the three messages of RFC 1928 and 1929. A SOCKS5 reply has no room for text, so only the log has a
 // refusal's message.
-func (c client) socks(admit Admit) (*Ask, error) {
+func (c client) socks(admit Admit) (*ClientRequest, error) {
 	user, err := c.socksUser(admit)
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (c client) socks(admit Admit) (*Ask, error) {
 	if err != nil {
 		return nil, refused(proxy.Malformed, "%v", err)
 	}
-	return &Ask{User: user, Target: target, answer: answerSOCKS}, nil
+	return &ClientRequest{User: user, Target: target, answer: answerSOCKS}, nil
 }
 
 // socksUser negotiates authentication and returns the user's name. A proxy that needs no password also accepts clients

@@ -14,7 +14,7 @@ type Admit func(user, password string) *proxy.Refusal
 
 // ClientRequest is the request of an authenticated client. One with only a Target stands for a client of a listener with a
 // fixed target, which gets no protocol reply.
-type Ask struct {
+type ClientRequest struct {
 	User   string
 	Target proxy.Target
 	// Early is the data that the client sent after its request, without waiting for the reply.
@@ -27,7 +27,7 @@ type Ask struct {
 }
 
 // Answer tells the client that it is connected or, with a Refusal, why not.
-func (a *Ask) Answer(refusal *proxy.Refusal) error {
+func (a *ClientRequest) Answer(refusal *proxy.Refusal) error {
 	if a.answer == nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (a *Ask) Answer(refusal *proxy.Refusal) error {
 }
 
 // maxRequestBytes limits the head of an HTTP request, and the trailers of a body. Typical clients send a few hundred bytes.
-const mostRequestBytes = 16 << 10
+const maxRequestBytes = 16 << 10
 
 // client is a connection whose request is being read.
 type client struct {
@@ -74,31 +74,31 @@ func Reject(w io.Writer, first byte, why *proxy.Refusal) error {
 
 // Read reads and authenticates the client's request. If the error contains a Refusal, the client has been sent it. Any
 // other error means that the client has gone.
-func Read(conn io.ReadWriter, admit Admit) (*Ask, error) {
+func Read(conn io.ReadWriter, admit Admit) (*ClientRequest, error) {
 	c := client{conn, bufio.NewReaderSize(conn, 1<<10)}
 	first, err := c.in.Peek(1)
 	if err != nil {
 		return nil, c.readError(err)
 	}
-	var ask *Ask
+	var req *ClientRequest
 	switch first[0] {
 	case socksVersion:
 		// A stalled SOCKS5 client could take any reply for the answer to another message, so only the log tells.
-		if ask, err = c.socks(admit); errors.Is(err, os.ErrDeadlineExceeded) {
+		if req, err = c.socks(admit); errors.Is(err, os.ErrDeadlineExceeded) {
 			err = errors.Join(err, tooSlow)
 		}
 	case socks4Version:
 		err = Reject(conn, first[0], proxy.Refuse(proxy.Unsupported, "the client uses SOCKS4, which this proxy does not support: configure it for SOCKS5 (socks5h://) or HTTP"))
 	default:
-		ask, err = c.http(admit)
+		req, err = c.http(admit)
 	}
 	if err != nil {
 		return nil, err
 	}
-	ask.client = conn
-	ask.Early, _ = c.in.Peek(c.in.Buffered())
-	if len(ask.Early) == 0 {
-		ask.Early = nil // an empty slice would keep the reader's buffer alive as long as the tunnel
+	req.client = conn
+	req.Early, _ = c.in.Peek(c.in.Buffered())
+	if len(req.Early) == 0 {
+		req.Early = nil // an empty slice would keep the reader's buffer alive as long as the tunnel
 	}
-	return ask, nil
+	return req, nil
 }

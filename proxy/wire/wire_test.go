@@ -25,7 +25,7 @@ func onlyShop(user, password string) *proxy.Refusal {
 	if user == "shop" && password == "secret:1" {
 		return nil
 	}
-	return proxy.Refuse(proxy.Unknown, "Proxy Authentication Required")
+	return proxy.Refuse(proxy.BadCredentials, "Proxy Authentication Required")
 }
 
 func anyone(_, _ string) *proxy.Refusal { return nil }
@@ -62,21 +62,21 @@ func TestRead(t *testing.T) {
 			hears: "HTTP/1.1 407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm=\"sallyport\", charset=\"UTF-8\"\r\n" +
 				"Content-Type: text/plain; charset=utf-8\r\nContent-Length: 30\r\n\r\nProxy Authentication Required\n",
 		},
-		"HTTP without a password":             {says: connect + "\r\n", admit: onlyShop, hears: "HTTP/1.1 407 Proxy", reason: proxy.Unknown},
-		"HTTP with a wrong password":          {says: connect + basic("shop", "secret") + "\r\n", admit: onlyShop, hears: "Connection: close", reason: proxy.Unknown},
+		"HTTP without a password":             {says: connect + "\r\n", admit: onlyShop, hears: "HTTP/1.1 407 Proxy", reason: proxy.BadCredentials},
+		"HTTP with a wrong password":          {says: connect + basic("shop", "secret") + "\r\n", admit: onlyShop, hears: "Connection: close", reason: proxy.BadCredentials},
 		"HTTP for anyone":                     {says: connect + "\r\n", admit: anyone, target: "api.partner.example:443"},
 		"HTTP 1.0":                            {says: "CONNECT 203.0.113.5:443 HTTP/1.0\r\n\r\n", admit: anyone, target: "203.0.113.5:443"},
 		"HTTP to an IPv6 address":             {says: "CONNECT [2001:db8::5]:443 HTTP/1.1\r\n\r\n", admit: anyone, target: "[2001:db8::5]:443"},
 		"HTTP after an empty line":            {says: "\r\n" + connect + "\r\n", admit: anyone, target: "api.partner.example:443"},
-		"HTTP of exactly 16 KiB":              {says: padded(mostRequestBytes), admit: anyone, target: "api.partner.example:443"},
-		"HTTP of one byte more":               {says: padded(mostRequestBytes + 1), admit: anyone, hears: "HTTP/1.1 400 the request has more than 16 KiB", reason: proxy.Malformed},
-		"only empty lines":                    {says: strings.Repeat("\r\n", mostRequestBytes), admit: anyone, hears: "HTTP/1.1 400 the request has more than 16 KiB", reason: proxy.Malformed},
+		"HTTP of exactly 16 KiB":              {says: padded(maxRequestBytes), admit: anyone, target: "api.partner.example:443"},
+		"HTTP of one byte more":               {says: padded(maxRequestBytes + 1), admit: anyone, hears: "HTTP/1.1 400 the request has more than 16 KiB", reason: proxy.Malformed},
+		"only empty lines":                    {says: strings.Repeat("\r\n", maxRequestBytes), admit: anyone, hears: "HTTP/1.1 400 the request has more than 16 KiB", reason: proxy.Malformed},
 		"an http:// URL":                      {says: "GET HTTP://API.partner.example/a HTTP/1.1\r\n" + basic("shop", "secret:1") + "\r\n", admit: onlyShop, target: "api.partner.example:80"},
 		"an http:// URL with an IPv6 address": {says: "GET http://[2001:db8::5]?a:1 HTTP/1.1\r\n\r\n", admit: anyone, target: "[2001:db8::5]:80"},
-		"an http:// URL without a password":   {says: "GET http://api.partner.example/ HTTP/1.1\r\n\r\n", admit: onlyShop, hears: "HTTP/1.1 407 ", reason: proxy.Unknown},
+		"an http:// URL without a password":   {says: "GET http://api.partner.example/ HTTP/1.1\r\n\r\n", admit: onlyShop, hears: "HTTP/1.1 407 ", reason: proxy.BadCredentials},
 		"a request in the body of a challenged one": {
 			says: "POST http://a.example/ HTTP/1.1\r\nContent-Length: 200\r\n\r\n" + connect + basic("shop", "secret:1") + "\r\n", admit: onlyShop,
-			hears: "Connection: close", reason: proxy.Unknown,
+			hears: "Connection: close", reason: proxy.BadCredentials,
 		},
 		"an https:// URL":       {says: "GET https://api.partner.example/ HTTP/1.1\r\n\r\n", admit: onlyShop, hears: "HTTP/1.1 405 GET: the request has no http:// URL", reason: proxy.Unsupported},
 		"a path without a host": {says: "GET / HTTP/1.1\r\nHost: api.partner.example\r\n\r\n", admit: anyone, hears: "HTTP/1.1 405 ", reason: proxy.Unsupported},
@@ -85,15 +85,15 @@ func TestRead(t *testing.T) {
 		"HTTP to a path":        {says: "CONNECT /a HTTP/1.1\r\nHost: api.partner.example:443\r\n\r\n", admit: anyone, hears: "HTTP/1.1 400 ", reason: proxy.Malformed},
 		"HTTP without end": {says: connect + strings.Repeat("A: "+strings.Repeat("b", 60)+"\r\n", 1<<12), admit: anyone,
 			hears: "HTTP/1.1 400 the request has more than 16 KiB", reason: proxy.Malformed},
-		"HTTP with too many fields": {says: connect + strings.Repeat("A: b\r\n", mostFields+1), admit: anyone, hears: "more than 500 header fields", reason: proxy.Malformed},
+		"HTTP with too many fields": {says: connect + strings.Repeat("A: b\r\n", maxFields+1), admit: anyone, hears: "more than 500 header fields", reason: proxy.Malformed},
 		"something else":            {says: "SSH-2.0-OpenSSH_9.2\r\n", admit: anyone, hears: "HTTP/1.1 400 this is no request of HTTP or SOCKS5", reason: proxy.Malformed},
 		"nothing":                   {admit: anyone},
 		"half a request":            {says: connect, admit: anyone},
 		"SOCKS5":                    {says: hello + login + toName, admit: onlyShop, target: "api.partner.example:443", hears: admitted},
 		"SOCKS5 to an IPv4 address": {says: hello + login + toIPv4 + "early", admit: onlyShop, target: "203.0.113.5:5432", early: "early", hears: admitted},
 		"SOCKS5 to an IPv6 address": {says: hello + login + toIPv6, admit: onlyShop, target: "[2001:db8::5]:443", hears: admitted},
-		"SOCKS5 with a wrong name":  {says: hello + "\x01\x04show\x08secret:1", admit: onlyShop, hears: "\x05\x02\x01\x01", reason: proxy.Unknown},
-		"SOCKS5 without a password": {says: "\x05\x01\x00", admit: onlyShop, hears: "\x05\xff", reason: proxy.Unknown},
+		"SOCKS5 with a wrong name":  {says: hello + "\x01\x04show\x08secret:1", admit: onlyShop, hears: "\x05\x02\x01\x01", reason: proxy.BadCredentials},
+		"SOCKS5 without a password": {says: "\x05\x01\x00", admit: onlyShop, hears: "\x05\xff", reason: proxy.BadCredentials},
 		"SOCKS5 for anyone":         {says: "\x05\x01\x00" + toName, admit: anyone, target: "api.partner.example:443", hears: "\x05\x00"},
 		"SOCKS5 by Kerberos alone":  {says: "\x05\x01\x01", admit: anyone, hears: "\x05\xff", reason: proxy.Unsupported},
 		"SOCKS5 that is to listen": {
@@ -131,7 +131,7 @@ func TestRead(t *testing.T) {
 }
 
 func TestAnswer(t *testing.T) {
-	declined := proxy.Refuse(proxy.Declined, "api.partner.example:443 refuses\r\nX-Injected: yes")
+	declined := proxy.Refuse(proxy.ConnectionRefused, "api.partner.example:443 refuses\r\nX-Injected: yes")
 	for says, want := range map[string][2]string{
 		"CONNECT api.partner.example:443 HTTP/1.1\r\n\r\n": {
 			"HTTP/1.1 200 Connected\r\n\r\n",
@@ -151,7 +151,7 @@ func TestAnswer(t *testing.T) {
 			}
 		}
 	}
-	if err := (&Ask{}).Answer(declined); err != nil {
+	if err := (&ClientRequest{}).Answer(declined); err != nil {
 		t.Errorf("a client that hears no answer: %v", err)
 	}
 }

@@ -242,7 +242,7 @@ func testNothingIsLeftOnTheHost(t *testing.T, addr netip.Addr) {
 		_, err := a.Reap(only)
 		ethernet.Must(t, err)
 		ethernet.Must(t, a.fence.Remove())
-		ethernet.Must(t, a.Inside(func() error { return vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)) }))
+		ethernet.Must(t, a.InNamespace(func() error { return vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)) }))
 		if after := state(); after != before {
 			t.Errorf("before:\n%s\nafter:\n%s", before, after)
 		}

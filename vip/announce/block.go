@@ -39,25 +39,25 @@ type Block struct {
 	onLink        bool
 	interfaceAddr *layer2.InterfaceAddr // nil unless the VIP is claimed
 	claimedAt     time.Time
-	rivals        map[netip.Addr]rival
+	conflicts     map[netip.Addr]conflict
 }
 
 // conflict is another host that uses an address of the block.
-type rival struct {
+type conflict struct {
 	mac  string
 	seen time.Time
 }
 
 const (
 	// conflictGrace is how long after a claim frames of the previous holder may still arrive.
-	rivalsAfter = 3 * time.Second
+	conflictGrace = 3 * time.Second
 	// conflictReportedFor is how long a conflict stays a problem after the other host's last frame.
-	rivalsFor = 2 * time.Minute
+	conflictReportedFor = 2 * time.Minute
 )
 
 // AddBlock returns the Block of a VIP. Call it before any Claim.
 func (a *Announcer) AddBlock(v vip.VIP) *Block {
-	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), rivals: map[netip.Addr]rival{}, probed: map[netip.Addr]bool{}}
+	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{}}
 	b.loop = reconcile.New("block", a.log, b.listen)
 	b.loop.Failure = "cannot answer ARP or NDP for a block, will retry"
 	a.blocks[v.Addr] = b
@@ -72,23 +72,23 @@ func (b *Block) Run(ctx context.Context) error {
 }
 
 // SetRouteAddrs sets the addresses of the block that routes use. They must be sorted.
-func (b *Block) Name(addrs []netip.Addr) {
+func (b *Block) SetRouteAddrs(addrs []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.use.Name(addrs, boottime.Now()) {
+	if b.use.SetRouteAddrs(addrs, boottime.Now()) {
 		b.loop.Kick()
 	}
 }
 
 // RecordConnected records which addresses of the block have connections. sources are the source addresses of all connections.
-func (b *Block) Count(sources []netip.Addr) {
+func (b *Block) RecordConnected(sources []netip.Addr) {
 	own := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if slices.ContainsFunc(own, func(a netip.Addr) bool { return !b.use.Has(a) }) {
 		b.loop.Kick()
 	}
-	b.use.Count(own, boottime.Now())
+	b.use.RecordConnected(own, boottime.Now())
 }
 
 // OnLink reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
@@ -110,9 +110,9 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 	b.mu.Lock()
 	interfaceAddr, claimedAt := b.interfaceAddr, b.claimedAt
-	contested := slices.SortedFunc(maps.Keys(b.rivals), netip.Addr.Compare)
+	contested := slices.SortedFunc(maps.Keys(b.conflicts), netip.Addr.Compare)
 	b.mu.Unlock()
-	if interfaceAddr == nil || time.Since(claimedAt) <= rivalsAfter {
+	if interfaceAddr == nil || time.Since(claimedAt) <= conflictGrace {
 		return
 	}
 	addrs := slices.DeleteFunc(slices.Clone(sample), func(a netip.Addr) bool { return b.probed[a] })
@@ -122,7 +122,7 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 	host := b.announcer.host
 	for _, a := range cluster.SortedAddrs(addrs) {
-		host.InTurn(ctx, *interfaceAddr, 1, func() { b.probed[a] = host.ProbeFor(*interfaceAddr, a) == nil })
+		host.SendRateLimited(ctx, *interfaceAddr, 1, func() { b.probed[a] = host.ProbeFor(*interfaceAddr, a) == nil })
 	}
 }
 
@@ -184,7 +184,7 @@ func (b *Block) stopListening() {
 // answer serves until the listener is closed.
 func (b *Block) answer(l *layer2.BlockListener) {
 	for q, err := l.Next(); err == nil; q, err = l.Next() {
-		if interfaceAddr := b.hear(q); interfaceAddr != nil && b.announcer.fence.Open(interfaceAddr.Addr) {
+		if interfaceAddr := b.handleQuery(q); interfaceAddr != nil && b.announcer.fence.IsOpen(interfaceAddr.Addr) {
 			if q.From.Is6() { // the kernel learns from ARP requests for addresses that it does not have
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
@@ -199,14 +199,14 @@ func (b *Block) answer(l *layer2.BlockListener) {
 
 // handleQuery records a conflict if the frame's sender uses an address of the block. It returns the VIP's address and interface
 // if the frame needs a reply, and otherwise nil.
-func (b *Block) hear(q layer2.Query) *layer2.InterfaceAddr {
+func (b *Block) handleQuery(q layer2.Query) *layer2.InterfaceAddr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.interfaceAddr == nil || bytes.Equal(q.MAC, b.interfaceAddr.MAC) {
 		return nil
 	}
-	if b.use.Has(q.From) && time.Since(b.claimedAt) > rivalsAfter {
-		b.rivals[q.From] = rival{q.MAC.String(), time.Now()}
+	if b.use.Has(q.From) && time.Since(b.claimedAt) > conflictGrace {
+		b.conflicts[q.From] = conflict{q.MAC.String(), time.Now()}
 	}
 	if !b.use.Has(q.For) {
 		return nil
@@ -219,7 +219,7 @@ func (b *Block) setInterfaceAddr(e *layer2.InterfaceAddr) {
 	defer b.mu.Unlock()
 	b.interfaceAddr = e
 	b.claimedAt = time.Now()
-	clear(b.rivals)
+	clear(b.conflicts)
 }
 
 // Problems reports a listener that fails, and other hosts that use the block's addresses.
@@ -232,8 +232,8 @@ func (b *Block) Problems() (problems []cluster.Problem) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	maps.DeleteFunc(b.rivals, func(_ netip.Addr, r rival) bool { return time.Since(r.seen) > rivalsFor })
-	for addr, r := range b.rivals {
+	maps.DeleteFunc(b.conflicts, func(_ netip.Addr, r conflict) bool { return time.Since(r.seen) > conflictReportedFor })
+	for addr, r := range b.conflicts {
 		problems = append(problems, cluster.Problem{
 			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Duplicate, Effect: cluster.Drop,
 			Message: fmt.Sprintf("the host with the MAC %s also uses %s of its block: remove the address there, or give the route another", r.mac, addr),

@@ -19,7 +19,7 @@ func TestARequestForABlockCorrectsTheHoldersNeighbourEntry(t *testing.T) {
 		inBlock[len(inBlock)-1] = 65
 		replaced.addr, _ = netip.AddrFromSlice(inBlock)
 		block := holder.say.AddBlock(vip.VIP{Addr: addr, Interface: "eth0", Block: netip.PrefixFrom(replaced.addr, addr.BitLen()-2).Masked()})
-		block.Name([]netip.Addr{replaced.addr})
+		block.SetRouteAddrs([]netip.Addr{replaced.addr})
 		var running sync.WaitGroup
 		running.Go(func() { _ = block.Run(t.Context()) })
 		t.Cleanup(running.Wait)

@@ -10,7 +10,7 @@ import (
 
 // FollowMACChanges restarts the announcements of a claimed VIP when its interface gets another MAC: a bond or a bridge takes the
 // MAC of another port, or somebody sets it. It also follows an interface that is recreated. It returns when ctx is done.
-func (a *Announcer) Follow(ctx context.Context) error {
+func (a *Announcer) FollowMACChanges(ctx context.Context) error {
 	for range a.host.Changes(ctx, layer2.Links) {
 		a.announceNewMACs()
 	}

@@ -52,7 +52,7 @@ func testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T, addr ne
 	ethernet.Must(t, a.say.Claim(v))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	go func() { done <- a.say.Follow(ctx) }()
+	go func() { done <- a.say.FollowMACChanges(ctx) }()
 	for range frames * len(vip.Schedule) { // what comes after is due in vip.Repeat
 		if got := says(t, ears, addr, time.Minute); got != a.MAC {
 			t.Errorf("%s is announced, want %s", got, a.MAC)

@@ -67,7 +67,7 @@ func (a *Announcer) respond(r *responder) {
 	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
 		r.mu.Lock()
 		e := r.interfaceAddr
-		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.Open(e.Addr)
+		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
 		if answers {
 			_ = a.host.Answer(*e, q) // the neighbour asks again
 		}

@@ -53,12 +53,12 @@ func TestEachARPRequestGetsOneReplyUnlessAllAreForbidden(t *testing.T) {
 	for _, ignore := range []int{0, 1, 2, 3, 8} {
 		ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 		a.Sh(t, fmt.Sprint("sysctl -qw net.ipv4.conf.all.arp_ignore=", ignore))
-		ethernet.Must(t, b.Ask(b.NS.Link(t, "eth0").Index, b.Self(addr), addr, nil))
+		ethernet.Must(t, b.Solicit(b.NS.Link(t, "eth0").Index, b.Self(addr), addr, nil))
 		want, patience := 1, 5*time.Second
 		if ignore == 8 {
 			want, patience = 0, 300*time.Millisecond
 		}
-		why, err := a.Mute(v)
+		why, err := a.ARPBlockingSysctl(v)
 		ethernet.Must(t, err)
 		if got := replies(patience); got != want || (why == "") != (want == 1) {
 			t.Errorf("with arp_ignore=%d, a request gets %d replies, want %d; the holder reports %q", ignore, got, want, why)

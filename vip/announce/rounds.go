@@ -23,11 +23,11 @@ const (
 )
 
 // RoundDuration returns how long a new holder needs to announce each address once. It is 0 for a nil Block.
-func (b *Block) RoundTakes() time.Duration {
+func (b *Block) RoundDuration() time.Duration {
 	if b == nil {
 		return 0
 	}
-	return b.vip.AnnouncingTakes(len(b.inUse()))
+	return b.vip.AnnounceDuration(len(b.inUse()))
 }
 
 // announce announces the addresses in rounds until the context ends. An address that comes into use is announced at once,
@@ -36,7 +36,7 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 	b.setInterfaceAddr(&e)
 	defer b.setInterfaceAddr(nil)
 	for round := 0; ctx.Err() == nil; round++ {
-		told := b.announceNew(ctx, e, round, nil)
+		announced := b.announceNew(ctx, e, round, nil)
 		pause := roundEvery
 		if round < len(roundPauses) {
 			pause = roundPauses[round]
@@ -46,7 +46,7 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 			select {
 			case <-paused.Done():
 			case <-b.changed:
-				told = b.announceNew(ctx, e, round, told)
+				announced = b.announceNew(ctx, e, round, announced)
 			}
 		}
 		cancel()
@@ -55,14 +55,14 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 
 // announceNew announces the addresses in use that are not in the sorted list announced. It returns all
 // addresses in use, sorted.
-func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round int, told []netip.Addr) []netip.Addr {
+func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round int, announced []netip.Addr) []netip.Addr {
 	all := b.inUse()
 	var failure error
-	paced(ctx, b.vip.AnnouncingTakes(1), slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
-		_, was := slices.BinarySearchFunc(told, a, netip.Addr.Compare)
+	paced(ctx, b.vip.AnnounceDuration(1), slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
+		_, was := slices.BinarySearchFunc(announced, a, netip.Addr.Compare)
 		return was
 	}), func(a netip.Addr) {
-		if !b.announcer.fence.Open(e.Addr) {
+		if !b.announcer.fence.IsOpen(e.Addr) {
 			return
 		}
 		if err := b.announcer.host.AnnounceFor(e, a, round); err != nil {

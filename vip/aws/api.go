@@ -23,7 +23,7 @@ import (
 )
 
 // maxResponseBytes is the size limit of a response. The route tables of a VPC are the largest.
-const mostResponse = 8 << 20
+const maxResponseBytes = 8 << 20
 
 // api calls EC2's query API. The SDK's generated client would take minutes and gigabytes to compile.
 type api struct {
@@ -70,13 +70,13 @@ func endpointOf(ctx context.Context, cfg sdk.Config) (string, error) {
 }
 
 // errorResponse is an error response of EC2.
-type refusal struct {
+type errorResponse struct {
 	action  string
 	Code    string `xml:"Errors>Error>Code"`
 	Message string `xml:"Errors>Error>Message"`
 }
 
-func (r *refusal) Error() string {
+func (r *errorResponse) Error() string {
 	message, _, _ := strings.Cut(r.Message, " Encoded authorization failure message")
 	switch r.Code {
 	case "UnauthorizedOperation":
@@ -87,8 +87,8 @@ func (r *refusal) Error() string {
 	return fmt.Sprintf("ec2:%s: %s: %s", r.action, r.Code, message)
 }
 
-func refused(err error, code string) bool {
-	r, is := errors.AsType[*refusal](err)
+func hasErrorCode(err error, code string) bool {
+	r, is := errors.AsType[*errorResponse](err)
 	return is && r.Code == code
 }
 
@@ -110,7 +110,7 @@ func (a *api) request(ctx context.Context, action string, result any, parameters
 		return fmt.Errorf("ec2:%s: %w", action, err)
 	}
 	if status != http.StatusOK {
-		r := &refusal{action: action}
+		r := &errorResponse{action: action}
 		if xml.Unmarshal(text, r) != nil || r.Code == "" {
 			return fmt.Errorf("ec2:%s: %s responds with HTTP status %d", action, a.endpoint, status)
 		}
@@ -138,6 +138,6 @@ func (a *api) post(ctx context.Context, body string) (status int, text []byte, e
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	text, err = safefile.All(resp.Body, "the response", mostResponse)
+	text, err = safefile.ReadAll(resp.Body, "the response", maxResponseBytes)
 	return resp.StatusCode, text, err
 }

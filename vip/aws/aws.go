@@ -103,7 +103,7 @@ func (m *Mover) Move(ctx context.Context) error { return m.associate(ctx) }
 // CheckPermission returns an error if Move would be denied.
 func (m *Mover) CheckPermission(ctx context.Context) error {
 	switch err := m.associate(ctx, "DryRun", "true"); {
-	case refused(err, "DryRunOperation"):
+	case hasErrorCode(err, "DryRunOperation"):
 		return nil
 	case err == nil:
 		return errors.New("ec2:AssociateAddress: the endpoint ignored DryRun: check that it is EC2")

@@ -18,7 +18,7 @@ import (
 // them once the gateway has left the node for good.
 
 // ErrStillNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.
-var ErrNeeded = errors.New("a gateway may still need its tables")
+var ErrStillNeeded = errors.New("a gateway may still need its tables")
 
 // RemoveAbandoned deletes a gateway's tables of one name, in all families and in one transaction. It returns ErrStillNeeded
 // while a gateway's process exists, however long that has hung, and while the host has a VIP.
@@ -32,28 +32,28 @@ func (f *Fence) RemoveAbandoned(name string) error {
 			return err
 		}
 	}
-	return ErrNeeded
+	return ErrStillNeeded
 }
 
 // removal returns the transaction of RemoveAbandoned. A gateway that starts after the checks installs its fence first.
 // That changes the ruleset's generation, so the kernel then rejects the transaction.
 func (f *Fence) removal(name string) (*wire.Transaction, error) {
 	var generation uint32
-	if err := f.host.Inside(func() (err error) {
+	if err := f.host.InNamespace(func() (err error) {
 		generation, err = nft.Generation()
 		return err
 	}); err != nil {
 		return nil, err
 	}
 	if exists, err := f.GatewayExists(); err != nil || exists {
-		return nil, cmp.Or(err, ErrNeeded)
+		return nil, cmp.Or(err, ErrStillNeeded)
 	}
 	vips, err := f.Addrs()
 	if err != nil {
 		return nil, err
 	}
 	if claimed, err := f.host.Claimed(vips); err != nil || len(claimed) > 0 {
-		return nil, cmp.Or(err, ErrNeeded)
+		return nil, cmp.Or(err, ErrStillNeeded)
 	}
 	found, err := f.Tables(name)
 	tx := wire.AtGeneration(generation)
@@ -81,7 +81,7 @@ func (f *Fence) Tables(names ...string) (found []wire.Table, err error) {
 
 // GatewayExists looks for the raw socket that sends renewals. A gateway of any release opens it before it installs its fence.
 func (f *Fence) GatewayExists() (exists bool, err error) {
-	err = f.host.Inside(func() error {
+	err = f.host.InNamespace(func() error {
 		for _, list := range []string{"raw", "raw6"} {
 			sockets, err := os.ReadFile("/proc/thread-self/net/" + list)
 			if withoutIPv6 := list == "raw6" && errors.Is(err, fs.ErrNotExist); err != nil && !withoutIPv6 {

@@ -21,7 +21,7 @@ func TestOnlyAnAbandonedFenceIsRemoved(t *testing.T) {
 			agent := gateway.open(t)
 			stays := func(when string) {
 				t.Helper()
-				if err := agent.fence.RemoveAbandoned(TableName); !errors.Is(err, ErrNeeded) {
+				if err := agent.fence.RemoveAbandoned(TableName); !errors.Is(err, ErrStillNeeded) {
 					t.Fatalf("%s: the removal returns %v", when, err)
 				}
 			}

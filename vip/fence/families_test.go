@@ -26,7 +26,7 @@ func TestTheFenceOfOneFamilyIsRepairedWithoutTheOther(t *testing.T) {
 	for lost, other := range map[netip.Addr]netip.Addr{addr: six, six: addr} {
 		ethernet.Must(t, a.fence.Renew([]netip.Addr{addr, six}, time.Minute))
 		a.Sh(t, "nft delete table "+layer2.FamilyOf(lost).NFT.String()+" sally_fence")
-		if err := a.fence.Renew([]netip.Addr{lost}, time.Minute); !errors.Is(err, ErrNotTaken) {
+		if err := a.fence.Renew([]netip.Addr{lost}, time.Minute); !errors.Is(err, ErrNoRuleMatched) {
 			t.Errorf("%s has no fence: %v", lost, err)
 		}
 		intact := func() string {

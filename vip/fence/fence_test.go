@@ -38,7 +38,7 @@ func testFenceSilentAnsweringExpiring(t *testing.T, addr netip.Addr) {
 		t.Errorf("fence open: %q answers, want %s", got, a.MAC)
 	}
 	ethernet.Must(t, a.fence.Close(only))
-	if got := b.asks(t); got != "" || a.fence.Open(addr) {
+	if got := b.asks(t); got != "" || a.fence.IsOpen(addr) {
 		t.Errorf("fence closed again: %s answers", got)
 	}
 	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
@@ -52,7 +52,7 @@ func testFenceSilentAnsweringExpiring(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 		return len(held) == 0
 	})
-	if got := b.asks(t); got != "" || a.fence.Open(addr) {
+	if got := b.asks(t); got != "" || a.fence.IsOpen(addr) {
 		t.Errorf("fence expired: %s answers", got)
 	}
 	ethernet.Must(t, a.fence.Renew(only, 10*time.Second)) // an expired element is no obstacle
@@ -215,11 +215,11 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 		t.Errorf("less than a tick: %v", err)
 	}
 	other := addr.Next()
-	if err := a.fence.Renew([]netip.Addr{other}, time.Second); !errors.Is(err, ErrNotTaken) || a.fence.Open(other) {
+	if err := a.fence.Renew([]netip.Addr{other}, time.Second); !errors.Is(err, ErrNoRuleMatched) || a.fence.IsOpen(other) {
 		t.Errorf("an address that does not move: %v", err)
 	}
 	// As from a version with another ladder, whose packets only the closed fence stops.
-	if err := a.fence.sendRenewal(addr, 9999); !errors.Is(err, ErrNotTaken) {
+	if err := a.fence.sendRenewal(addr, 9999); !errors.Is(err, ErrNoRuleMatched) {
 		t.Errorf("a renewal that no rung knows: %v", err)
 	}
 	if held, err := a.fence.Held(); err != nil || len(held) != 0 {
@@ -235,7 +235,7 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 		t.Errorf("held after somebody emptied the fence's set and the next renewal: %v, %v", held, err)
 	}
 	a.Sh(t, "nft flush ruleset; "+firewall)
-	if err := a.fence.Renew(only, time.Second); !errors.Is(err, ErrNotTaken) {
+	if err := a.fence.Renew(only, time.Second); !errors.Is(err, ErrNoRuleMatched) {
 		t.Errorf("fence removed by somebody: %v", err)
 	}
 	if held, err := a.fence.Held(); err != nil || len(held) != 0 {

@@ -22,7 +22,7 @@ func TestAPassIsOpenNoLongerThanTheFence(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
 	a.install(t)
 	p := passed{}
-	ethernet.Must(t, a.fence.SetPass(p))
+	ethernet.Must(t, a.fence.SetBypass(p))
 	closed := func(when string) {
 		t.Helper()
 		if until, told := p[addr]; !told || until != 0 {
@@ -40,21 +40,21 @@ func TestAPassIsOpenNoLongerThanTheFence(t *testing.T) {
 	closed("before anything")
 	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	closed("before the address is in place")
-	ethernet.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.AllowBypass(only, true))
 	open("with the address")
 	ethernet.Must(t, a.fence.Renew(only, time.Second)) // less than is left
 	open("renewed for less")
-	ethernet.Must(t, a.fence.AllowPass(only, false))
+	ethernet.Must(t, a.fence.AllowBypass(only, false))
 	closed("without the address")
 	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	closed("renewed without the address")
-	ethernet.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.AllowBypass(only, true))
 	ethernet.Must(t, a.fence.Close(only))
 	closed("behind a fence that is closed")
 	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	open("opened again")
 	other := passed{}
-	ethernet.Must(t, a.fence.SetPass(other))
+	ethernet.Must(t, a.fence.SetBypass(other))
 	if other[addr] != p[addr] {
 		t.Errorf("another pass is open until %v, want %v", other[addr], p[addr])
 	}

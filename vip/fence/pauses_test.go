@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// steps calls pause at each point at which a renewal can be paused: around each packet, and around the Pass's deadline.
+// steps calls pause at each point at which a renewal can be paused: around each packet, and around the Bypass's deadline.
 type steps struct {
 	pause    func()
 	deadline time.Duration
@@ -51,8 +51,8 @@ func TestNoPausesKeepTheFenceOpenAfterTheLease(t *testing.T) {
 		defer s.pause()
 		return send(addr, number)
 	}
-	ethernet.Must(t, a.fence.SetPass(s))
-	ethernet.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.SetBypass(s))
+	ethernet.Must(t, a.fence.AllowBypass(only, true))
 	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	if len(a.openTables(t)) != 2 || s.deadline == 0 {
 		t.Fatalf("a renewal opens %v, and the Pass until %v", a.openTables(t), s.deadline)

@@ -28,7 +28,7 @@ func (f *Fence) readSet(set string, each func(a netip.Addr, left time.Duration))
 	for _, t := range []table{ipv4Table, ipv6Table} {
 		if err := f.nft.Elements(t.Table, set, func(e wire.Element) {
 			if a, ok := netip.AddrFromSlice([]byte(e.Key)); ok {
-				each(a, e.Left)
+				each(a, e.ExpiresIn)
 			}
 		}); err != nil {
 			return fmt.Errorf("read set %s of the fence: %w", set, err)

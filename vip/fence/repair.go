@@ -24,19 +24,19 @@ func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
 	f.loop.Log = log
 	watchers.Go(func() {
 		priority.Ordinary(func() { // a service proxy causes thousands of events
-			_ = f.host.Inside(func() error { return f.nft.Watch(ctx, log, f.loop.Repair) })
+			_ = f.host.InNamespace(func() error { return f.nft.Watch(ctx, log, f.loop.Repair) })
 		})
 	})
-	watchers.Go(func() { priority.Ordinary(func() { f.followSpeakers(ctx) }) })
+	watchers.Go(func() { priority.Ordinary(func() { f.followARPInterfaces(ctx) }) })
 	f.loop.Kick()
 	return f.loop.Run(ctx)
 }
 
-func (f *Fence) followSpeakers(ctx context.Context) {
+func (f *Fence) followARPInterfaces(ctx context.Context) {
 	var known map[int]string
 	for range f.host.Changes(ctx, layer2.Links|layer2.Addresses) {
-		if speakers, err := f.host.ARPSpeakers(); err != nil || !maps.Equal(speakers, known) {
-			known = speakers
+		if ifaces, err := f.host.ARPInterfaces(); err != nil || !maps.Equal(ifaces, known) {
+			known = ifaces
 			f.loop.Kick()
 		}
 	}
@@ -85,8 +85,8 @@ func (f *Fence) Repair(context.Context) error {
 		err := f.writeFamily(family, f.nft.Keep)
 		f.mu.Lock()
 		if err == nil {
-			delete(f.missing, family)
-		} else if f.missing[family] == nil { // otherwise renewals report why the family has no fence
+			delete(f.installErrs, family)
+		} else if f.installErrs[family] == nil { // otherwise renewals report why the family has no fence
 			errs = append(errs, err)
 		}
 		f.mu.Unlock()
@@ -112,7 +112,7 @@ func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, writ
 		if until, is := f.leased[a]; is {
 			_ = f.renew(a, until) // the holder's next renewal reports a failure
 		}
-		errs = append(errs, f.updatePass(a))
+		errs = append(errs, f.updateBypass(a))
 	}
 	return errors.Join(errs...)
 }

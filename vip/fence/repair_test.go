@@ -50,7 +50,7 @@ func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
 	ethernet.Must(t, a.fence.RenewUntil([]netip.Addr{addr, released}, until))
 	ethernet.Must(t, a.fence.Close([]netip.Addr{released}))
 	_ = a.fence.Renew([]netip.Addr{expired}, 50*time.Millisecond) // a stall may make it too late
-	await.True(t, "the short lease ends", func() bool { return !a.fence.Open(expired) })
+	await.True(t, "the short lease ends", func() bool { return !a.fence.IsOpen(expired) })
 	for _, damage := range []string{"flush ruleset", "delete table arp sally_fence", "delete table netdev sally_fence"} {
 		a.Sh(t, "nft "+damage)
 		if len(a.fence.Pending()) == 0 {

@@ -9,11 +9,11 @@ import (
 
 // SetExempt exempts an address from the fence, so that its packets are never dropped, or fences it again. It is for a
 // configured VIP that turned out to be another host's own address: that host's packets to pods on this host must pass.
-func (f *Fence) Spare(addr netip.Addr, spared bool) error {
+func (f *Fence) SetExempt(addr netip.Addr, exempt bool) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
 	f.mu.Lock()
-	f.spared[addr] = spared
+	f.exempt[addr] = exempt
 	f.mu.Unlock()
 	if f.rungs == nil {
 		return nil
@@ -22,8 +22,8 @@ func (f *Fence) Spare(addr netip.Addr, spared bool) error {
 }
 
 // withoutExempt returns the addresses that are not exempt.
-func (f *Fence) withoutSpared(addrs []netip.Addr) []netip.Addr {
+func (f *Fence) withoutExempt(addrs []netip.Addr) []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return f.spared[a] })
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return f.exempt[a] })
 }

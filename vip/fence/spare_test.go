@@ -24,7 +24,7 @@ ip link add pod type veth peer name far && ip link set pod up && ip link set far
 	if arrives() {
 		t.Error("a VIP's packets leave, though it is not held here")
 	}
-	ethernet.Must(t, a.fence.Spare(addr, true))
+	ethernet.Must(t, a.fence.SetExempt(addr, true))
 	if !arrives() {
 		t.Error("another host's packets are dropped")
 	}
@@ -32,7 +32,7 @@ ip link add pod type veth peer name far && ip link set pod up && ip link set far
 	if !arrives() {
 		t.Error("another host's packets are dropped by a fence that was put up anew")
 	}
-	ethernet.Must(t, a.fence.Spare(addr, false))
+	ethernet.Must(t, a.fence.SetExempt(addr, false))
 	if arrives() {
 		t.Error("it is a VIP again, and not fenced")
 	}

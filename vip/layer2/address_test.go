@@ -53,7 +53,7 @@ func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
 		ethernet.Must(t, err)
 		ours := slices.DeleteFunc(all, func(have address) bool {
 			have.proto = 0
-			return !a.ours(have, []netip.Addr{addr})
+			return !a.addedBySallyport(have, []netip.Addr{addr})
 		})
 		if len(ours) != 1 || ours[0].addr != addr {
 			t.Errorf("ours: %+v", ours)
@@ -64,11 +64,11 @@ func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
 func TestOurs(t *testing.T) {
 	other := netip.MustParseAddr("192.0.2.11")
 	for a, want := range map[address]bool{
-		{addr: addr, proto: tunnel.Protocol}:  true,
-		{addr: other, proto: tunnel.Protocol}: true, // of a VIP that is no longer configured
-		{addr: addr, asAdded: true, proto: 3}: false,
+		{addr: addr, proto: tunnel.Protocol}:       true,
+		{addr: other, proto: tunnel.Protocol}:      true, // of a VIP that is no longer configured
+		{addr: addr, looksLikeVIP: true, proto: 3}: false,
 	} {
-		if got := (&Host{}).ours(a, only); got != want {
+		if got := (&Host{}).addedBySallyport(a, only); got != want {
 			t.Errorf("%+v is ours: %v", a, got)
 		}
 	}
@@ -130,7 +130,7 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 				t.Errorf("packets for %s go to %v", addr, routes[0])
 				break
 			}
-			ethernet.Must(t, a.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, nobody))
+			ethernet.Must(t, a.RemoveVIP(vip.VIP{Addr: addr, Interface: "eth0"}, nobody))
 		}
 		close(over)
 		await.From(t, busy)
@@ -146,7 +146,7 @@ func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
 	if routes() == "" {
 		t.Fatal("the VIP has no prefix route")
 	}
-	ethernet.Must(t, a.TakeOff(v, func(netip.Addr) error { return nil }))
+	ethernet.Must(t, a.RemoveVIP(v, func(netip.Addr) error { return nil }))
 	if left := routes(); left != "" {
 		t.Errorf("the VIP has left the route %s", left)
 	}

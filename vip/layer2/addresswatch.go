@@ -14,20 +14,20 @@ import (
 
 // minReportInterval is the shortest time between two reports. It slows a fight with a program that removes an address
 // whenever it appears.
-const goneMinInterval = 100 * time.Millisecond
+const minReportInterval = 100 * time.Millisecond
 
 // WatchRemovals calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
 // returns when ctx is done.
-func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
+func (h *Host) WatchRemovals(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
 	loop := reconcile.New("addresses", log, func(context.Context) error {
 		present, err := h.present(addrs)
 		if err == nil {
 			report(present)
-			time.Sleep(goneMinInterval)
+			time.Sleep(minReportInterval)
 		}
 		return err
 	})
-	loop.Settle = 0
+	loop.Debounce = 0
 	loop.Failure = "cannot list addresses to check for removed VIPs"
 	loop.FailureLevel = slog.LevelWarn
 	return loop.RunOn(ctx, h.Changes(ctx, Removals))
@@ -37,9 +37,9 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 // then returns an error. That time does not count while the address's interface has no other address either, as during an
 // outage of its link. The same address on HeldDevice, where the VIPs are, does not count. WaitUntilLost returns nil when ctx is
 // done.
-func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
+func (h *Host) WaitUntilLost(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	index := 0 // of the interface that had the address last
-	lost := reconcile.Lasting(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
+	lost := reconcile.AwaitPersistent(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
 		all, err := h.addresses()
 		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr && !h.onHeldDevice(a) }); i >= 0 {
 			index = all[i].index
@@ -51,7 +51,7 @@ func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Durat
 		if err != nil || (index != 0 && !replaced) {
 			return reconcile.Condition{}, err
 		}
-		return reconcile.Condition{What: fmt.Sprintf("this host has been without %s for %v", addr, patience), Patience: patience}, nil
+		return reconcile.Condition{What: fmt.Sprintf("this host has been without %s for %v", addr, patience), MinDuration: patience}, nil
 	})
 	if lost == "" {
 		return nil

@@ -17,7 +17,7 @@ func TestWithoutAnAddress(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.1")
 	without := func(ctx context.Context, patience time.Duration) <-chan error {
 		done := make(chan error, 1)
-		go func() { done <- a.Without(ctx, own, patience, slog.New(slog.DiscardHandler)) }()
+		go func() { done <- a.WaitUntilLost(ctx, own, patience, slog.New(slog.DiscardHandler)) }()
 		return done
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -44,7 +44,7 @@ func TestAHeldVIPIsNotTheHostsAddress(t *testing.T) {
 	held := netip.MustParseAddr("192.0.2.10")
 	ethernet.Must(t, a.Add(InterfaceAddr{Addr: held, Interface: "eth0"}))
 	done := make(chan error, 1)
-	go func() { done <- a.Without(t.Context(), held, time.Millisecond, slog.New(slog.DiscardHandler)) }()
+	go func() { done <- a.WaitUntilLost(t.Context(), held, time.Millisecond, slog.New(slog.DiscardHandler)) }()
 	if err := await.From(t, done); err == nil || !strings.Contains(err.Error(), "without 192.0.2.10") {
 		t.Errorf("ended with %v", err)
 	}
@@ -56,7 +56,7 @@ func TestAnOutageOfTheLinkIsNoNewAddress(t *testing.T) {
 	a := stations(t, "a")["a"]
 	done := make(chan error, 1)
 	go func() {
-		done <- a.Without(t.Context(), netip.MustParseAddr("192.0.2.1"), time.Millisecond, slog.New(slog.DiscardHandler))
+		done <- a.WaitUntilLost(t.Context(), netip.MustParseAddr("192.0.2.1"), time.Millisecond, slog.New(slog.DiscardHandler))
 	}()
 	for _, change := range []string{"true", "ip addr del 192.0.2.1/24 dev eth0"} {
 		a.Sh(t, change)

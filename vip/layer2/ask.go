@@ -21,7 +21,7 @@ import (
 // Solicit sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
 // which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). Without a source, ARP
 // uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to the MAC at, or is broadcast if at is nil.
-func (h *Host) Ask(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
+func (h *Host) Solicit(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
 	link, err := h.links.LinkByIndex(index) // a former MAC would send the neighbour's packets astray
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (h *Host) Ask(index int, from, neighbour netip.Addr, at net.HardwareAddr) e
 
 // ResolvesNeighbours returns an interface's name, and whether it is up and finds its neighbours by ARP and neighbour discovery
 // over Ethernet.
-func (h *Host) Resolves(index int) (name string, resolves bool) {
+func (h *Host) ResolvesNeighbours(index int) (name string, resolves bool) {
 	link, err := h.links.LinkByIndex(index)
 	if err != nil {
 		return "", false
@@ -48,7 +48,7 @@ func (h *Host) Resolves(index int) (name string, resolves bool) {
 
 // StaticNeighbours returns the addresses on an interface for which the kernel never asks, with their MACs.
 func (h *Host) StaticNeighbours(index int) (map[netip.Addr]net.HardwareAddr, error) {
-	all, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
+	all, err := listwatch.RetryDump(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list neighbours: %w", err)
 	}
@@ -69,22 +69,22 @@ type Answer struct {
 }
 
 // AnswerListener collects the answers that reach this host on any interface.
-type Answers struct {
+type AnswerListener struct {
 	arp int
 	ndp int // -1 on a host without IPv6
 }
 
 // ListenAnswers opens the sockets. They are bound to no interface, so they outlast an interface that is recreated.
-func (h *Host) ListenAnswers() (*Answers, error) {
-	a := &Answers{arp: -1, ndp: -1}
-	if err := h.Inside(a.open); err != nil {
+func (h *Host) ListenAnswers() (*AnswerListener, error) {
+	a := &AnswerListener{arp: -1, ndp: -1}
+	if err := h.InNamespace(a.open); err != nil {
 		a.Close()
 		return nil, fmt.Errorf("listen for the answers of next hops: %w", err)
 	}
 	return a, nil
 }
 
-func (a *Answers) open() (err error) {
+func (a *AnswerListener) open() (err error) {
 	const flags = unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK
 	if a.arp, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|flags, int(networkOrder(unix.ETH_P_ARP))); err != nil {
 		return err
@@ -124,7 +124,7 @@ func attachFilter(socket int, filter []unix.SockFilter) error {
 }
 
 // Close closes the sockets.
-func (a *Answers) Close() {
+func (a *AnswerListener) Close() {
 	_ = unix.Close(a.arp)
 	_ = unix.Close(a.ndp)
 }
@@ -133,9 +133,9 @@ func (a *Answers) Close() {
 const readLimit = 1024
 
 // Read returns the answers that have arrived since the last call. It does not wait.
-func (a *Answers) Read() []Answer { return append(a.readARP(), a.readNDP()...) }
+func (a *AnswerListener) Read() []Answer { return append(a.readARP(), a.readNDP()...) }
 
-func (a *Answers) readARP() (answers []Answer) {
+func (a *AnswerListener) readARP() (answers []Answer) {
 	var b [frameSize]byte
 	for range readLimit {
 		n, from, err := unix.Recvfrom(a.arp, b[:], 0)
@@ -152,7 +152,7 @@ func (a *Answers) readARP() (answers []Answer) {
 	return answers
 }
 
-func (a *Answers) readNDP() (answers []Answer) {
+func (a *AnswerListener) readNDP() (answers []Answer) {
 	var b, control [frameSize]byte
 	for range readLimit {
 		n, controlSize, _, _, err := unix.Recvmsg(a.ndp, b[:], control[:], 0)

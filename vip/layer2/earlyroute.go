@@ -60,7 +60,7 @@ func earlyRoute(addr netip.Addr, index int) *netlink.Route {
 // reapEarlyRoutes removes the early routes that a killed process left.
 func (h *Host) reapEarlyRoutes() error {
 	ours := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Protocol: tunnel.Protocol}
-	routes, err := listwatch.Whole(func() ([]netlink.Route, error) {
+	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
 		return h.links.RouteListFiltered(netlink.FAMILY_V6, ours, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	})
 	if err != nil {

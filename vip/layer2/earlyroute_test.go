@@ -22,7 +22,7 @@ func TestProlongRemovesTheEarlyRouteThatASlowKernelLeaves(t *testing.T) {
 	left := earlyRoute(e.Addr, e.Index)
 	ethernet.Must(t, a.links.RouteAdd(left))
 
-	ethernet.Must(t, a.Prolong(e))
+	ethernet.Must(t, a.RenewLifetime(e))
 	routes, err := a.links.RouteListFiltered(netlink.FAMILY_V6, left, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	if err != nil || len(routes) > 0 {
 		t.Errorf("routes that outlast the address: %v, %v", routes, err)

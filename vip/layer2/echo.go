@@ -21,7 +21,7 @@ const (
 
 // Ping pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface. It
 // listens before the host's firewall, which may drop a reply to a VIP.
-func (h *Host) Echoes(ctx context.Context, index int, from, neighbour netip.Addr) (replied bool, err error) {
+func (h *Host) Ping(ctx context.Context, index int, from, neighbour netip.Addr) (replied bool, err error) {
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 9, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_ICMP, SkipTrue: 7},
@@ -39,7 +39,7 @@ func (h *Host) Echoes(ctx context.Context, index int, from, neighbour netip.Addr
 	}
 	request := echo.Request{To: neighbour}.Marshal()
 	source := unix.PktInfo4(&unix.Inet4Pktinfo{Ifindex: int32(index), Spec_dst: from.As4()})
-	err = h.Inside(func() error {
+	err = h.InNamespace(func() error {
 		replies, err := packet.Listen(&net.Interface{Index: index}, packet.Datagram, unix.ETH_P_IP, &packet.Config{Filter: filter})
 		if err != nil {
 			return err

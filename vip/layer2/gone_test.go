@@ -18,7 +18,7 @@ func TestAnAddressThatGoesIsToldOf(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() {
-			done <- a.WatchGone(ctx, []netip.Addr{addr}, slog.New(slog.DiscardHandler), func(present []netip.Addr) { looks <- len(present) })
+			done <- a.WatchRemovals(ctx, []netip.Addr{addr}, slog.New(slog.DiscardHandler), func(present []netip.Addr) { looks <- len(present) })
 		}()
 		if await.From(t, looks) != 1 {
 			t.Error("the address is not seen")

@@ -22,7 +22,7 @@ import (
 //
 // It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of the tunnel removes it.
 // GPE makes it a point-to-point device, which network managers leave alone.
-const HeldDevice = tunnel.HeldPrefix + "held"
+const HeldDevice = tunnel.VIPDevicePrefix + "held"
 
 // heldPort is the discard port. The device opens no socket while it is down.
 const heldPort = 9
@@ -32,15 +32,15 @@ func heldDeviceName(vrf int) string {
 	if vrf == 0 {
 		return HeldDevice
 	}
-	return fmt.Sprintf("%s%x", tunnel.HeldPrefix, vrf)
+	return fmt.Sprintf("%s%x", tunnel.VIPDevicePrefix, vrf)
 }
 
 // withAddressDevice returns e with its interface replaced by the device that gets the address, which is usually HeldDevice.
-func (h *Host) placed(e InterfaceAddr) (InterfaceAddr, error) {
+func (h *Host) withAddressDevice(e InterfaceAddr) (InterfaceAddr, error) {
 	if e.PrefixRoute {
 		return e, nil // BGP speakers watch that interface
 	}
-	device, err := h.keepHeldDevice(e.VRF)
+	device, err := h.ensureHeldDevice(e.VRF)
 	if err != nil {
 		return e, err
 	}
@@ -55,7 +55,7 @@ func (h *Host) placed(e InterfaceAddr) (InterfaceAddr, error) {
 // lacksIPv6 reports whether IPv6 is off on a device. A new device inherits net.ipv6.conf.default.disable_ipv6.
 func (h *Host) lacksIPv6(device string) bool {
 	var off int
-	_ = h.Inside(func() (err error) { // adding the address reports what else is wrong
+	_ = h.InNamespace(func() (err error) { // adding the address reports what else is wrong
 		off, err = sysctl.Int("net/ipv6/conf/" + device + "/disable_ipv6")
 		return err
 	})
@@ -63,7 +63,7 @@ func (h *Host) lacksIPv6(device string) bool {
 }
 
 // ensureHeldDevice returns the device, which it creates or corrects if necessary.
-func (h *Host) keepHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
+func (h *Host) ensureHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
 	name := heldDeviceName(vrf)
 	link, err := h.links.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {

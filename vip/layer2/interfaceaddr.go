@@ -26,7 +26,7 @@ type InterfaceAddr struct {
 }
 
 // CheckFamily returns an error if the kernel lacks the VIP's address family.
-func (h *Host) Speaks(v vip.VIP) error {
+func (h *Host) CheckFamily(v vip.VIP) error {
 	if v.Addr.Is4() {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (h *Host) Speaks(v vip.VIP) error {
 // InterfaceAddrs returns the VIP's addresses with their current interface indexes and MACs. The inside address (via=)
 // comes first, because nodes send all traffic there. If the VIP names no interface, the address's subnet selects one.
 func (h *Host) InterfaceAddrs(v vip.VIP) ([]InterfaceAddr, error) {
-	if !v.Placed() {
+	if !v.InterfacesKnown() {
 		seen, err := h.Interfaces()
 		if err != nil {
 			return nil, err

@@ -30,7 +30,7 @@ func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 	if slices.ContainsFunc(all, func(o address) bool { return o.index == a.index && o.addr.Is4() && o.addr != a.addr }) {
 		return nil, nil
 	}
-	routes, err := listwatch.Whole(func() ([]netlink.Route, error) {
+	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
 		return h.links.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{LinkIndex: a.index}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
 	})
 	if err != nil {

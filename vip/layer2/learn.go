@@ -16,7 +16,7 @@ func (h *Host) Learn(e InterfaceAddr, q Query) error {
 	if q.impliedMAC {
 		return nil
 	}
-	return h.Inside(func() error { // with its own sockets, so that a flood of queries delays no takeover
+	return h.InNamespace(func() error { // with its own sockets, so that a flood of queries delays no takeover
 		req := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
 		req.AddData(&netlink.Ndmsg{Family: uint8(nl.GetIPFamily(q.From.AsSlice())), Index: uint32(e.Index)})
 		req.AddData(nl.NewRtAttr(unix.NDA_DST, q.From.AsSlice()))

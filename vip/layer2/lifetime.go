@@ -29,7 +29,7 @@ func (h *Host) lifetime(e InterfaceAddr) (seconds uint32) {
 }
 
 // RenewLifetimeEvery returns how often RenewLifetime must be called for the address.
-func (e InterfaceAddr) ProlongEvery() time.Duration {
+func (e InterfaceAddr) RenewLifetimeEvery() time.Duration {
 	if e.Routed {
 		return 500 * time.Millisecond
 	}
@@ -38,8 +38,8 @@ func (e InterfaceAddr) ProlongEvery() time.Duration {
 
 // RenewLifetime restarts the lifetime of an address. It also deletes a routed VIP's neighbour entry, or this host would relay to
 // an earlier holder after this process's death. Add leaves the entry, because packets that are already routed still need it.
-func (h *Host) Prolong(e InterfaceAddr) error {
-	at, err := h.placed(e)
+func (h *Host) RenewLifetime(e InterfaceAddr) error {
+	at, err := h.withAddressDevice(e)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (h *Host) Prolong(e InterfaceAddr) error {
 }
 
 func (h *Host) restartLifetime(at InterfaceAddr) error {
-	if err := h.put(at, unix.NLM_F_REPLACE); err != nil {
+	if err := h.sendNewAddr(at, unix.NLM_F_REPLACE); err != nil {
 		return fmt.Errorf("renew the lifetime of %s on %s: %w", at.Addr, at.Interface, err)
 	}
 	return nil

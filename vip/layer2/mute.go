@@ -15,7 +15,7 @@ import (
 const ignoreAll = 8
 
 // ARPBlockingSysctl returns the sysctl that forbids this host to answer ARP for the VIP, as "NAME is VALUE", or "" if it answers.
-func (h *Host) Mute(v vip.VIP) (setting string, err error) {
+func (h *Host) ARPBlockingSysctl(v vip.VIP) (setting string, err error) {
 	for i, addr := range v.Addrs() {
 		if addr.Is6() {
 			continue // no such setting silences neighbour discovery
@@ -42,16 +42,16 @@ func (h *Host) NeedsAnswer(e InterfaceAddr) bool {
 	ignore, errIgnore := h.effectiveSysctl(e.Interface, "arp_ignore")
 	filter, errFilter := h.effectiveSysctl(e.Interface, "arp_filter")
 	byDefault := errors.Join(errIgnore, errFilter) == nil && ignore == 0 && filter == 0
-	return ignore != ignoreAll && (!byDefault || h.filtersNeighbours(e.Interface))
+	return ignore != ignoreAll && (!byDefault || h.rpFilterDropsARP(e.Interface))
 }
 
 // rpFilterDropsARP reports whether the interface has a reverse-path filter and no IPv4 address. Even a loose filter then
 // drops a neighbour's ARP request, unless a route to that neighbour uses the interface.
-func (h *Host) filtersNeighbours(iface string) bool {
+func (h *Host) rpFilterDropsARP(iface string) bool {
 	if filter, err := h.effectiveSysctl(iface, "rp_filter"); err == nil && filter == 0 {
 		return false
 	}
-	err := h.Inside(func() error { // listing all addresses would be slow beside IPVS
+	err := h.InNamespace(func() error { // listing all addresses would be slow beside IPVS
 		request, err := unix.NewIfreq(iface)
 		if err != nil {
 			return err
@@ -69,7 +69,7 @@ func (h *Host) filtersNeighbours(iface string) bool {
 // effectiveSysctl returns an interface's setting as the kernel applies it: the larger of its own value and that of
 // "all".
 func (h *Host) effectiveSysctl(iface, setting string) (value int, err error) {
-	err = h.Inside(func() error {
+	err = h.InNamespace(func() error {
 		value, err = sysctl.Effective(iface, setting)
 		return err
 	})

@@ -15,7 +15,7 @@ import (
 // PrimaryAddrs returns those of addrs that are primary addresses of this host: another host that used one as a VIP would take
 // this host off the network. A secondary IPv4 address, a further /32 or /128, and an address of lo do not count, because VIPs
 // that another program left look like that. IPv6 has no secondary addresses, so each one with a subnet counts.
-func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
+func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 	var own []netip.Addr
 	numbered := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
-		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.ours(a, addrs) {
+		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.addedBySallyport(a, addrs) {
 			continue
 		}
 		of := onInterface{FamilyOf(a.addr), a.index}
@@ -50,7 +50,7 @@ type onInterface struct {
 }
 
 // ForeignAddr is a VIP address that other software has put on an interface of this host.
-type Left struct {
+type ForeignAddr struct {
 	Addr      netip.Addr
 	Bits      int
 	Interface string
@@ -58,21 +58,21 @@ type Left struct {
 
 // ForeignAddrs returns those of addrs that another program put on this host. This host's packets to such an address are
 // delivered locally, whoever holds the VIP.
-func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
+func (h *Host) ForeignAddrs(addrs []netip.Addr) ([]ForeignAddr, error) {
 	all, err := h.addresses()
 	if err != nil {
 		return nil, err
 	}
-	var left []Left
+	var left []ForeignAddr
 	for _, a := range all {
-		if !slices.Contains(addrs, a.addr) || a.duplicate || h.ours(a, addrs) {
+		if !slices.Contains(addrs, a.addr) || a.duplicate || h.addedBySallyport(a, addrs) {
 			continue
 		}
 		link, err := h.links.LinkByIndex(a.index)
 		if err != nil {
 			continue // the interface has gone, and the address with it
 		}
-		left = append(left, Left{a.addr, a.bits, link.Attrs().Name})
+		left = append(left, ForeignAddr{a.addr, a.bits, link.Attrs().Name})
 	}
 	return left, nil
 }
@@ -80,7 +80,7 @@ func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 // Routers returns the next hops of this host's default routes. It leaves out other routes, whose next hop may well be a
 // VIP.
 func (h *Host) Routers() (routers []netip.Addr, err error) {
-	err = h.Inside(func() error {
+	err = h.InNamespace(func() error {
 		four, errFour := uplink.DefaultHops(false)
 		six, errSix := uplink.DefaultHops(true)
 		for _, hop := range append(four, six...) {

@@ -31,7 +31,7 @@ ip route add default via 2001:db8:2::fe && ip route add 2001:db8:5::/64 via 2001
 		}
 		return strings.Join(s, " ")
 	}
-	own, err := a.Own(all)
+	own, err := a.PrimaryAddrs(all)
 	if got, want := text(own), "192.0.2.1 192.0.2.101 198.51.100.7 2001:db8:2::1 2001:db8:2::50 2001:db8:9::7"; err != nil || got != want {
 		t.Errorf("own: %s, %v; want %s", got, err, want)
 	}
@@ -39,9 +39,9 @@ ip route add default via 2001:db8:2::fe && ip route add 2001:db8:5::/64 via 2001
 	if got, want := text(routers), "192.0.2.254 2001:db8:2::fe"; err != nil || got != want {
 		t.Errorf("routers: %s, %v; want %s", got, err, want)
 	}
-	left, err := a.LeftBehind(all[1:5])
+	left, err := a.ForeignAddrs(all[1:5])
 	ethernet.Must(t, err)
-	want := []Left{{all[4], 32, "lo"}, {all[2], 32, "eth0"}, {all[3], 24, "eth0"}}
+	want := []ForeignAddr{{all[4], 32, "lo"}, {all[2], 32, "eth0"}, {all[3], 24, "eth0"}}
 	if !slices.Equal(left, want) {
 		t.Errorf("left behind: %v, want %v", left, want)
 	}

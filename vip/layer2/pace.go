@@ -10,37 +10,37 @@ import (
 // maxARPPerSecond is the rate limit for ARP frames that can wait: with such a frame, at most this many may have left the
 // interface in the last second. A switch with dynamic ARP inspection usually shuts a port that sends more than 15. The
 // difference is left for the requests to next hops and for the kernel's own.
-const pacedPerSecond = 10
+const maxARPPerSecond = 10
 
 // arpLimiter limits the rate of ARP frames on one interface.
-type pace struct {
-	turn chan struct{} // waiters queue for its one slot
+type arpLimiter struct {
+	waitQueue chan struct{} // waiters queue for its one slot
 
 	mu   sync.Mutex
 	sent []time.Time // of the last maxARPPerSecond frames, the oldest first
 }
 
-func newPace() *pace { return &pace{turn: make(chan struct{}, 1)} }
+func newARPLimiter() *arpLimiter { return &arpLimiter{waitQueue: make(chan struct{}, 1)} }
 
-func (h *Host) paceOf(index int) *pace {
-	p, _ := h.paces.LoadOrStore(index, newPace())
-	return p.(*pace)
+func (h *Host) arpLimiterOf(index int) *arpLimiter {
+	p, _ := h.arpLimiters.LoadOrStore(index, newARPLimiter())
+	return p.(*arpLimiter)
 }
 
 // SendRateLimited waits until the rate limit of e's interface allows that many more ARP frames, and then calls send. It does
 // not call send if the context ends first. IPv6 and routed VIPs pass no ARP inspection, and do not wait.
-func (h *Host) InTurn(ctx context.Context, e InterfaceAddr, frames int, send func()) {
+func (h *Host) SendRateLimited(ctx context.Context, e InterfaceAddr, frames int, send func()) {
 	if e.Addr.Is6() || e.Routed {
 		send()
 		return
 	}
-	h.paceOf(e.Index).inTurn(ctx, frames, send)
+	h.arpLimiterOf(e.Index).waitAndSend(ctx, frames, send)
 }
 
-func (p *pace) inTurn(ctx context.Context, frames int, send func()) {
+func (p *arpLimiter) waitAndSend(ctx context.Context, frames int, send func()) {
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case p.waitQueue <- struct{}{}:
+		defer func() { <-p.waitQueue }()
 	case <-ctx.Done():
 		return
 	}
@@ -54,20 +54,20 @@ func (p *pace) inTurn(ctx context.Context, frames int, send func()) {
 	send()
 }
 
-func (p *pace) untilRoom(frames int) time.Duration {
+func (p *arpLimiter) untilRoom(frames int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	excess := len(p.sent) + frames - pacedPerSecond
+	excess := len(p.sent) + frames - maxARPPerSecond
 	if excess <= 0 {
 		return 0
 	}
 	return time.Until(p.sent[excess-1].Add(time.Second))
 }
 
-func (p *pace) count() {
+func (p *arpLimiter) recordFrame() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.sent) == pacedPerSecond {
+	if len(p.sent) == maxARPPerSecond {
 		p.sent = slices.Delete(p.sent, 0, 1)
 	}
 	p.sent = append(p.sent, time.Now())

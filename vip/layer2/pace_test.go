@@ -12,24 +12,24 @@ import (
 // The announcements of 30 VIPs are due at the same moment, and the requests to next hops use all their ticks.
 func TestThirtyVIPsStayBelowTheLimitOfARPInspection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPace()
+		p := newARPLimiter()
 		var mu sync.Mutex
 		var frames []time.Time
 		send := func() {
 			mu.Lock()
 			defer mu.Unlock()
-			p.count()
+			p.recordFrame()
 			frames = append(frames, time.Now())
 		}
 		var senders sync.WaitGroup
 		for range 30 {
-			senders.Go(func() { p.inTurn(t.Context(), AnnouncementFrames, func() { send(); send() }) })
+			senders.Go(func() { p.waitAndSend(t.Context(), AnnouncementFrames, func() { send(); send() }) })
 		}
-		for range vip.Repeat / vip.AskEvery {
-			time.Sleep(vip.AskEvery)
+		for range vip.Repeat / vip.ProbeTick {
+			time.Sleep(vip.ProbeTick)
 			send()
 		}
-		if got, want := len(frames), 60+int(vip.Repeat/vip.AskEvery); got != want {
+		if got, want := len(frames), 60+int(vip.Repeat/vip.ProbeTick); got != want {
 			t.Errorf("%d of %d frames were sent before the next announcements are due", got, want)
 		}
 		senders.Wait()

@@ -17,7 +17,7 @@ func (h *Host) Prepare(ctx context.Context, vips []vip.VIP, log *slog.Logger) er
 		return nil
 	}
 	loop := reconcile.New("interfaces", log, func(context.Context) error {
-		_, err := h.keepHeldDevice(0)
+		_, err := h.ensureHeldDevice(0)
 		return err
 	})
 	loop.Failure = "cannot prepare the interfaces for the VIPs, will retry"

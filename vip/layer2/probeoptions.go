@@ -28,7 +28,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 		return false
 	}
 	// If the list cannot be read, no MAC matches.
-	all, _ := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) })
+	all, _ := listwatch.RetryDump(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) })
 	return slices.ContainsFunc(all, func(n netlink.Neigh) bool {
 		addr, _ := netip.AddrFromSlice(n.IP)
 		return bytes.Equal(n.HardwareAddr, mac) && slices.Contains(neighbours, addr.Unmap())
@@ -36,7 +36,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 }
 
 // addressInSubnet returns this host's IPv4 address in the subnet of e.Addr, or 0.0.0.0.
-func (h *Host) addressBeside(e InterfaceAddr) netip.Addr {
+func (h *Host) addressInSubnet(e InterfaceAddr) netip.Addr {
 	all, _ := h.Interfaces() // 0.0.0.0 works too
 	for _, i := range all {
 		for _, p := range i.Prefixes {

@@ -3,7 +3,7 @@ package layer2
 import "testing"
 
 func TestOnlyAnExchangeIsProgress(t *testing.T) {
-	watched := Progress{}
+	watched := TCPProgress{}
 	for _, step := range []struct {
 		name     string
 		seq, ack uint32

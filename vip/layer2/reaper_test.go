@@ -115,7 +115,7 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- layer2.NewReaper(h, open, vips, slog.New(slog.DiscardHandler)).Run(ctx) }()
 	for range 30 {
-		ethernet.Must(t, h.Prolong(interfaceAddrs[0]))
+		ethernet.Must(t, h.RenewLifetime(interfaceAddrs[0]))
 		before := open.reads.Load()
 		ethernet.Eventually(t, "the fence is read again", func() bool { return open.reads.Load() > before })
 	}

@@ -18,7 +18,7 @@ const traceroutePort = 33434
 // ElicitsICMPError sends a router an empty datagram from an address of this host, and reports whether an ICMP error comes back.
 // That proves both directions, also with a router that filters pings. A failed ARP request is no such error, because
 // the kernel reports it only to a socket with IP_RECVERR.
-func (h *Host) Rejects(router uplink.Hop, source netip.Addr, timeout time.Duration) bool {
+func (h *Host) ElicitsICMPError(router uplink.Hop, source netip.Addr, timeout time.Duration) bool {
 	dialer := net.Dialer{
 		LocalAddr: &net.UDPAddr{IP: source.AsSlice()},
 		Control: func(_, _ string, c syscall.RawConn) (err error) {
@@ -29,7 +29,7 @@ func (h *Host) Rejects(router uplink.Hop, source netip.Addr, timeout time.Durati
 		},
 	}
 	var conn net.Conn
-	if h.Inside(func() (err error) {
+	if h.InNamespace(func() (err error) {
 		conn, err = dialer.Dial("udp", netip.AddrPortFrom(router.Router, traceroutePort).String())
 		return err
 	}) != nil {

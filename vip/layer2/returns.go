@@ -19,7 +19,7 @@ import (
 
 // UnansweredPings tests whether a router delivers packets for some egress IPs to this host. It pings the router from each of
 // the sources, which need not be addresses of this host, and returns those whose reply has not arrived within the timeout.
-func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
+func (h *Host) UnansweredPings(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
 	const ipv4Protocol, echoReply6 = 14 + 9, 129
 	etherType := unix.ETH_P_IP
 	program := slices.Concat(requireByte(ipv4Protocol, unix.IPPROTO_ICMP), requireByte(14+20, 0))
@@ -41,7 +41,7 @@ func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.
 	nonce := rand.Text()
 	payload := func(source netip.Addr) []byte { return append([]byte(nonce), source.AsSlice()...) }
 	for _, source := range sources {
-		if err := h.Inside(func() error { return pingFrom(source, router, payload(source)) }); err != nil {
+		if err := h.InNamespace(func() error { return pingFrom(source, router, payload(source)) }); err != nil {
 			return nil, fmt.Errorf("ping %s from %s: %w", router.Router, source, err)
 		}
 	}
@@ -67,7 +67,7 @@ func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
 			return err
 		}
 		defer unix.Close(socket)
-		expedite(socket)
+		setHighPriority(socket)
 		return errors.Join(unix.SetsockoptInt(socket, level, transparent, 1), unix.Sendmsg(socket, request, from, to, unix.MSG_DONTWAIT))
 	}
 	if source.Is6() {

@@ -20,15 +20,15 @@ type Acknowledgement struct {
 // TCPSampler is a packet socket that collects as many arriving TCP headers as its buffer holds. They show whether partners'
 // traffic flows (see TCPProgress). It sees them before the BPF fast path does. While it is open, every packet of the host
 // passes its filter.
-type Sample struct{ socket int }
+type TCPSampler struct{ socket int }
 
 // sampleSize holds the longest IPv4 header, and a TCP header without options.
 const sampleSize = 80
 
 // SampleTCP opens a TCPSampler of the segments to the prefixes, which are of one address family.
-func (h *Host) SampleTCP(to ...netip.Prefix) (*Sample, error) {
-	s := &Sample{-1}
-	err := h.Inside(func() (err error) {
+func (h *Host) SampleTCP(to ...netip.Prefix) (*TCPSampler, error) {
+	s := &TCPSampler{-1}
+	err := h.InNamespace(func() (err error) {
 		// The socket has no protocol at first, so that it gets no packet before it has its filter.
 		if s.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0); err != nil {
 			return err
@@ -73,10 +73,10 @@ func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 }
 
 // Close closes the socket. That blocks for an RCU grace period.
-func (s *Sample) Close() { _ = unix.Close(s.socket) }
+func (s *TCPSampler) Close() { _ = unix.Close(s.socket) }
 
 // Read returns what has arrived since the last call. It does not wait.
-func (s *Sample) Read() (all []Acknowledgement) {
+func (s *TCPSampler) Read() (all []Acknowledgement) {
 	var b [sampleSize]byte
 	for range readLimit {
 		n, from, err := unix.Recvfrom(s.socket, b[:], 0)

@@ -9,7 +9,7 @@ import (
 
 // ARPInterfaces returns the names of the interfaces on which this host may answer other hosts' ARP requests, by index. It
 // leaves out the links to single pods, which have no subnet.
-func (h *Host) ARPSpeakers() (map[int]string, error) {
+func (h *Host) ARPInterfaces() (map[int]string, error) {
 	links, err := h.linkList()
 	if err != nil {
 		return nil, err
@@ -18,14 +18,14 @@ func (h *Host) ARPSpeakers() (map[int]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	speakers := map[int]string{}
+	names := map[int]string{}
 	for _, l := range links {
 		a := l.Attrs()
 		hasSubnet := slices.ContainsFunc(all, func(x address) bool { return x.index == a.Index && x.addr.Is4() && x.bits < 32 })
 		toPod := (l.Type() == "veth" || l.Type() == "netkit") && !hasSubnet
 		if a.Flags&net.FlagLoopback == 0 && a.RawFlags&unix.IFF_NOARP == 0 && !toPod {
-			speakers[a.Index] = a.Name
+			names[a.Index] = a.Name
 		}
 	}
-	return speakers, nil
+	return names, nil
 }

@@ -75,7 +75,7 @@ func TestInterfacesAreWhatResolveWants(t *testing.T) {
 func TestChangesOfNextHopsAreSignalled(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "sysctl -qw net.ipv4.nexthop_compat_mode=0 && ip nexthop add id 7 via 192.0.2.253 dev eth0 && ip route add default nhid 7")
-	claims := a.Changes(t.Context(), Claims)
+	claims := a.Changes(t.Context(), VIPAddresses)
 	await.From(t, claims)
 	ethernet.Must(t, a.Add(a.interfaceAddr(t, v)))
 	await.From(t, claims) // the subscription has begun

@@ -15,13 +15,13 @@ import (
 // toBlock matches the packets to the block that are addressed to this host's MAC.
 func toBlock(block netip.Prefix) wire.Statement {
 	ip := wire.IP(block.Addr().Is6())
-	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Within(block))
+	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.EtherTypeIs(ip), ip.Dst().Within(block))
 }
 
 // relayBlock adds the handover relay's rule for the block of e's VIP, if it has one.
-func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e end) {
+func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e movingAddr) {
 	if block, has := vip.Blocks(f.vips)[e.Addr]; has {
-		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Always(e.Addr))
+		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Constant(e.Addr))
 		tx.AddRule(f.table(), chain, "", toBlock(block), leaving, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
 	}
 }
@@ -34,8 +34,8 @@ func (l Layout) relayBlocks(r rules, chain, kind string) {
 			continue
 		}
 		toHolder := wire.All(wire.Count(v.name(sent)), wire.Forward(v.Addr, l.Segment))
-		r.add(chain, toBlock(v.Block), leavingOf(v.Addr).Has(v.ip().Dst().Always(v.Addr)), toHolder)
-		r.add(chain, toBlock(v.Block), wire.HostLacks(v.Addr), toHolder)
+		r.add(chain, toBlock(v.Block), leavingOf(v.Addr).Has(v.ip().Dst().Constant(v.Addr)), toHolder)
+		r.add(chain, toBlock(v.Block), wire.AddrNotLocal(v.Addr), toHolder)
 		if kind == fromSegment {
 			r.add(chain, toBlock(v.Block), wire.Count(v.name(received)))
 		}

@@ -64,8 +64,8 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 
 // relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment their destination is the VIP, not an
 // anchor. unlessHolder adds rules that apply a statement if this host does not have the VIP.
-func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain string, then wire.Statement)) {
-	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.Carries(v.ip()), v.Anchor.IsValid()
+func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain string, then wire.Statement)) {
+	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.EtherTypeIs(v.ip()), v.Anchor.IsValid()
 	partners := r.chain(v.name("of-partner"), wire.Hook{})
 	if anchored {
 		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr))
@@ -76,12 +76,12 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain str
 		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), setOf("node-addresses", v.ip()).Has(v.ip().Src()), wire.Drop)
 	}
 	r.add(partners, tag, wire.Goto(v.name(sent)))
-	l.keepHealthChecks(r, network)
-	unlessHere(network, wire.Goto(partners))
+	l.dropStandbyHealthChecks(r, network)
+	unlessHolder(network, wire.Goto(partners))
 
 	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
-	unlessHere(segment, wire.All(relayed, wire.Goto(partners)))
-	unlessHere(segment, wire.Goto(v.name(sent)))
+	unlessHolder(segment, wire.All(relayed, wire.Goto(partners)))
+	unlessHolder(segment, wire.Goto(v.name(sent)))
 	r.add(segment, relayed, v.cameByTheCloud(), wire.Count(v.name(received)))
 	if anchored {
 		r.add(network, ip, wire.RewriteDst(v.Anchor))
@@ -96,7 +96,7 @@ func (v Routed) cameByTheCloud() wire.Statement {
 	if !v.Anchor.IsValid() || !vip.IsPublic(v.Addr) {
 		return nil
 	}
-	match := wire.Carries(v.ip())
+	match := wire.EtherTypeIs(v.ip())
 	for _, cidr := range vip.NotPublic {
 		match = wire.All(match, v.ip().Src().NotWithin(cidr))
 	}
@@ -115,7 +115,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
 		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
-			var vips, copied, strayed []string
+			var vips, copied, otherAnchors []string
 			for _, v := range l.VIPs {
 				if v.Cloud && v.ip() == ip {
 					vips = append(vips, wire.Addr(v.Addr))
@@ -124,24 +124,24 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 					copied = append(copied, wire.Addr(v.Source()))
 				}
 				if v.Anchor.IsValid() && v.Uplink != iface && v.ip() == ip {
-					strayed = append(strayed, wire.Addr(v.Anchor))
+					otherAnchors = append(otherAnchors, wire.Addr(v.Anchor))
 					v.redirectICMP(r, out)
 				}
 			}
-			if len(strayed) > 0 { // the mover has checked only the anchor's interface, and this one may lead to a NAT gateway
-				r.add(out, wire.Carries(ip), ip.Src().OneOf(strayed...), wire.Untagged, wire.Drop)
+			if len(otherAnchors) > 0 { // the mover has checked only the anchor's interface, and this one may lead to a NAT gateway
+				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(otherAnchors...), wire.Untagged, wire.Drop)
 			}
 			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
 				toNode := wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst()))
 				if slices.Contains(l.Headerless, iface) {
-					r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
-					r.add(segmentOut, wire.Carries(ip), ip.Src().OneOf(vips...), toNode)
+					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
+					r.add(segmentOut, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode)
 				} else {
-					r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
+					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
 				}
 			}
 			if len(copied) > 0 && !l.Alone {
-				r.add(out, wire.Carries(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
+				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func (l Layout) forwardWithHeader(ip wire.Family) wire.Statement {
 // No ip rule can do that: an error gets the anchor as its source only after it was routed.
 func (v Routed) redirectICMP(r rules, chain string) {
 	if v.Exit != nil {
-		r.add(chain, wire.Carries(v.ip()), v.ip().Src().Is(wire.Addr(v.Anchor)), wire.Protocol.Is(wire.Byte(unix.IPPROTO_ICMP)), wire.Untagged,
+		r.add(chain, wire.EtherTypeIs(v.ip()), v.ip().Src().Is(wire.Addr(v.Anchor)), wire.Protocol.Is(wire.Byte(unix.IPPROTO_ICMP)), wire.Untagged,
 			wire.Forward(v.Exit.Router, v.Exit.Index))
 	}
 }
@@ -173,17 +173,17 @@ func (v Routed) redirectICMP(r rules, chain string) {
 // sendCopies sends the copies that the holder has made of its packets out by this host's uplink.
 func (l Layout) sendCopies(r rules, segmentIn string, v Routed) {
 	chain, ip := r.chain(v.name(outbound), wire.Hook{}), v.ip()
-	isCopy := wire.All(wire.DstMAC.Is(wire.MAC(l.AllGateways)), wire.Carries(ip))
+	isCopy := wire.All(wire.DstMAC.Is(wire.MAC(l.AllGateways)), wire.EtherTypeIs(ip))
 	if !v.Anchor.IsValid() {
 		r.add(segmentIn, isCopy, ip.Src().Is(wire.Addr(v.Addr)), wire.Goto(chain))
 	} else {
 		// The holder leaves its own anchor in the copy: at the egress hook, older kernels miscalculate checksums.
 		for _, anchors := range v.AnchorRanges {
 			r.add(segmentIn, isCopy, ip.Src().Within(anchors), wire.Goto(chain))
-			r.add(chain, wire.Carries(ip), wire.RewriteQuotedDst(anchors, v.Anchor))
+			r.add(chain, wire.EtherTypeIs(ip), wire.RewriteQuotedDst(anchors, v.Anchor))
 		}
 		r.add(chain, wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.SrcPort.Is(wire.Big16(dhcpClientPort)), wire.Drop)
-		r.add(chain, wire.Carries(ip), wire.RewriteSrc(v.Anchor))
+		r.add(chain, wire.EtherTypeIs(ip), wire.RewriteSrc(v.Anchor))
 	}
 	r.add(chain, wire.Count(v.name(outbound)), tag, wire.Forward(v.Exit.Router, v.Exit.Index))
 }

@@ -33,20 +33,20 @@ type familyRelay struct {
 	port   uint16 // UDP, of the tunnel
 	log    *slog.Logger
 
-	mu         sync.Mutex
-	nft        *nft.TableReconciler
-	gateways   []netip.Addr        // the other gateways' addresses, as in gatewaysSet
-	leaving    map[netip.Addr]bool // the addresses that are being relayed, as in leavingSet
-	users      int                 // calls of up without a call of down
-	expecting  *time.Timer         // undoes PrepareTakeover; nil: there is none
-	removeNow  context.CancelFunc  // cancels the wait of a postponed removal; nil: there is none
-	removal    sync.WaitGroup
-	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
+	mu            sync.Mutex
+	nft           *nft.TableReconciler
+	gateways      []netip.Addr        // the other gateways' addresses, as in gatewaysSet
+	leaving       map[netip.Addr]bool // the addresses that are being relayed, as in leavingSet
+	users         int                 // calls of up without a call of down
+	takeoverTimer *time.Timer         // undoes PrepareTakeover; nil: there is none
+	removeNow     context.CancelFunc  // cancels the wait of a postponed removal; nil: there is none
+	removal       sync.WaitGroup
+	savedSizes    map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
 }
 
 func (f *familyRelay) open() error {
 	f.leaving = map[netip.Addr]bool{}
-	return f.host.Inside(func() (err error) {
+	return f.host.InNamespace(func() (err error) {
 		f.nft, err = nft.NewTableReconciler()
 		return err
 	})
@@ -56,7 +56,7 @@ func (f *familyRelay) close() error {
 	if f.nft == nil {
 		return nil
 	}
-	f.stopExpecting()
+	f.endTakeover()
 	f.mu.Lock()
 	if f.removeNow != nil {
 		f.removeNow()
@@ -70,17 +70,17 @@ func (f *familyRelay) close() error {
 func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	ends, err := f.ends(addr)
+	movingAddrs, err := f.movingAddrs(addr)
 	if err != nil {
 		return err
 	}
-	sizes, err := f.queueSizes(ends)
+	sizes, err := f.queueSizes(movingAddrs)
 	if err != nil {
 		return err
 	}
 	maps.Copy(sizes, f.savedSizes) // those queues are enlarged already
 	gateways := slices.Concat(f.gateways, f.family.Of(others))
-	if _, err := f.nft.Keep(f.fill(ends, gateways, sizes)); err != nil {
+	if _, err := f.nft.Keep(f.buildTable(movingAddrs, gateways, sizes)); err != nil {
 		return fmt.Errorf("install the relay (table %s; needs CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV): %w", f.name, err)
 	}
 	f.users++
@@ -90,15 +90,15 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 }
 
 // movingAddr is a VIP or its inside address, with its interface.
-type end struct {
+type movingAddr struct {
 	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
 // movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
 // or has no address, and fails only if that VIP is the one in needed.
-func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
-	here, err := f.host.Interfaces()
+func (f *familyRelay) movingAddrs(needed netip.Addr) (all []movingAddr, err error) {
+	ifaces, err := f.host.Interfaces()
 	if err != nil {
 		return nil, err
 	}
@@ -106,30 +106,30 @@ func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
 		if layer2.FamilyOf(v.Addr) != f.family {
 			continue
 		}
-		ends, err := f.endsOf(v, here)
+		movingAddrs, err := f.movingAddrsOf(v, ifaces)
 		if err != nil && v.Addr == needed {
 			return nil, err
 		}
-		all = append(all, ends...)
+		all = append(all, movingAddrs...)
 	}
 	return all, nil
 }
 
-func (f *familyRelay) endsOf(v vip.VIP, here []vip.Interface) (ends []end, err error) {
+func (f *familyRelay) movingAddrsOf(v vip.VIP, ifaces []vip.Interface) (movingAddrs []movingAddr, err error) {
 	found, err := f.host.InterfaceAddrs(v)
 	for _, e := range found {
 		var source netip.Addr
 		if f.family == layer2.IPv4 {
-			if source, err = f.sourceAddr(here, e); err != nil {
+			if source, err = f.sourceAddr(ifaces, e); err != nil {
 				return nil, err
 			}
 		}
-		ends = append(ends, end{e, source})
+		movingAddrs = append(movingAddrs, movingAddr{e, source})
 	}
-	return ends, err
+	return movingAddrs, err
 }
 
-func (f *familyRelay) take(addr netip.Addr) error {
+func (f *familyRelay) startRelaying(addr netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.users == 0 {
@@ -144,7 +144,7 @@ func (f *familyRelay) take(addr netip.Addr) error {
 	return nil
 }
 
-func (f *familyRelay) leave(addr netip.Addr) error {
+func (f *familyRelay) stopRelaying(addr netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.leaving[addr] {
@@ -167,7 +167,7 @@ func (f *familyRelay) down() error {
 	return f.removeIfUnused()
 }
 
-func (f *familyRelay) inUse() bool { return f.users > 0 || f.expecting != nil }
+func (f *familyRelay) inUse() bool { return f.users > 0 || f.takeoverTimer != nil }
 
 func (f *familyRelay) removeIfUnused() error {
 	if f.inUse() {
@@ -213,7 +213,7 @@ func (f *familyRelay) postponeRemoval() {
 }
 
 func (f *familyRelay) packetsAreQueued() (queued bool) {
-	_ = f.host.Inside(func() error { // if that fails, so does the removal
+	_ = f.host.InNamespace(func() error { // if that fails, so does the removal
 		queued = nft.PacketsAreQueued()
 		return nil
 	})
@@ -240,7 +240,7 @@ func (f *familyRelay) remove() error {
 
 func (f *familyRelay) table() wire.Table { return wire.Table{Family: wire.Netdev, Name: f.name} }
 
-func (f *familyRelay) passed() (uint64, error) {
+func (f *familyRelay) forwarded() (uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counters, err := f.nft.Counters(f.table())

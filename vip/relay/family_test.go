@@ -47,7 +47,7 @@ func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 	s.Sh(t, "ip link set lo up")
 	r, h := open(t, s, addr)
 	var queue *nfqueue.Nfqueue
-	ethernet.Must(t, h.Inside(func() error {
+	ethernet.Must(t, h.InNamespace(func() error {
 		k, err := nft.NewTableReconciler()
 		if err != nil {
 			return err

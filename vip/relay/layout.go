@@ -103,7 +103,7 @@ func (r rules) chain(name string, hook wire.Hook) string {
 }
 
 // buildTable recreates the table.
-func (l Layout) fill(tx *wire.Transaction) {
+func (l Layout) buildTable(tx *wire.Transaction) {
 	r := rules{tx}
 	tx.ReplaceTable(routedRelayTable)
 	for _, a := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
@@ -142,7 +142,7 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 		}
 		if len(chains) > 0 {
 			// The packet type leaves out frames that a card overhears in promiscuous mode.
-			r.add(chain, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), wire.GotoBy(chains, ip.Dst()))
+			r.add(chain, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.EtherTypeIs(ip), wire.GotoBy(chains, ip.Dst()))
 		}
 	}
 	l.relayBlocks(r, chain, kind)
@@ -150,28 +150,28 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 
 // relayInbound adds the chains for the packets to one VIP.
 func (l Layout) relayInbound(r rules, v Routed) {
-	ip := wire.Carries(v.ip())
+	ip := wire.EtherTypeIs(v.ip())
 	toHolder := r.chain(v.name(sent), wire.Hook{})
 	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort)) // a partner's packet must keep its tag
 	r.add(toHolder, wire.Forward(v.Addr, l.Segment))
 	r.add(splitChain, fromSplit(v.Addr, l.Segment))
-	unlessHere := func(chain string, then wire.Statement) {
+	unlessHolder := func(chain string, then wire.Statement) {
 		r.add(chain, ip, leavingOf(v.Addr).Has(v.ip().Dst()), then)
 		r.add(chain, wire.DstNotLocal, then)
 	}
 	network, segment := r.chain(v.name(fromNetwork), wire.Hook{}), r.chain(v.name(fromSegment), wire.Hook{})
 	if v.Cloud {
-		l.relayInboundInCloud(r, v, unlessHere)
+		l.relayInboundInCloud(r, v, unlessHolder)
 		return
 	}
-	l.keepHealthChecks(r, network)
-	unlessHere(network, wire.Goto(toHolder))
-	unlessHere(segment, wire.Goto(toHolder))
+	l.dropStandbyHealthChecks(r, network)
+	unlessHolder(network, wire.Goto(toHolder))
+	unlessHolder(segment, wire.Goto(toHolder))
 	r.add(segment, wire.Count(v.name(received)))
 }
 
 // dropStandbyHealthChecks drops the health checks for a VIP that this host does not have.
-func (l Layout) keepHealthChecks(r rules, chain string) {
+func (l Layout) dropStandbyHealthChecks(r rules, chain string) {
 	const syn, ack = 0x02, 0x10 // other packets may be replies to a source port of SNAT
 	if l.HealthPort != 0 {
 		r.add(chain, toPort(unix.IPPROTO_TCP, l.HealthPort), wire.TCPFlags.Masked(wire.Byte(syn|ack)).Is(wire.Byte(syn)), wire.DstNotLocal, wire.Drop)

@@ -35,5 +35,5 @@ func addSplitChains(tx *wire.Transaction, t wire.Table) {
 // fromSplit forwards the packets for addr to the neighbour with that address on an interface.
 func fromSplit(addr netip.Addr, index int) wire.Statement {
 	ip := wire.IP(addr.Is6())
-	return wire.All(wire.Carries(ip), ip.Dst().Is(wire.Addr(addr)), untag, wire.Forward(addr, index))
+	return wire.All(wire.EtherTypeIs(ip), ip.Dst().Is(wire.Addr(addr)), untag, wire.Forward(addr, index))
 }

@@ -96,10 +96,10 @@ func TestTheRelayPassesWhatGROHasMerged(t *testing.T) {
 		r, _ := open(t, d.between, addr)
 		ethernet.Must(t, d.between.NS.Do(func() error { return errors.Join(ethernet.ConfineThread(), new(grosplit.Filters).Apply()) }))
 		ethernet.Must(t, r.Up(t.Context(), addr, nil))
-		ethernet.Must(t, r.Take(addr))
+		ethernet.Must(t, r.StartRelaying(addr))
 		await.True(t, "GRO merges packets", func() bool {
 			ethernet.Must(t, d.upload(t))
-			relayed, err := r.Passed(addr)
+			relayed, err := r.Forwarded(addr)
 			ethernet.Must(t, err)
 			return d.holder.NS.Link(t, "eth0").Statistics.RxPackets > relayed+500
 		})

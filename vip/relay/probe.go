@@ -22,7 +22,7 @@ func Probe(v vip.VIP) error {
 		l.VIPs[0].Exit = &Exit{Interface: "lo", Index: lo, Router: v.Addr.Next()}
 	}
 	var tx wire.Transaction
-	l.fill(&tx)
+	l.buildTable(&tx)
 	if err := nft.Check(&tx); err != nil {
 		return fmt.Errorf("the kernel refuses the relay, which needs %s: %w", l.needs(), err)
 	}

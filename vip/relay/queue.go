@@ -35,13 +35,13 @@ func (neighbourTable) Len() int            { return 4 }
 func (t neighbourTable) Serialize() []byte { return []byte{t.Number, 0, 0, 0} }
 
 // queueSizes returns the queue's size in bytes for the interface of each address, by interface index.
-func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
+func (f *familyRelay) queueSizes(addrs []movingAddr) (map[int]uint32, error) {
 	all, err := f.allQueueSizes()
 	if err != nil {
 		return nil, err
 	}
 	out := map[int]uint32{}
-	for _, e := range ends {
+	for _, e := range addrs {
 		if bytes, is := all[e.Index]; is {
 			out[e.Index] = bytes
 		}
@@ -91,7 +91,7 @@ func (f *familyRelay) allQueueSizes() (map[int]uint32, error) {
 	req := nl.NewNetlinkRequest(unix.RTM_GETNEIGHTBL, unix.NLM_F_DUMP)
 	req.AddData(neighbourTable{f.family})
 	var messages [][]byte
-	err := f.host.Inside(func() (err error) {
+	err := f.host.InNamespace(func() (err error) {
 		messages, err = req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGHTBL)
 		return err
 	})
@@ -133,7 +133,7 @@ func setQueue(h *layer2.Host, family *layer2.Family, index int, bytes uint32) er
 	parms.AddRtAttr(ndtpaIndex, binary.NativeEndian.AppendUint32(nil, uint32(index)))
 	parms.AddRtAttr(ndtpaQueueLength, binary.NativeEndian.AppendUint32(nil, bytes))
 	req.AddData(parms)
-	err := h.Inside(func() error {
+	err := h.InNamespace(func() error {
 		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 		return err
 	})

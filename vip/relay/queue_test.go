@@ -54,7 +54,7 @@ func testManyPacketsWaitForTheSuccessor(t *testing.T, addr netip.Addr) {
 	r, _ := open(t, before, addr)
 	ethernet.Must(t, r.Up(t.Context(), addr, nil))
 	ethernet.Must(t, r.Up(t.Context(), addr, nil)) // of another VIP, meanwhile
-	ethernet.Must(t, r.Take(addr))
+	ethernet.Must(t, r.StartRelaying(addr))
 	own, err := net.ParseMAC(before.MAC)
 	ethernet.Must(t, err)
 	partner, successor := net.HardwareAddr{2, 0, 0, 0, 0, 9}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
@@ -63,7 +63,7 @@ func testManyPacketsWaitForTheSuccessor(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 	}
 	ethernet.Eventually(t, "all wait", func() bool {
-		n, err := r.Passed(addr)
+		n, err := r.Forwarded(addr)
 		ethernet.Must(t, err)
 		return n == many
 	})

@@ -57,19 +57,19 @@ func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) erro
 
 // StartRelaying starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet
 // that arrived before the removal and was routed after it would be lost.
-func (r *Relay) Take(addr netip.Addr) error {
+func (r *Relay) StartRelaying(addr netip.Addr) error {
 	if r == nil {
 		return nil
 	}
-	return r.of(addr).take(addr)
+	return r.of(addr).startRelaying(addr)
 }
 
 // StopRelaying stops relaying an address's packets. Call it before the address is added again.
-func (r *Relay) Leave(addr netip.Addr) error {
+func (r *Relay) StopRelaying(addr netip.Addr) error {
 	if r == nil {
 		return nil
 	}
-	return r.of(addr).leave(addr)
+	return r.of(addr).stopRelaying(addr)
 }
 
 // Down removes the relay when no VIP of the family needs it any more.
@@ -79,4 +79,4 @@ func (r *Relay) Down(addr netip.Addr) error { return r.of(addr).down() }
 func (r *Relay) Remove() error { return errors.Join(r.ipv4.clear(), r.ipv6.clear()) }
 
 // Forwarded returns how many packets of the VIP's family were forwarded since the relay was installed.
-func (r *Relay) Passed(addr netip.Addr) (uint64, error) { return r.of(addr).passed() }
+func (r *Relay) Forwarded(addr netip.Addr) (uint64, error) { return r.of(addr).forwarded() }

@@ -39,7 +39,7 @@ func testRelayKeepsPacketsForTheSuccessor(t *testing.T, addr netip.Addr) {
 	if got := ethernet.Read(t, home); got != "home" {
 		t.Errorf("a relay of an address that is here passed on: got %q", got)
 	}
-	ethernet.Must(t, r.Take(addr))
+	ethernet.Must(t, r.StartRelaying(addr))
 	before.Sh(t, "ip addr del "+addr.String()+" dev eth0")
 
 	// What is for another card is heard by all of the segment, and not passed on.
@@ -54,7 +54,7 @@ func testRelayKeepsPacketsForTheSuccessor(t *testing.T, addr netip.Addr) {
 		ethernet.Must(t, err)
 	}
 	ethernet.Eventually(t, "all six wait", func() bool {
-		n, err := r.Passed(addr)
+		n, err := r.Forwarded(addr)
 		ethernet.Must(t, err)
 		return n == 6
 	})
@@ -75,11 +75,11 @@ func testRelayKeepsPacketsForTheSuccessor(t *testing.T, addr netip.Addr) {
 		t.Errorf("arrived: %v", from)
 	}
 	ethernet.Must(t, r.Down(addr))
-	if _, err := r.Passed(addr); err != nil {
+	if _, err := r.Forwarded(addr); err != nil {
 		t.Errorf("one user has gone and the relay with it: %v", err)
 	}
 	ethernet.Must(t, r.Down(addr))
-	if _, err := r.Passed(addr); err == nil {
+	if _, err := r.Forwarded(addr); err == nil {
 		t.Error("the relay stays without a user")
 	}
 }
@@ -97,7 +97,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		chain forward { type filter hook forward priority 0; `+layer2.FamilyOf(addr).NFT.String()+` daddr `+addr.String()+` counter drop; }; }'; } | nft -f -`)
 	b.Sends(t, addr, a.MAC)
 	ethernet.Must(t, r.Up(t.Context(), addr, nil))
-	ethernet.Must(t, r.Take(addr))
+	ethernet.Must(t, r.StartRelaying(addr))
 	far, vipAt := b.UDP(t, b.Self(addr), 8), netip.AddrPortFrom(addr, 7)
 	over, ended := make(chan struct{}), make(chan struct{})
 	var sent atomic.Int64
@@ -115,7 +115,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	}()
 	// A packet that has passed the relay already may stand still with its processor for the whole release.
 	take := func(addr netip.Addr) error {
-		err := r.Take(addr)
+		err := r.StartRelaying(addr)
 		for before := sent.Load(); sent.Load() == before; {
 			runtime.Gosched()
 		}
@@ -125,10 +125,10 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		interfaceAddrs, err := h.InterfaceAddrs(vip.VIP{Addr: addr, Interface: "eth0"})
 		ethernet.Must(t, err)
 		ethernet.Must(t, h.Add(interfaceAddrs[0]))
-		ethernet.Must(t, r.Leave(addr))
-		ethernet.Must(t, h.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, take))
+		ethernet.Must(t, r.StopRelaying(addr))
+		ethernet.Must(t, h.RemoveVIP(vip.VIP{Addr: addr, Interface: "eth0"}, take))
 	}
-	passed, err := r.Passed(addr)
+	passed, err := r.Forwarded(addr)
 	ethernet.Must(t, err)
 	close(over)
 	await.From(t, ended)

@@ -43,7 +43,7 @@ var routedRelayTable = wire.Table{Family: wire.Netdev, Name: RoutedRelayName}
 // NewRoutedRelay returns a RoutedRelay. It changes nothing in the kernel.
 func NewRoutedRelay(h *layer2.Host) (*RoutedRelay, error) {
 	s := &RoutedRelay{host: h, leaving: map[netip.Addr]time.Time{}, settled: map[netip.Addr]bool{}}
-	return s, h.Inside(func() (err error) {
+	return s, h.InNamespace(func() (err error) {
 		if s.nft, err = nft.NewTableReconciler(); err == nil {
 			s.nft.Own()
 		}
@@ -84,7 +84,7 @@ func (s *RoutedRelay) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareLaterPerNode || !reflect.DeepEqual(l, s.applied) {
-		if err := s.keep(l); err != nil {
+		if err := s.syncTable(l); err != nil {
 			s.stale.Store(true)
 			return err
 		}
@@ -99,9 +99,9 @@ func (s *RoutedRelay) Apply(l Layout) error {
 const compareLaterPerNode = 5 * time.Millisecond
 
 // syncTable writes the table for the layout, with the current set elements, unless the kernel has it already.
-func (s *RoutedRelay) keep(l Layout) error {
+func (s *RoutedRelay) syncTable(l Layout) error {
 	var tx wire.Transaction
-	l.fill(&tx)
+	l.buildTable(&tx)
 	for addr, expires := range s.leaving {
 		if left := time.Until(expires); left > time.Millisecond {
 			tx.AddElements(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
@@ -119,20 +119,20 @@ func (s *RoutedRelay) keep(l Layout) error {
 }
 
 // leavingFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.
-const takeFor = 2 * time.Second
+const leavingFor = 2 * time.Second
 
 // StartRelaying starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
 // the removal and was routed after it would be lost.
-func (s *RoutedRelay) Take(addr netip.Addr) error {
+func (s *RoutedRelay) StartRelaying(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.nft.SetElement(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: takeFor}, true)
-	s.leaving[addr] = time.Now().Add(takeFor)
+	err := s.nft.SetElement(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingFor}, true)
+	s.leaving[addr] = time.Now().Add(leavingFor)
 	return err
 }
 
 // StopRelaying undoes StartRelaying. Call it before the address is added again.
-func (s *RoutedRelay) Leave(addr netip.Addr) error {
+func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Now().Before(s.leaving[addr]) {

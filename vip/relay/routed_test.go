@@ -20,7 +20,7 @@ func TestARoutedRelayRestoresLostRules(t *testing.T) {
 	ethernet.Must(t, err)
 	ethernet.Must(t, routedRelay.Stop())
 	t.Cleanup(func() { _ = routedRelay.Stop() })
-	ethernet.Must(t, h.Inside(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
+	ethernet.Must(t, h.InNamespace(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
 		routedRelay.nft, err = nft.NewTableReconciler()
 		return err
 	}))

@@ -10,24 +10,24 @@ import (
 )
 
 // takeoverWindow is how long a new holder's neighbours may take to answer ARP or NDP.
-const expectFor = 500 * time.Millisecond
+const takeoverWindow = 500 * time.Millisecond
 
 // PrepareTakeover runs on the gateway that receives a VIP in a handover, before it announces the VIP. It enlarges the kernel's
 // queues for unresolved neighbours (unres_qlen_bytes) for takeoverWindow. The packets that have waited at the old holder arrive
 // all at once, and a standby may not have resolved the router or the pods' nodes yet.
-func (r *Relay) Expect(v vip.VIP) error { return r.of(v.Addr).expect(v) }
+func (r *Relay) PrepareTakeover(v vip.VIP) error { return r.of(v.Addr).prepareTakeover(v) }
 
 // prepareTakeover creates the table only to record the original queue sizes. It adds no chain, because packets are waiting and
 // hooks are slow to change.
-func (f *familyRelay) expect(v vip.VIP) error {
+func (f *familyRelay) prepareTakeover(v vip.VIP) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	found, findErr := f.host.InterfaceAddrs(v)
-	var ends []end
+	var addrs []movingAddr
 	for _, e := range found {
-		ends = append(ends, end{InterfaceAddr: e})
+		addrs = append(addrs, movingAddr{InterfaceAddr: e})
 	}
-	sizes, err := f.queueSizes(ends)
+	sizes, err := f.queueSizes(addrs)
 	if err := errors.Join(findErr, err); err != nil {
 		return err
 	}
@@ -42,22 +42,22 @@ func (f *familyRelay) expect(v vip.VIP) error {
 		}
 		f.enlargeQueues(sizes)
 	}
-	if f.expecting == nil {
-		f.expecting = time.AfterFunc(expectFor, f.stopExpecting)
+	if f.takeoverTimer == nil {
+		f.takeoverTimer = time.AfterFunc(takeoverWindow, f.endTakeover)
 	}
-	f.expecting.Reset(expectFor)
+	f.takeoverTimer.Reset(takeoverWindow)
 	return nil
 }
 
 // endTakeover restores the queue sizes and removes the table, unless a handover still uses it.
-func (f *familyRelay) stopExpecting() {
+func (f *familyRelay) endTakeover() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.expecting == nil {
+	if f.takeoverTimer == nil {
 		return
 	}
-	f.expecting.Stop()
-	f.expecting = nil
+	f.takeoverTimer.Stop()
+	f.takeoverTimer = nil
 	if err := f.removeIfUnused(); err != nil {
 		f.log.Warn("cannot remove the handover relay, it stays until the next start", "error", err)
 	}

@@ -16,17 +16,17 @@ func TestASuccessorHasRoomForABurst(t *testing.T) {
 		s.Sh(t, "ip ntable change name "+layer2.FamilyOf(addr).Neighbours+" dev eth0 queue 150")
 		was := room(t, s, addr)
 		for name, end := range map[string]func(*Relay) error{
-			"a moment": func(r *Relay) error { r.of(addr).expecting.Reset(0); return nil },
+			"a moment": func(r *Relay) error { r.of(addr).takeoverTimer.Reset(0); return nil },
 			"a stop":   (*Relay).Stop,
 			"a crash":  func(*Relay) error { next, _ := open(t, s, addr); return next.Remove() },
 		} {
 			r, _ := open(t, s, addr)
 			ethernet.Eventually(t, "the test holds the timer", func() bool {
-				ethernet.Must(t, r.Expect(vip.VIP{Addr: addr, Interface: "eth0"}))
+				ethernet.Must(t, r.PrepareTakeover(vip.VIP{Addr: addr, Interface: "eth0"}))
 				f := r.of(addr)
 				f.mu.Lock()
 				defer f.mu.Unlock()
-				return f.expecting != nil && f.expecting.Stop()
+				return f.takeoverTimer != nil && f.takeoverTimer.Stop()
 			})
 			enlarged := room(t, s, addr)
 			if name == "a moment" { // the handover of another VIP ends meanwhile

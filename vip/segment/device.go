@@ -26,7 +26,7 @@ import (
 const netlinkRoute = unix.NETLINK_ROUTE
 
 // ensureDevice returns the device, which it creates or corrects if necessary.
-func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
+func (s *Segment) ensureDevice(mtu int) (netlink.Link, error) {
 	want := &netlink.Vxlan{
 		LinkAttrs: netlink.LinkAttrs{Name: s.name(), MTU: mtu, HardwareAddr: MACOf(s.cfg.Local), TxQLen: -1},
 		VxlanId:   int(s.cfg.VNI), Port: int(s.cfg.Port), SrcAddr: s.cfg.Local.AsSlice(), Learning: true, UDPCSum: true,
@@ -53,7 +53,7 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 			return nil, fmt.Errorf("create %s: %w", s.name(), err)
 		}
 		if link, err = s.links.LinkByName(s.name()); errors.As(err, &netlink.LinkNotFoundError{}) {
-			return nil, s.portTaken()
+			return nil, s.errPortInUse()
 		}
 	}
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 	}
 	if mtu != s.mtu { // the device's MTU may be this program's own former choice
 		s.mtu = mtu
-		s.tolerated = 0
+		s.toleratedMTU = 0
 		if err := s.links.LinkSetMTU(link, mtu); err != nil {
 			s.mtu = 0
 			return nil, fmt.Errorf("set MTU %d on %s: %w", mtu, s.name(), err)
@@ -71,7 +71,7 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 	return link, s.configure(link)
 }
 
-func (s *Segment) portTaken() error {
+func (s *Segment) errPortInUse() error {
 	return fmt.Errorf("UDP port %d is in use on this host: choose another with --segment-port, the same on all nodes", s.cfg.Port)
 }
 
@@ -86,7 +86,7 @@ func (s *Segment) configure(link netlink.Link) error {
 	var errs []error
 	for _, f := range s.faults(link) {
 		if err := f.correct(); errors.Is(err, unix.EADDRINUSE) {
-			return s.portTaken()
+			return s.errPortInUse()
 		} else if err != nil {
 			errs = append(errs, fmt.Errorf("device %s %s, which cannot be corrected: %w", s.name(), f.text, err))
 		}
@@ -104,7 +104,7 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	if at.RawFlags&unix.IFF_NOARP != 0 {
 		wrong("has ARP turned off", func() error { return s.links.LinkSetARPOn(link) })
 	}
-	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.othersMTU(at.MTU)) {
+	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.toleratesMTU(at.MTU)) {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
 	if mac := MACOf(s.cfg.Local); !bytes.Equal(at.HardwareAddr, mac) {
@@ -137,17 +137,17 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 // toleratesMTU reports whether a smaller MTU on the device may have been set by the other Sallyport process on this host (agent
 // or gateway), which may know a narrower underlay. Once it has accepted an MTU, it keeps doing so until this process's own
 // value changes.
-func (s *Segment) othersMTU(mtu int) bool {
-	if mtu == s.tolerated {
+func (s *Segment) toleratesMTU(mtu int) bool {
+	if mtu == s.toleratedMTU {
 		return true
 	}
-	links, _ := listwatch.Whole(s.links.LinkList)
+	links, _ := listwatch.RetryDump(s.links.LinkList)
 	if slices.ContainsFunc(links, func(l netlink.Link) bool {
-		return !uplink.IsOurs(l) && max(l.Attrs().MTU-s.cfg.overhead(), leastMTU) == mtu
+		return !uplink.IsOurs(l) && max(l.Attrs().MTU-s.cfg.overhead(), minMTU) == mtu
 	}) {
-		s.tolerated = mtu
+		s.toleratedMTU = mtu
 	}
-	return mtu == s.tolerated
+	return mtu == s.toleratedMTU
 }
 
 // linkAddr is on every host's device. With its last IPv4 address a device would lose its neighbours, and the packets that
@@ -162,7 +162,7 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 		copy(local[10:], MACOf(s.cfg.Local))
 		want = append(want, netip.PrefixFrom(netip.AddrFrom16(local), 64))
 	}
-	have, err := listwatch.Whole(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
+	have, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses of %s: %w", s.name(), err)
 	}
@@ -172,7 +172,7 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 }
 
 // ensureAddresses gives the device what it needs to resolve neighbours.
-func (s *Segment) keepAddresses(link netlink.Link) error {
+func (s *Segment) ensureAddresses(link netlink.Link) error {
 	missing, err := s.missingAddresses(link)
 	errs := []error{err}
 	for _, p := range missing {
@@ -193,10 +193,10 @@ func ipNet(p netip.Prefix) *net.IPNet {
 
 // ensureRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later
 // it removes none, because the host's other program may have another list of VIPs.
-func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
+func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
 	for _, v6 := range []bool{false, true} {
 		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)
-		plan.Shares = s.name()
+		plan.SharedTableDevice = s.name()
 		plan.AddOnly = s.pruned[v6]
 		source := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && a.Is6() == v6 })
 		for _, v := range s.cfg.VIPs {

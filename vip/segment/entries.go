@@ -30,27 +30,27 @@ func MACOf(addr netip.Addr) net.HardwareAddr {
 var AllGateways = net.HardwareAddr{0x03, 0x53, 0, 0, 0, 1}
 
 // floodMAC is the all-zero MAC of the FDB entries to which the VXLAN device floods broadcasts.
-var everybody = make(net.HardwareAddr, 6)
+var floodMAC = make(net.HardwareAddr, 6)
 
 // fdbEntry sends the frames for a MAC to a host's VXLAN endpoint.
-type entry struct {
+type fdbEntry struct {
 	mac string
 	to  netip.Addr
 }
 
 // wantedEntries returns the FDB entries that this process needs. An agent's broadcasts only look for a VIP's holder, so they go
 // to the gateways. A gateway's broadcasts go to all hosts.
-func (s *Segment) wantedEntries(m Members) map[entry]bool {
-	wanted := map[entry]bool{}
+func (s *Segment) wantedEntries(m Members) map[fdbEntry]bool {
+	wanted := map[fdbEntry]bool{}
 	for _, g := range m.Gateways {
-		wanted[entry{string(everybody), g}] = true
+		wanted[fdbEntry{string(floodMAC), g}] = true
 		if s.cfg.Program == Gateway {
-			wanted[entry{string(AllGateways), g}] = true
+			wanted[fdbEntry{string(AllGateways), g}] = true
 		}
 	}
 	if s.cfg.Program == Gateway {
 		for _, host := range m.all() {
-			wanted[entry{string(everybody), host}], wanted[entry{string(MACOf(host)), host}] = true, true
+			wanted[fdbEntry{string(floodMAC), host}], wanted[fdbEntry{string(MACOf(host)), host}] = true, true
 		}
 	}
 	return wanted
@@ -58,7 +58,7 @@ func (s *Segment) wantedEntries(m Members) map[entry]bool {
 
 // syncEntries adds the missing FDB entries, and removes those of hosts that have left. It keeps those that the other Sallyport
 // process on this host may have added.
-func (s *Segment) keepEntries(index int, m Members) error {
+func (s *Segment) syncEntries(index int, m Members) error {
 	have, err := s.entries(index)
 	if err != nil {
 		return err
@@ -90,28 +90,28 @@ func (s *Segment) keepEntries(index int, m Members) error {
 }
 
 // on returns the entry in netlink's form, for the device with the index.
-func (e entry) on(index int) *netlink.Neigh {
+func (e fdbEntry) on(index int) *netlink.Neigh {
 	return &netlink.Neigh{
 		LinkIndex: index, Family: unix.AF_BRIDGE, State: netlink.NUD_PERMANENT, Flags: netlink.NTF_SELF, IP: e.to.AsSlice(), HardwareAddr: net.HardwareAddr(e.mac),
 	}
 }
 
 // entries returns the device's static FDB entries.
-func (s *Segment) entries(index int) (static []entry, err error) {
-	all, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
+func (s *Segment) entries(index int) (static []fdbEntry, err error) {
+	all, err := listwatch.RetryDump(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
 	if err != nil {
 		return nil, fmt.Errorf("list the hosts of %s: %w", s.name(), err)
 	}
 	for _, n := range all {
 		if n.State&netlink.NUD_PERMANENT != 0 && n.IP != nil {
-			static = append(static, entry{string(n.HardwareAddr), addrOf(n.IP)})
+			static = append(static, fdbEntry{string(n.HardwareAddr), addrOf(n.IP)})
 		}
 	}
 	return static, nil
 }
 
 // PreviousMembers returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
-func (s *Segment) Former() (m Members) {
+func (s *Segment) PreviousMembers() (m Members) {
 	link, err := s.links.LinkByName(s.name())
 	if err != nil {
 		return m
@@ -122,7 +122,7 @@ func (s *Segment) Former() (m Members) {
 		case e.to.Is4() != s.cfg.Local.Is4():
 		case e.mac == string(AllGateways):
 			m.Gateways = append(m.Gateways, e.to)
-		case e.mac == string(everybody):
+		case e.mac == string(floodMAC):
 			m.Nodes = append(m.Nodes, e.to)
 		}
 	}

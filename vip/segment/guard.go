@@ -25,13 +25,13 @@ type guard struct {
 }
 
 // ensureGuard writes the nftables tables for g, unless the kernel has them already.
-func (s *Segment) keepGuard(g guard) error {
+func (s *Segment) ensureGuard(g guard) error {
 	var tx wire.Transaction
 	for _, t := range s.tables() {
 		tx.ReplaceTable(t)
 		if t == s.underlayTable() {
 			tx.AddCounter(t, Refused, wire.Counts{})
-			s.admit(&tx, t, g)
+			s.allowOnlyMembers(&tx, t, g)
 		}
 		s.limitMSS(&tx, t, g.mtu)
 	}
@@ -62,7 +62,7 @@ func (s *Segment) Refused() (wire.Counts, error) {
 }
 
 // allowOnlyMembers lets only members send to the segment's port. Whoever can send there can forge ARP and tunnel packets.
-func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
+func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) {
 	ip, refuse := t.Family, wire.All(wire.Count(Refused), wire.Drop)
 	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)
 	toPort := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(s.cfg.Port)))

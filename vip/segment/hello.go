@@ -35,8 +35,8 @@ func (h *Hello) Exchange(d Device) (heard []net.HardwareAddr, err error) {
 	if err = unix.Sendto(h.socket, frame, 0, to); err != nil {
 		err = fmt.Errorf("greet the gateways on the segment: %w", err)
 	}
-	const mostAtOnce = 256 // a host on another segment must not keep the caller here
-	for range mostAtOnce {
+	const maxFramesPerCall = 256 // a host on another segment must not keep the caller here
+	for range maxFramesPerCall {
 		_, sender, empty := unix.Recvfrom(h.socket, frame, 0)
 		if empty != nil {
 			break

@@ -18,10 +18,10 @@ import (
 func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	name := vip.SegmentDevice
 	switch link, err := Find(); {
-	case needsSpeaker(vips):
+	case needsBGPSpeaker(vips):
 	case err == nil:
 		name = link.Attrs().Name
-	case strings.HasPrefix(tunnelDevice, tunnel.HiddenPrefix):
+	case strings.HasPrefix(tunnelDevice, tunnel.CiliumIgnoredPrefix):
 		name = vip.HiddenSegmentDevice
 	}
 	for i := range vips {
@@ -32,7 +32,7 @@ func ChooseName(vips []vip.VIP, tunnelDevice string) {
 }
 
 // needsBGPSpeaker reports whether a BGP speaker announces one of the VIPs. Its configuration names vip.SegmentDevice.
-func needsSpeaker(vips []vip.VIP) bool {
+func needsBGPSpeaker(vips []vip.VIP) bool {
 	return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed && !v.Cloud })
 }
 
@@ -48,7 +48,7 @@ func Find() (netlink.Link, error) {
 // name, which this process must then use too.
 func Replaced(vips []vip.VIP) bool {
 	link, err := Find()
-	return err == nil && link.Attrs().Name != vip.SegmentOf(vips) && !needsSpeaker(vips)
+	return err == nil && link.Attrs().Name != vip.SegmentOf(vips) && !needsBGPSpeaker(vips)
 }
 
 func (s *Segment) name() string { return vip.SegmentOf(s.cfg.VIPs) }

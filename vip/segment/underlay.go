@@ -37,10 +37,10 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			return nil, 0, err
 		}
 	}
-	destinations := append(slices.Clone(gateways), uplink.Anywhere(cfg.Local.Is6()))
+	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(cfg.Local.Is6()))
 	for _, v := range cfg.VIPs {
 		if v.Uplink == "" || cfg.Program == Agent {
-			destinations = append(destinations, uplink.Anywhere(v.Addr.Is6()))
+			destinations = append(destinations, uplink.DefaultRouteProbe(v.Addr.Is6()))
 		} else if link, err := u.links.LinkByName(v.Uplink); err == nil {
 			u.known[link.Attrs().Index] = true
 		}
@@ -50,7 +50,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		for _, hop := range uplink.Hops(to, 0) {
 			u.known[hop.Index] = true
 		}
-		if scan && to == uplink.Anywhere(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
+		if scan && to == uplink.DefaultRouteProbe(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
 			indexes, err := uplink.WithDefault(u.links, to.Is6())
 			if err != nil {
 				u.unchanged.Store(false)
@@ -85,7 +85,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 }
 
 func (u *underlays) addInterfaceOf(local netip.Addr) error {
-	addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return u.links.AddrList(nil, netlink.FAMILY_ALL) })
+	addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return u.links.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return fmt.Errorf("list addresses: %w", err)
 	}

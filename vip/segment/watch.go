@@ -29,7 +29,7 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 		}
 	})
 	return s.nft.Watch(ctx, log, func(string) {
-		s.unguarded.Store(true)
+		s.guardStale.Store(true)
 		changed()
 	})
 }

@@ -20,16 +20,16 @@ type exit struct {
 }
 
 func (h Host) exit(vip netip.Addr) exit {
-	iface := cmp.Or(h.Interfaces[vip], h.Awaited[vip])
-	if router, given := h.Given[vip]; given {
+	iface := cmp.Or(h.Interfaces[vip], h.PendingInterfaces[vip])
+	if router, configured := h.ConfiguredRouters[vip]; configured {
 		return exit{iface, router}
 	}
 	return exit{iface, h.Routers[iface]}
 }
 
 // soleConfiguredRouter returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
-func (h Host) onlyGiven(iface string) (only netip.Addr) {
-	for vip, router := range h.Given {
+func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
+	for vip, router := range h.ConfiguredRouters {
 		if iface == "" || h.Interfaces[vip] != iface {
 			continue
 		}
@@ -44,11 +44,11 @@ func (h Host) onlyGiven(iface string) (only netip.Addr) {
 // NeedVIPTables reports whether each VIP needs its own routing table, because the shared routes, which Plan has returned, cannot
 // serve all VIPs. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit changes
 // how another tenant's packets are routed.
-func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
+func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
-	for vip, iface := range h.Awaited {
+	for vip, iface := range h.PendingInterfaces {
 		// Between the claim and the apply that adds the new interface's routes, only a VIP's own table drops its packets.
-		if iface != h.Default && len(h.Segments[iface]) == 0 {
+		if iface != h.Default && len(h.Subnets[iface]) == 0 {
 			return true
 		}
 		exits[h.exit(vip)] = true
@@ -66,9 +66,9 @@ func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 			return true
 		}
 	}
-	for partner, e := range h.givenExits(plan) {
+	for partner, e := range h.configuredExits(plan) {
 		otherRouter := func(router netip.Addr) bool { return router != e.router }
-		if h.Leaves(partner) == e.iface && !h.onSegment(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
+		if h.OutInterface(partner) == e.iface && !h.inSubnet(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
 			return true
 		}
 	}
@@ -80,7 +80,7 @@ func NeedOwn(plan cluster.Plan, h Host, shared []Route) bool {
 // packet of the host some ip rules, so a host with a single uplink does without them.
 func MayStray(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
-		if iface != "" && (h.Given[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
+		if iface != "" && (h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
 			return true
 		}
 	}
@@ -88,10 +88,10 @@ func MayStray(shared []Route, h Host) bool {
 }
 
 // configuredExits yields sample addresses of the destinations whose VIP has gateway=, each with that VIP's exit.
-func (h Host) givenExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
+func (h Host) configuredExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 	return func(yield func(netip.Addr, exit) bool) {
 		for _, r := range plan.RoutesByVIP() {
-			if !h.Given[r.VIP()].IsValid() || h.Interfaces[r.VIP()] == "" {
+			if !h.ConfiguredRouters[r.VIP()].IsValid() || h.Interfaces[r.VIP()] == "" {
 				continue
 			}
 			for _, d := range r.Destinations {
@@ -137,9 +137,9 @@ func leavesOutPartners(plan cluster.Plan) bool {
 // PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the rules
 // have allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can outlive its
 // destination.
-func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
+func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
-		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.onlyGiven(e.iface), e.router)}
+		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.soleConfiguredRouter(e.iface), e.router)}
 	}
 	alone := h
 	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
@@ -149,38 +149,38 @@ func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 		return nil, strays
 	}
 	for _, s := range strays {
-		t.lead(Route{Dst: s.Dst}, s.Leaves)
+		t.add(Route{Dst: s.Dst}, s.OutInterface)
 	}
-	_, given := h.Given[vip]
-	if given || e.iface != h.Default {
-		t.lead(Route{Dst: everywhere(vip), Interface: e.iface, Via: e.router}, e.iface)
-		for _, p := range h.Segments[e.iface] {
-			t.lead(Route{Dst: p.Masked(), Interface: e.iface}, e.iface)
+	_, configured := h.ConfiguredRouters[vip]
+	if configured || e.iface != h.Default {
+		t.add(Route{Dst: defaultPrefix(vip), Interface: e.iface, Via: e.router}, e.iface)
+		for _, p := range h.Subnets[e.iface] {
+			t.add(Route{Dst: p.Masked(), Interface: e.iface}, e.iface)
 		}
 	}
-	if !given { // the host's own routes would lead straight into the other VIPs' networks
+	if !configured { // the host's own routes would lead straight into the other VIPs' networks
 		for _, other := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
-			for _, p := range h.Segments[other] {
-				if !slices.ContainsFunc(h.Segments[e.iface], p.Overlaps) {
-					t.lead(Route{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
+			for _, p := range h.Subnets[other] {
+				if !slices.ContainsFunc(h.Subnets[e.iface], p.Overlaps) {
+					t.add(Route{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
 				}
 			}
 		}
 	}
 	// With src_valid_mark, the reverse-path filter looks a steered pod up in this table: see tunnel.Config.reversePathRule.
 	for _, pod := range h.Pods {
-		t.lead(Route{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
+		t.add(Route{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
 	}
-	return withoutIdleThrows(t.routes), strays
+	return withoutNeedlessThrows(t.routes), strays
 }
 
 // withoutNeedlessThrows removes the throw routes (those without an interface) that are not an exception from a wider route. In
 // IPv6, the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
-func withoutIdleThrows(routes []Route) []Route {
+func withoutNeedlessThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {
 		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Route) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
 	})
 }
 
-func everywhere(family netip.Addr) netip.Prefix { return netip.PrefixFrom(family, 0).Masked() }
+func defaultPrefix(family netip.Addr) netip.Prefix { return netip.PrefixFrom(family, 0).Masked() }

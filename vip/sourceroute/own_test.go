@@ -18,9 +18,9 @@ import (
 // hostWith has its default route on eth0, and a second one on eth1. The flags are values of --vip.
 func hostWith(t *testing.T, flags ...string) Host {
 	h := Host{
-		Interfaces: map[netip.Addr]string{}, Given: map[netip.Addr]netip.Addr{}, Default: "eth0", Leaves: func(netip.Addr) string { return "eth0" },
-		Routers:  map[string]netip.Addr{"eth0": netip.MustParseAddr("192.0.2.254"), "eth1": netip.MustParseAddr("198.51.100.254")},
-		Segments: map[string][]netip.Prefix{"eth0": {netip.MustParsePrefix("192.0.2.1/24")}, "eth1": {netip.MustParsePrefix("198.51.100.1/24")}},
+		Interfaces: map[netip.Addr]string{}, ConfiguredRouters: map[netip.Addr]netip.Addr{}, Default: "eth0", OutInterface: func(netip.Addr) string { return "eth0" },
+		Routers: map[string]netip.Addr{"eth0": netip.MustParseAddr("192.0.2.254"), "eth1": netip.MustParseAddr("198.51.100.254")},
+		Subnets: map[string][]netip.Prefix{"eth0": {netip.MustParsePrefix("192.0.2.1/24")}, "eth1": {netip.MustParsePrefix("198.51.100.1/24")}},
 	}
 	h.NextHops = func(netip.Addr) []netip.Addr { return []netip.Addr{h.Routers["eth0"]} }
 	for _, flag := range flags {
@@ -30,7 +30,7 @@ func hostWith(t *testing.T, flags ...string) Host {
 		}
 		h.Interfaces[v.Addr] = v.Outside()
 		if v.Gateway.IsValid() {
-			h.Given[v.Addr] = v.Gateway
+			h.ConfiguredRouters[v.Addr] = v.Gateway
 		}
 	}
 	return h
@@ -42,8 +42,8 @@ func routeTo(addr, cidr string, except ...netip.Prefix) cluster.PlannedRoute {
 
 func TestAVIPWhoseInterfaceIsMissingNeedsItsOwnTable(t *testing.T) {
 	h := hostWith(t)
-	h.Awaited = map[netip.Addr]string{netip.MustParseAddr("198.51.100.10"): "tenant"}
-	if !NeedOwn(cluster.Plan{}, h, nil) {
+	h.PendingInterfaces = map[netip.Addr]string{netip.MustParseAddr("198.51.100.10"): "tenant"}
+	if !NeedVIPTables(cluster.Plan{}, h, nil) {
 		t.Error("the VIP's first packets would take the host's default route")
 	}
 }
@@ -72,7 +72,7 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	} {
 		h := hostWith(t, strings.Fields(c.flags)...)
 		shared, _ := Plan(c.plan, h)
-		if got := NeedOwn(c.plan, h, shared); got != c.want {
+		if got := NeedVIPTables(c.plan, h, shared); got != c.want {
 			t.Errorf("case %d, %s: own tables: %t, want %t", i, c.flags, got, c.want)
 		}
 	}
@@ -119,11 +119,11 @@ func TestTheHostsRouteToAPartnerCanGiveALoneVIPItsOwnTable(t *testing.T) {
 		h := hostWith(t, c.flag)
 		delete(h.Routers, "eth1")
 		via, _ := netip.ParseAddr(c.via)
-		h.Leaves = func(netip.Addr) string { return c.leaves }
+		h.OutInterface = func(netip.Addr) string { return c.leaves }
 		h.NextHops = func(netip.Addr) []netip.Addr { return []netip.Addr{via} }
 		addr, _, _ := strings.Cut(c.flag, "@")
 		plan := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(addr, c.partner)}}
-		if differs := NeedOwn(plan, h, nil); differs != c.differs {
+		if differs := NeedVIPTables(plan, h, nil); differs != c.differs {
 			t.Errorf("%+v: the tables differ: %t", c, differs)
 		}
 	}
@@ -142,18 +142,18 @@ func TestEachVIPUsesItsOwnRouter(t *testing.T) {
 	plan := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(bank, "203.0.113.9/32"), routeTo(vpn, "0.0.0.0/0"), routeTo(shop, "0.0.0.0/0")}}
 	cfg := tunnel.DefaultConfig()
 	cfg.Marks.Given = map[netip.Addr]int{}
-	own := map[netip.Addr]Own{}
+	own := map[netip.Addr]VIPTable{}
 	var remotes []tunnel.Remote
 	for addr := range h.Interfaces {
-		routes, _ := PlanOwn(addr, plan, h)
-		own[addr] = Own{Routes: routes}
+		routes, _ := PlanVIPTable(addr, plan, h)
+		own[addr] = VIPTable{Routes: routes}
 		remotes = append(remotes, tunnel.Remote{VIP: addr, Inside: addr})
 	}
 	vips, err := cfg.PolicyRoutes(remotes)
 	shared, _ := Plan(plan, h)
 	kernel := applier(t)
-	if err := errors.Join(err, kernel.Apply(t.Context(), cfg.Up(netip.MustParseAddr("192.0.2.1"), vips)), // an agent on the same host
-		kernel.ApplyRoutes(t.Context(), Routes(cfg, false, shared)), kernel.ApplyRoutes(t.Context(), OwnRoutes(cfg, false, vips, own)),
+	if err := errors.Join(err, kernel.Apply(t.Context(), cfg.AgentPlan(netip.MustParseAddr("192.0.2.1"), vips)), // an agent on the same host
+		kernel.ApplyRoutes(t.Context(), Routes(cfg, false, shared)), kernel.ApplyRoutes(t.Context(), VIPTableRoutes(cfg, false, vips, own)),
 		exec.Command("sysctl", "-qw", "net.ipv4.ip_forward=1").Run()); err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestAVIPWithoutARouterUsesTheOnlyOneOfItsInterface(t *testing.T) {
 		"@eth2 198.18.3.11@eth3,gateway=198.18.3.254":                                       "",
 		"@eth1 198.18.2.11@eth1,gateway=198.18.2.254":                                       "198.51.100.254",
 	} {
-		routes, strays := PlanOwn(netip.MustParseAddr(bare), plan, hostWith(t, strings.Fields(bare+flags)...))
+		routes, strays := PlanVIPTable(netip.MustParseAddr(bare), plan, hostWith(t, strings.Fields(bare+flags)...))
 		got := ""
 		if len(strays) == 0 {
 			got = routes[0].Via.String()
@@ -213,7 +213,7 @@ func TestPartnersThatNeedNoRouter(t *testing.T) {
 		ip(t, c.family+" route add default dev vpn metric 500")
 		for iface, options := range map[string]string{"eth1": ",gateway=" + c.router, "vpn": ""} {
 			h := hostWith(t, c.vip+"@"+iface+options)
-			h.Segments["eth1"] = []netip.Prefix{netip.MustParsePrefix(c.subnet)}
+			h.Subnets["eth1"] = []netip.Prefix{netip.MustParsePrefix(c.subnet)}
 			routers, err := Routers(v6)
 			h.Routers = routers
 			routes, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(c.vip, c.partner)}}, h)
@@ -232,7 +232,7 @@ func TestAnotherVIPsRouterOutranksADefaultRouteWithoutOne(t *testing.T) {
 	const borrower = "198.51.100.11"
 	h := hostWith(t, "198.51.100.10@eth1,gateway=198.51.100.200", borrower+"@eth1")
 	h.Routers["eth1"] = netip.IPv4Unspecified()
-	routes, _ := PlanOwn(netip.MustParseAddr(borrower), cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(borrower, "203.0.113.9/32")}}, h)
+	routes, _ := PlanVIPTable(netip.MustParseAddr(borrower), cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(borrower, "203.0.113.9/32")}}, h)
 	if routes[0].Via.String() != "198.51.100.200" {
 		t.Errorf("ways %v", routes)
 	}

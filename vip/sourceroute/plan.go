@@ -15,40 +15,40 @@ type Host struct {
 	Interfaces map[netip.Addr]string
 	// PendingInterfaces are the named interfaces of the VIPs that the host cannot hold yet. When such an interface appears, its
 	// VIP can be claimed before the next apply.
-	Awaited map[netip.Addr]string
+	PendingInterfaces map[netip.Addr]string
 	// ConfiguredRouters are the next hops from gateway=, by VIP. They take precedence over the host's own routes.
-	Given map[netip.Addr]netip.Addr
+	ConfiguredRouters map[netip.Addr]netip.Addr
 	// Routers by interface: the next hop of the interface's own default route, or the unspecified address if it has none.
 	Routers map[string]netip.Addr
 	// Subnets are the directly connected subnets, by interface.
-	Segments map[string][]netip.Prefix
+	Subnets map[string][]netip.Prefix
 	// Default is the interface of the host's default route, or "".
 	Default string
 	// Pods are the addresses of the host's own pods.
 	Pods []netip.Addr
 	// OutInterface returns the interface by which the host itself sends to an address, or "" if it has no route.
-	Leaves func(netip.Addr) string
+	OutInterface func(netip.Addr) string
 	// NextHops returns the routers by which the host itself sends to an address. The zero Addr means on the link.
 	NextHops func(netip.Addr) []netip.Addr
 	// HasRouteWithin reports whether the host has a route to a part of a CIDR.
-	RoutesPart func(netip.Prefix) bool
+	HasRouteWithin func(netip.Prefix) bool
 }
 
 // inSubnet reports whether one of the interface's subnets contains the whole range.
-func (h Host) onSegment(iface string, dst netip.Prefix) bool {
-	return slices.ContainsFunc(h.Segments[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
+func (h Host) inSubnet(iface string, dst netip.Prefix) bool {
+	return slices.ContainsFunc(h.Subnets[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
 }
 
 // Stray is a misrouted destination: its packets leave by another interface than the VIP's, because no route to it can use that
 // interface. OutInterface is the interface that they use, or "" if the host has no route to it.
 type Stray struct {
-	Route     string // the EgressRoute's name
-	VIP       netip.Addr
-	Interface string // of the VIP
-	Dst       netip.Prefix
-	Leaves    string
-	Partly    bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
-	Total     bool // the host has no route to any part of any destination of the EgressRoute
+	Route        string // the EgressRoute's name
+	VIP          netip.Addr
+	Interface    string // of the VIP
+	Dst          netip.Prefix
+	OutInterface string
+	Partly       bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
+	Total        bool // the host has no route to any part of any destination of the EgressRoute
 }
 
 // Plan returns the shared table's kernel routes to the EgressRoutes' destinations in one address family. If two EgressRoutes
@@ -60,7 +60,7 @@ func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 		return nil, strays
 	}
 	for _, e := range slices.Concat(t.except, plan.Excluded) {
-		t.lead(Route{Dst: e.Masked()}, "")
+		t.add(Route{Dst: e.Masked()}, "")
 	}
 	return t.routes, strays
 }
@@ -73,9 +73,9 @@ type table struct {
 }
 
 // add adds a route unless its destination has one. leaves is the interface that its packets use.
-func (t *table) lead(w Route, leaves string) {
+func (t *table) add(w Route, outIface string) {
 	if _, taken := t.by[w.Dst]; !taken {
-		t.by[w.Dst] = leaves
+		t.by[w.Dst] = outIface
 		t.routes = append(t.routes, w)
 	}
 }
@@ -89,46 +89,46 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 		if !holdable {
 			continue
 		}
-		router, given := h.Given[r.VIP()]
-		if !given {
+		router, configured := h.ConfiguredRouters[r.VIP()]
+		if !configured {
 			router = h.Routers[iface]
 		}
-		var nowhere []netip.Prefix
+		var unroutable []netip.Prefix
 		for _, d := range r.Destinations {
 			dst := d.CIDR.Masked()
 			if iface != "" {
 				t.except = append(t.except, d.Except...)
 			}
-			leaves, taken := t.by[dst]
+			outIface, taken := t.by[dst]
 			for _, sample := range d.Samples() {
-				if !taken && leaves == "" {
-					leaves = h.Leaves(sample)
+				if !taken && outIface == "" {
+					outIface = h.OutInterface(sample)
 				}
 			}
 			switch {
-			case leaves == "" && !given:
-				nowhere = append(nowhere, dst)
+			case outIface == "" && !configured:
+				unroutable = append(unroutable, dst)
 			case iface == "": // the host's own routes decide
-			case leaves == iface && (taken || !given):
-				t.lead(Route{Dst: dst}, leaves) // a wider range may lead elsewhere
+			case outIface == iface && (taken || !configured):
+				t.add(Route{Dst: dst}, outIface) // a wider range may lead elsewhere
 			case taken || !router.IsValid():
-				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves})
-				t.lead(Route{Dst: dst}, leaves)
-			case h.onSegment(iface, dst): // a stateful router would see only one direction
-				t.lead(Route{Dst: dst, Interface: iface}, iface)
+				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, OutInterface: outIface})
+				t.add(Route{Dst: dst}, outIface)
+			case h.inSubnet(iface, dst): // a stateful router would see only one direction
+				t.add(Route{Dst: dst, Interface: iface}, iface)
 			default:
-				t.lead(Route{Dst: dst, Interface: iface, Via: router}, iface)
-				for _, p := range h.Segments[iface] {
+				t.add(Route{Dst: dst, Interface: iface, Via: router}, iface)
+				for _, p := range h.Subnets[iface] {
 					if dst.Bits() <= p.Bits() && dst.Contains(p.Addr()) {
-						t.lead(Route{Dst: p.Masked(), Interface: iface}, iface)
+						t.add(Route{Dst: p.Masked(), Interface: iface}, iface)
 					}
 				}
 			}
 		}
-		total := i < len(routes) && len(nowhere) == len(r.Destinations) &&
-			!slices.ContainsFunc(nowhere, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.RoutesPart(dst) })
-		for _, dst := range nowhere {
-			partly := len(nowhere) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst)
+		total := i < len(routes) && len(unroutable) == len(r.Destinations) &&
+			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
+		for _, dst := range unroutable {
+			partly := len(unroutable) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.HasRouteWithin(dst)
 			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly, Total: total})
 		}
 	}
@@ -141,9 +141,9 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, r := range routes {
-		led := map[netip.Prefix]bool{}
+		covered := map[netip.Prefix]bool{}
 		for _, d := range r.Destinations {
-			led[d.CIDR.Masked()] = true
+			covered[d.CIDR.Masked()] = true
 		}
 		answer := cluster.PlannedRoute{Name: r.Name, VIPs: r.VIPs}
 		for _, c := range lists {
@@ -151,8 +151,8 @@ func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []c
 				continue
 			}
 			for _, from := range c.From {
-				if c.By(from) == r.ID && !led[from.Masked()] && !containsClusterAddr(plan, from) {
-					led[from.Masked()] = true
+				if c.RouteAllowing(from) == r.ID && !covered[from.Masked()] && !containsClusterAddr(plan, from) {
+					covered[from.Masked()] = true
 					answer.Destinations = append(answer.Destinations, cluster.Destination{CIDR: from})
 				}
 			}

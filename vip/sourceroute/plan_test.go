@@ -11,12 +11,12 @@ import (
 func TestPlanOfEverythingInIPv6(t *testing.T) {
 	vip, all := netip.MustParseAddr("2001:db8:2::10"), netip.MustParsePrefix("::/0")
 	h := Host{
-		Interfaces: map[netip.Addr]string{vip: "eth1"},
-		Routers:    map[string]netip.Addr{"eth0": netip.MustParseAddr("fe80::1")},
-		Leaves:     func(to netip.Addr) string { return map[bool]string{true: "lo", false: "eth0"}[to.IsLoopback()] },
+		Interfaces:   map[netip.Addr]string{vip: "eth1"},
+		Routers:      map[string]netip.Addr{"eth0": netip.MustParseAddr("fe80::1")},
+		OutInterface: func(to netip.Addr) string { return map[bool]string{true: "lo", false: "eth0"}[to.IsLoopback()] },
 	}
 	routes := []cluster.PlannedRoute{{Name: "all", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: all}}}}
-	if _, strays := Plan(cluster.Plan{Routes: routes}, h); len(strays) != 1 || strays[0].Leaves != "eth0" {
+	if _, strays := Plan(cluster.Plan{Routes: routes}, h); len(strays) != 1 || strays[0].OutInterface != "eth0" {
 		t.Errorf("strays %v, want one by eth0", strays)
 	}
 	h.Routers["eth1"] = netip.MustParseAddr("fe80::2")
@@ -33,8 +33,8 @@ func TestPlan(t *testing.T) {
 	h := Host{
 		Interfaces: map[netip.Addr]string{addr("192.0.2.10"): "eth0", addr("198.51.100.10"): "eth1", addr("10.9.0.10"): "eth2"},
 		Routers:    map[string]netip.Addr{"eth0": addr("192.0.2.254"), "eth1": addr("198.51.100.254")},
-		Segments:   map[string][]netip.Prefix{"eth1": {prefix("198.51.100.1/24")}},
-		Leaves: func(to netip.Addr) string {
+		Subnets:    map[string][]netip.Prefix{"eth1": {prefix("198.51.100.1/24")}},
+		OutInterface: func(to netip.Addr) string {
 			if to == addr("203.0.113.65") {
 				return "eth1" // the host has a route of its own
 			}
@@ -79,10 +79,10 @@ func TestPlan(t *testing.T) {
 		t.Errorf("with a caller ways %v, want %v", got, want)
 	}
 	// Where another destination is reached it may be meant: a wide range has parts that are nowhere.
-	h.Leaves = func(to netip.Addr) string { return map[bool]string{true: "eth0"}[to == addr("203.0.113.5")] }
+	h.OutInterface = func(to netip.Addr) string { return map[bool]string{true: "eth0"}[to == addr("203.0.113.5")] }
 	wide := cluster.Destination{CIDR: prefix("172.16.0.0/12")}
 	narrow := cluster.Destination{CIDR: prefix("198.18.0.0/24")}
-	h.RoutesPart = func(p netip.Prefix) bool { return p == wide.CIDR }
+	h.HasRouteWithin = func(p netip.Prefix) bool { return p == wide.CIDR }
 	one, two := cluster.Destination{CIDR: prefix("203.0.113.5/32")}, cluster.Destination{CIDR: prefix("203.0.113.9/32")}
 	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route("reached", "192.0.2.10", one, two, wide, narrow), route("lost", "192.0.2.10", two)}}, h); !slices.Equal(strays,
 		[]Stray{
@@ -93,13 +93,13 @@ func TestPlan(t *testing.T) {
 		}) {
 		t.Errorf("strays %v, want each destination without a route, and only the wide one partly", strays)
 	}
-	h.RoutesPart = func(netip.Prefix) bool { return true }
+	h.HasRouteWithin = func(netip.Prefix) bool { return true }
 	everywhere := route("all", "192.0.2.10", cluster.Destination{CIDR: prefix("0.0.0.0/0")})
 	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{everywhere}}, h); len(strays) != 1 || strays[0].Total {
 		t.Errorf("strays %v, want one that is not total, because some partners have a route", strays)
 	}
 	// What a VIP is given comes before the host's own routes, on the same interface, too.
-	h.Given = map[netip.Addr]netip.Addr{addr("10.9.0.10"): addr("10.9.0.1"), addr("192.0.2.10"): addr("192.0.2.253")}
+	h.ConfiguredRouters = map[netip.Addr]netip.Addr{addr("10.9.0.10"): addr("10.9.0.1"), addr("192.0.2.10"): addr("192.0.2.253")}
 	given, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{
 		route("no router", "10.9.0.10", cluster.Destination{CIDR: prefix("203.0.113.9/32")}),
 		route("default", "192.0.2.10", cluster.Destination{CIDR: prefix("203.0.113.0/24")}),
@@ -116,7 +116,7 @@ func TestPlan(t *testing.T) {
 
 func TestAPartOfACIDRWithoutARouteIsNoStray(t *testing.T) {
 	vip, blackhole := netip.MustParseAddr("192.0.2.10"), netip.MustParsePrefix("203.0.113.0/29")
-	h := Host{Interfaces: map[netip.Addr]string{vip: "eth0"}, Leaves: func(to netip.Addr) string {
+	h := Host{Interfaces: map[netip.Addr]string{vip: "eth0"}, OutInterface: func(to netip.Addr) string {
 		if blackhole.Contains(to) {
 			return ""
 		}
@@ -134,7 +134,7 @@ func TestARoutedVIPWithoutAnUplinkNeedsRoutesToo(t *testing.T) {
 	lost := netip.MustParsePrefix("203.0.113.9/32")
 	routes, strays := Plan(
 		cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "r", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: reached}, {CIDR: lost}}}}},
-		Host{Interfaces: map[netip.Addr]string{vip: ""}, Leaves: func(to netip.Addr) string { return map[bool]string{true: "eth0"}[reached.Contains(to)] }})
+		Host{Interfaces: map[netip.Addr]string{vip: ""}, OutInterface: func(to netip.Addr) string { return map[bool]string{true: "eth0"}[reached.Contains(to)] }})
 	if want := []Stray{{Route: "r", VIP: vip, Dst: lost}}; len(routes) > 0 || !slices.Equal(strays, want) {
 		t.Errorf("ways %v and strays %v, want only the strays %v", routes, strays, want)
 	}

@@ -30,40 +30,40 @@ func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) t
 	p := tunnel.OneTable(v6, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, routes)
 	if len(routes) > 0 {
-		p.Rules = []tunnel.Rule{{IPv6: v6, From: cfg.Device, Table: cfg.TableBase, Priority: cfg.Unmarked()}}
+		p.Rules = []tunnel.Rule{{IPv6: v6, InDevice: cfg.Device, Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()}}
 	}
 	for _, source := range sources {
-		p.Rules = append(p.Rules, tunnel.Rule{IPv6: v6, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.Unmarked()})
+		p.Rules = append(p.Rules, tunnel.Rule{IPv6: v6, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()})
 	}
 	return p
 }
 
 // VIPTable is the routing table of one VIP, which its fwmark selects. Other packages call it the VIP's outward table.
-type Own struct {
+type VIPTable struct {
 	Routes []Route
 	// OnlyInterface is the interface of all the VIP's packets, or "" if the host's own routes may choose another.
-	Only string
+	OnlyInterface string
 	// Prohibit rejects the VIP's packets.
-	Closed bool
+	Prohibit bool
 }
 
 // VIPTableRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
-func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]Own) tunnel.Plan {
+func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]VIPTable) tunnel.Plan {
 	if len(own) == 0 {
 		return cfg.Outward(v6, nil)
 	}
 	p := cfg.Outward(v6, vips)
 	for _, v := range vips {
 		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Routes)...)
-		if own[v.VIP].Closed {
-			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: everywhere(v.VIP), Type: tunnel.Prohibit})
+		if own[v.VIP].Prohibit {
+			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: defaultPrefix(v.VIP), Type: tunnel.Prohibit})
 		}
 	}
 	return p
 }
 
-func routesOf(table int, ways []Route) (routes []tunnel.Route) {
-	for _, w := range ways {
+func routesOf(table int, planned []Route) (routes []tunnel.Route) {
+	for _, w := range planned {
 		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface}
 		if !w.Via.IsUnspecified() {
 			r.Via = w.Via
@@ -86,7 +86,7 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 	routers := map[string]netip.Addr{}
 	for _, hop := range hops {
 		link, err := netlink.LinkByIndex(hop.Index)
-		router := cmp.Or(hop.Router, everywhere(uplink.Anywhere(v6)).Addr())
+		router := cmp.Or(hop.Router, defaultPrefix(uplink.DefaultRouteProbe(v6)).Addr())
 		if err != nil || router.Is6() != v6 {
 			continue // the interface has gone, or a Route cannot have this next hop
 		}
@@ -98,7 +98,7 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 }
 
 // MainTableDestinations returns the first address of each unicast route in the main table.
-func Routed() (firsts []netip.Addr, err error) {
+func MainTableDestinations() (firsts []netip.Addr, err error) {
 	routes, err := uplink.Routes(unix.RT_TABLE_MAIN, unix.RTN_UNICAST)
 	for _, r := range routes {
 		firsts = append(firsts, r.Dst.Addr())

@@ -28,9 +28,9 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 			continue
 		}
 		vips = append(vips, vip)
-		own, _ := PlanOwn(vip, plan, h)
+		own, _ := PlanVIPTable(vip, plan, h)
 		for _, w := range own {
-			t.lead(w, w.Interface)
+			t.add(w, w.Interface)
 		}
 	}
 	if len(t.routes) == 0 {
@@ -38,8 +38,8 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 	}
 	for _, pods := range podRanges {
 		if pods.Addr().Is4() && !slices.ContainsFunc(plan.Peers, pods.Contains) {
-			t.lead(Route{Dst: pods.Masked()}, "")
+			t.add(Route{Dst: pods.Masked()}, "")
 		}
 	}
-	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[everywhere(vip)] })
+	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[defaultPrefix(vip)] })
 }

@@ -15,11 +15,11 @@ import (
 
 const (
 	// maxAliases is the maximum number of aliases. Each is kept for aliasKeptFor after its last use.
-	mostAliases  = 256
+	maxAliases   = 256
 	aliasKeptFor = 24 * time.Hour
 	// aliasEvictableAfter is how long an alias must be unused before another may evict it. Each new alias rewrites an nftables
 	// chain.
-	aliasRest = time.Hour
+	aliasEvictableAfter = time.Hour
 )
 
 // Aliases are DNS names that no route lists, but that pods have queried and whose CNAME chain led to a route's hostname. The
@@ -34,18 +34,18 @@ type Aliases struct {
 // plainName matches the names whose text is the same as their bytes.
 var plainName = regexp.MustCompile(`^[a-z0-9_.-]+$`)
 
-func (a *Aliases) add(name string, hosts []host) {
+func (a *Aliases) add(name string, hosts []fqdnDestination) {
 	// The rules for a hostname also match it with a search domain appended, as CoreDNS's autopath answers it.
-	if !plainName.MatchString(name) || slices.ContainsFunc(hosts, func(h host) bool { return beginsWith(name, h.Host) }) {
+	if !plainName.MatchString(name) || slices.ContainsFunc(hosts, func(h fqdnDestination) bool { return beginsWith(name, h.Host) }) {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, known := a.used[name]
-	if !known && len(a.used) >= mostAliases {
-		a.forget(aliasRest)
+	if !known && len(a.used) >= maxAliases {
+		a.forget(aliasEvictableAfter)
 	}
-	if !known && len(a.used) >= mostAliases {
+	if !known && len(a.used) >= maxAliases {
 		return
 	}
 	if a.used == nil {
@@ -60,7 +60,7 @@ func (a *Aliases) add(name string, hosts []host) {
 // beginsWith reports whether the hostname pattern host matches the name, or the name's first labels.
 func beginsWith(name, host string) bool {
 	for end := len(name); end > 0; end = strings.LastIndexByte(name[:end], '.') {
-		if cluster.HostTakes(host, name[:end]) {
+		if cluster.HostMatches(host, name[:end]) {
 			return true
 		}
 	}

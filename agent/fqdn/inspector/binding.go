@@ -50,7 +50,7 @@ func (c *inspection) correctBindings(set *addressSet) {
 			c.unsafe = true
 			return nil
 		}
-		if !signed && slices.ContainsFunc(hints, func(a netip.Addr) bool { return !c.usable(set.matches, a) }) {
+		if !signed && slices.ContainsFunc(hints, func(a netip.Addr) bool { return !c.hasVIPForFamily(set.matches, a) }) {
 			return nil
 		}
 		return rr

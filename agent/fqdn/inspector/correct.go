@@ -28,7 +28,7 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 		// An address that one VIP's holder has found for a name is in all routes with that name.
 		var found []string
 		for i, m := range matches {
-			if records[i].Offers(addr, now) {
+			if records[i].MayOffer(addr, now) {
 				found = append(found, m.name)
 			}
 		}
@@ -38,21 +38,21 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 
 // hasVIPForFamily reports whether a matched route has a VIP of the address's family. It is always true for a pod that is not in
 // the view yet, which may have no route at all.
-func (c *inspection) usable(matches []match, addr netip.Addr) bool {
+func (c *inspection) hasVIPForFamily(matches []match, addr netip.Addr) bool {
 	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
 }
 
 // rewriteAddresses edits the set's A or AAAA records. It replaces addresses that are not steered with steered ones of the same
 // hostname, and removes those whose family has no VIP.
-func (c *inspection) correct(set *addressSet) {
+func (c *inspection) rewriteAddresses(set *addressSet) {
 	steered, first := c.steered(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
-	offered := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.usable(set.matches, a) })
-	spare := slices.DeleteFunc(slices.Clone(offered), func(a netip.Addr) bool {
+	steeredAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.hasVIPForFamily(set.matches, a) })
+	replacements := slices.DeleteFunc(slices.Clone(steeredAddrs), func(a netip.Addr) bool {
 		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)
 	})
 	if len(set.addrs) == 0 {
-		c.fill(set, spare)
+		c.fillTruncated(set, replacements)
 		return
 	}
 	var unconfirmed netip.Addr
@@ -62,7 +62,7 @@ func (c *inspection) correct(set *addressSet) {
 		addr, _ := lookup.AddressOf(rr)
 		c.unsafe = c.unsafe || !steered(addr)
 		// A validating resolver fails if records are missing. The node rejects connections to such an address instead.
-		if !c.usable(set.matches, addr) && !(signed && steered(addr)) {
+		if !c.hasVIPForFamily(set.matches, addr) && !(signed && steered(addr)) {
 			return nil
 		}
 		wanted++
@@ -73,11 +73,11 @@ func (c *inspection) correct(set *addressSet) {
 		case steered(addr):
 			kept++
 			return rr
-		case len(spare) == 0:
+		case len(replacements) == 0:
 			unconfirmed = addr
 			return nil
 		default:
-			unconfirmed, addr, spare = addr, spare[0], spare[1:]
+			unconfirmed, addr, replacements = addr, replacements[0], replacements[1:]
 		}
 		kept++
 		return addressRecord(*rr.Header(), addr)
@@ -87,7 +87,7 @@ func (c *inspection) correct(set *addressSet) {
 	}
 	// A name that has addresses of the other family is left with none of this one: musl fails a whole lookup if one
 	// family gets SERVFAIL.
-	if kept == 0 && len(offered) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
+	if kept == 0 && len(steeredAddrs) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
 		c.fail()
 	}
 	if c.known {
@@ -126,7 +126,7 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 
 // fillTruncated adds addresses to a truncated response that has none. The TC bit stays, so a resolver that retries by TCP
 // ignores them. musl before 1.2.4 does not retry, and would have no address at all.
-func (c *inspection) fill(set *addressSet, addrs []netip.Addr) {
+func (c *inspection) fillTruncated(set *addressSet, addrs []netip.Addr) {
 	const ttl = 5
 	for _, addr := range addrs {
 		c.Answer, c.changed = append(c.Answer, addressRecord(dns.RR_Header{Name: set.owner + ".", Rrtype: set.kind, Class: dns.ClassINET, Ttl: ttl}, addr)), true

@@ -78,8 +78,10 @@ func (f *Findings) record(m match, from source, o outcome) {
 }
 
 // noteTooDeep records a name that a * wildcard would match if it were a ** wildcard.
-func (f *Findings) noteTooDeep(hosts []host, name string) {
-	i := slices.IndexFunc(hosts, func(h host) bool { return strings.HasPrefix(h.Host, "*.") && strings.HasSuffix(name, h.Host[1:]) })
+func (f *Findings) noteTooDeep(hosts []fqdnDestination, name string) {
+	i := slices.IndexFunc(hosts, func(h fqdnDestination) bool {
+		return strings.HasPrefix(h.Host, "*.") && strings.HasSuffix(name, h.Host[1:])
+	})
 	if i < 0 {
 		return
 	}

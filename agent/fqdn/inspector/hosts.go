@@ -10,15 +10,15 @@ import (
 // This file finds the FQDN destinations that a pod's DNS response concerns.
 
 // fqdnDestination is a destination with a hostname, and the route that lists it.
-type host struct {
+type fqdnDestination struct {
 	cluster.Destination
 	route *cluster.Route
 }
 
 // view lists the FQDN destinations of each pod, in the order of their routes' precedence.
 type view struct {
-	all  []host
-	pods map[netip.Addr][]host // all known pods of the node
+	all  []fqdnDestination
+	pods map[netip.Addr][]fqdnDestination // all known pods of the node
 }
 
 func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *view {
@@ -26,12 +26,12 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 	for i := range routes {
 		byName[routes[i].Name] = &routes[i]
 	}
-	v := &view{pods: make(map[netip.Addr][]host, len(known))}
-	ofRoute := make([][]host, len(plan.Routes))
+	v := &view{pods: make(map[netip.Addr][]fqdnDestination, len(known))}
+	ofRoute := make([][]fqdnDestination, len(plan.Routes))
 	for i, planned := range plan.Routes {
 		for _, d := range byName[planned.Name].Destinations {
 			if d.Host != "" {
-				ofRoute[i] = append(ofRoute[i], host{d, byName[planned.Name]})
+				ofRoute[i] = append(ofRoute[i], fqdnDestination{d, byName[planned.Name]})
 			}
 		}
 		v.all = append(v.all, ofRoute[i]...)
@@ -53,7 +53,7 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 
 // hostsOf returns the FQDN destinations of a pod's routes. For a pod that is not in the view yet, it returns those of all
 // routes.
-func (v *view) hostsOf(pod netip.Addr) (hosts []host, known bool) {
+func (v *view) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
 	if hosts, known = v.pods[pod]; known {
 		return hosts, true
 	}
@@ -62,24 +62,24 @@ func (v *view) hostsOf(pod netip.Addr) (hosts []host, known bool) {
 
 // matchHosts returns each FQDN destination that matches one of the names, with the first such name. Of destinations with the
 // same ports it returns only the first, because its route gets the connections.
-func matchHosts(hosts []host, candidates []string) (found []match) {
+func matchHosts(hosts []fqdnDestination, candidates []string) (found []match) {
 	for _, h := range hosts {
-		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostTakes(h.Host, name) })
+		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostMatches(h.Host, name) })
 		if i >= 0 && !slices.ContainsFunc(found, func(m match) bool { return slices.Equal(m.Ports, h.Ports) }) {
-			found = append(found, match{host: h, name: candidates[i]})
+			found = append(found, match{fqdnDestination: h, name: candidates[i]})
 		}
 	}
 	return found
 }
 
 // coveredByCIDR reports whether the same route also has a CIDR destination that covers the address and h's ports.
-func (h host) coveredByCIDR(addr netip.Addr) bool {
+func (h fqdnDestination) coveredByCIDR(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.route.Destinations, func(d cluster.Destination) bool {
 		return d.CIDR.Contains(addr) && (len(d.Ports) == 0 || slices.Equal(d.Ports, h.Ports)) &&
 			!slices.ContainsFunc(d.Except, func(except netip.Prefix) bool { return except.Contains(addr) })
 	})
 }
 
-func (h host) hasVIPFor(addr netip.Addr) bool {
+func (h fqdnDestination) hasVIPFor(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.route.VIPs, func(vip netip.Addr) bool { return vip.Is6() == addr.Is6() })
 }

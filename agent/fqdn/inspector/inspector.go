@@ -52,7 +52,7 @@ func New(all Names, newAlias func()) *Inspector {
 }
 
 // SetRoutes sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
-func (in *Inspector) Learn(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
+func (in *Inspector) SetRoutes(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
 	in.view.Store(newView(routes, plan, known))
 }
 
@@ -90,7 +90,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	for _, set := range sets {
 		switch set.kind {
 		case dns.TypeA, dns.TypeAAAA:
-			c.correct(set)
+			c.rewriteAddresses(set)
 		case dns.TypeHTTPS, dns.TypeSVCB:
 			c.correctBindings(set)
 		}
@@ -108,7 +108,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 type inspection struct {
 	*Inspector
 	*response
-	hosts []host
+	hosts []fqdnDestination
 	known bool // the pod is in the view
 	from  source
 
@@ -120,7 +120,7 @@ type inspection struct {
 
 // match is a route's FQDN destination, and the DNS name that it matches.
 type match struct {
-	host
+	fqdnDestination
 	name string
 	// chain is the response's CNAME chain from there on. It begins with the name, or with one of its targets.
 	chain []string
@@ -185,14 +185,14 @@ func (c *inspection) match(chain []string) []match {
 }
 
 // pendingLookup is what a response says about a hostname, with the VIP whose holder must confirm that by its own lookup.
-type claimAt struct {
+type pendingLookup struct {
 	vip netip.Addr
 	dnscache.Claim
 }
 
 // unconfirmed returns the lookups to ask of the holders: for addresses or CNAME targets that are new, and as a reminder that a
 // name under a wildcard is still in use.
-func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
+func (c *inspection) unconfirmed(sets []*addressSet) (claims []pendingLookup) {
 	now := time.Now()
 	for _, set := range sets {
 		for _, m := range set.matches {
@@ -200,12 +200,12 @@ func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
 				continue // it says nothing about the name
 			}
 			n := c.names.Steered(m.route.VIP(), m.name)
-			claim := dnscache.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.Offers(a, now) })}
+			claim := dnscache.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.MayOffer(a, now) })}
 			if m.chain[0] != m.name {
 				claim.Via = m.chain[0]
 			}
-			if !n.Confirms(claim, now) || n.Unasked(now) {
-				claims = append(claims, claimAt{m.route.VIP(), claim})
+			if !n.Confirms(claim, now) || n.LastQueryIsOld(now) {
+				claims = append(claims, pendingLookup{m.route.VIP(), claim})
 			}
 		}
 	}
@@ -213,7 +213,7 @@ func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
 }
 
 // confirm asks the holders for the lookups, and waits up to holdTimeout until their results are steered.
-func (c *inspection) confirm(ctx context.Context, claims []claimAt) {
+func (c *inspection) confirm(ctx context.Context, claims []pendingLookup) {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 	for _, claim := range claims {

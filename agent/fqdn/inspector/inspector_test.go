@@ -66,14 +66,14 @@ func inspector() (*Inspector, *holder, []cluster.PlannedRoute) {
 		destinations = append(destinations, cluster.Destination{Host: h})
 	}
 	h := &holder{}
-	h.Want(hosts)
+	h.SetHosts(hosts)
 	in := New(h, func() {})
 	plan := cluster.Plan{
 		Routes: []cluster.PlannedRoute{{Name: "four", Hosts: hosts}, {Name: "dual", Hosts: hosts}},
 		Pods:   []cluster.PlannedPod{{Addr: fourOnly, Routes: []int{0}}, {Addr: dualStack, Routes: []int{1}}},
 	}
 	routes := []cluster.Route{{Name: "four", VIPs: []netip.Addr{vip}, Destinations: destinations}, {Name: "dual", VIPs: []netip.Addr{vip, vip6}, Destinations: destinations}}
-	in.Learn(routes, plan, []netip.Addr{fourOnly, dualStack, other})
+	in.SetRoutes(routes, plan, []netip.Addr{fourOnly, dualStack, other})
 	return in, h, plan.Routes
 }
 
@@ -210,10 +210,10 @@ func TestAliasesAreRemembered(t *testing.T) {
 	if got := fmt.Sprint(in.Aliases.List()); got != "[bank.shop.svc.cluster.local]" {
 		t.Error(got)
 	}
-	for i := range 2 * mostAliases {
+	for i := range 2 * maxAliases {
 		in.Aliases.add(fmt.Sprint("alias-", i), nil)
 	}
-	if got := in.Aliases.List(); len(got) != mostAliases || !slices.Contains(got, "bank.shop.svc.cluster.local") {
+	if got := in.Aliases.List(); len(got) != maxAliases || !slices.Contains(got, "bank.shop.svc.cluster.local") {
 		t.Errorf("%d aliases", len(got))
 	}
 }
@@ -276,7 +276,7 @@ func FuzzInspect(f *testing.F) {
 			return
 		}
 		for _, rr := range m.Answer {
-			if addr, is := lookup.AddressOf(rr); is && !h.Names["api.partner.example"].Offers(addr, time.Now()) && !netip.MustParsePrefix("198.18.0.0/24").Contains(addr) {
+			if addr, is := lookup.AddressOf(rr); is && !h.Names["api.partner.example"].MayOffer(addr, time.Now()) && !netip.MustParsePrefix("198.18.0.0/24").Contains(addr) {
 				t.Errorf("%s is delivered", rr)
 			}
 		}
@@ -292,7 +292,7 @@ func TestTwoRoutesWithOneNameShareItsAddresses(t *testing.T) {
 		{Name: "https", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{Host: name, Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}}}}},
 		{Name: "rest", VIPs: []netip.Addr{other}, Destinations: []cluster.Destination{{Host: name}}},
 	}
-	in.Learn(routes, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "https"}, {Name: "rest"}}, Pods: []cluster.PlannedPod{{Addr: fourOnly, Routes: []int{0, 1}}}}, nil)
+	in.SetRoutes(routes, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "https"}, {Name: "rest"}}, Pods: []cluster.PlannedPod{{Addr: fourOnly, Routes: []int{0, 1}}}}, nil)
 	if got := describe(t, in.Inspect(t.Context(), fourOnly, clusterDNS, message(t, name+" A; "+name+" 9 A 198.51.100.1"))); got != "NOERROR 203.0.113.10/9 (required)" {
 		t.Error(got)
 	}

@@ -115,7 +115,7 @@ func (l *Listener) receive(raw []byte) func(context.Context, deliver) {
 	}
 	return func(ctx context.Context, verdict deliver) {
 		if v := inspect(ctx, p.payload()); v.Replacement != nil && !v.Late {
-			verdict(true, p.with(v.Replacement))
+			verdict(true, p.withPayload(v.Replacement))
 		} else {
 			verdict(!v.Unsafe, nil)
 		}

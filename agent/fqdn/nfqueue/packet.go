@@ -22,10 +22,10 @@ var be = binary.BigEndian
 
 // packet is an IP packet with a UDP datagram or a TCP segment. Conntrack has reassembled fragments.
 type packet struct {
-	raw               []byte
-	protocol          uint8
-	src, dst          netip.AddrPort
-	transport, begins int // offsets of the transport header and of its payload
+	raw                  []byte
+	protocol             uint8
+	src, dst             netip.AddrPort
+	transport, payloadAt int // offsets of the transport header and of its payload
 }
 
 func parsePacket(raw []byte) (p packet, ok bool) {
@@ -45,13 +45,13 @@ func parsePacket(raw []byte) (p packet, ok bool) {
 	}
 	switch {
 	case p.protocol == unix.IPPROTO_UDP:
-		p.begins = p.transport + udpHeader
+		p.payloadAt = p.transport + udpHeader
 	case p.protocol == unix.IPPROTO_TCP && p.transport+tcpHeader <= len(raw):
-		p.begins = p.transport + max(tcpHeader, 4*int(raw[p.transport+12]>>4))
+		p.payloadAt = p.transport + max(tcpHeader, 4*int(raw[p.transport+12]>>4))
 	default:
 		return p, false
 	}
-	if p.begins > len(raw) {
+	if p.payloadAt > len(raw) {
 		return p, false
 	}
 	p.raw = raw
@@ -59,7 +59,7 @@ func parsePacket(raw []byte) (p packet, ok bool) {
 	return p, true
 }
 
-func (p packet) payload() []byte { return p.raw[p.begins:] }
+func (p packet) payload() []byte { return p.raw[p.payloadAt:] }
 func (p packet) seq() uint32     { return be.Uint32(p.raw[p.transport+4:]) }
 func (p packet) syn() bool       { return p.raw[p.transport+flagsAt]&flagSYN != 0 }
 
@@ -75,12 +75,12 @@ func (p packet) dataSeq() uint32 {
 func (p packet) reset() []byte {
 	p.raw = slices.Clone(p.raw)
 	p.raw[p.transport+flagsAt] = flagRST | flagACK
-	return p.with(nil)
+	return p.withPayload(nil)
 }
 
 // withPayload returns the packet with another payload.
-func (p packet) with(payload []byte) []byte {
-	raw := slices.Concat(p.raw[:p.begins], payload)
+func (p packet) withPayload(payload []byte) []byte {
+	raw := slices.Concat(p.raw[:p.payloadAt], payload)
 	if p.src.Addr().Is4() {
 		be.PutUint16(raw[2:], uint16(len(raw)))
 		clear(raw[10:12])

@@ -24,8 +24,8 @@ const (
 	// maxPatches replaced messages of a stream are kept for retransmissions.
 	maxPatches = 32
 	// maxTCPWindow is more than a server can retransmit: the largest TCP window (RFC 7323, 2.3).
-	farBehind  = 1 << 30
-	lengthSize = 2 // before each message (RFC 1035, 4.2.2)
+	maxTCPWindow = 1 << 30
+	lengthSize   = 2 // before each message (RFC 1035, 4.2.2)
 )
 
 // streams are the TCP connections from DNS servers to pods. Only the goroutine that receives packets uses it.
@@ -106,14 +106,14 @@ func (all *streams) sweep(now time.Time) {
 // message before its last byte, so the earlier segments pass at once.
 func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspector.Verdict) func(context.Context, deliver) {
 	// The connection may be older than this process, or may have been idle.
-	joins := !s.synced && beginsResponse(p.payload())
-	if joins {
+	resyncs := !s.synced && beginsResponse(p.payload())
+	if resyncs {
 		s.next, s.synced = p.dataSeq(), true
 	}
 	synced, inOrder := s.synced, int32(s.next-p.dataSeq()) >= 0
 	var messages []message
 	if synced && inOrder {
-		messages = s.cut(p)
+		messages = s.splitMessages(p)
 	}
 	earlier, done := s.lastDone, make(chan struct{})
 	s.lastDone = done
@@ -126,7 +126,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 		}
 		all.Wait()
 		<-earlier
-		if joins {
+		if resyncs {
 			s.first = p.dataSeq()
 		}
 		switch {
@@ -143,7 +143,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 }
 
 // splitMessages returns the messages that a segment completes.
-func (s *stream) cut(p packet) (messages []message) {
+func (s *stream) splitMessages(p packet) (messages []message) {
 	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):]
 	data, at := slices.Concat(s.partial, fresh), 0
 	for at+lengthSize <= len(data) && at+lengthSize+int(be.Uint16(data[at:])) <= len(data) {
@@ -180,14 +180,14 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 	for ; len(s.patches) > maxPatches; s.patches = s.patches[1:] {
 		s.first = s.patches[0].seq + uint32(len(s.patches[0].data))
 	}
-	if p.dataSeq()-s.first > farBehind { // keeps the comparison right after the sequence numbers wrap
-		s.first += farBehind / 2
+	if p.dataSeq()-s.first > maxTCPWindow { // keeps the comparison right after the sequence numbers wrap
+		s.first += maxTCPWindow / 2
 		s.patches = slices.DeleteFunc(s.patches, func(old patch) bool { return int32(old.seq-s.first) < 0 })
 	}
 	if payload == nil {
 		return nil
 	}
-	return p.with(payload)
+	return p.withPayload(payload)
 }
 
 // beginsResponse reports whether a segment can be the beginning of a DNS response: a length alone, or one before a

@@ -26,7 +26,7 @@ func segment(seq uint32, flags byte, payload []byte) []byte {
 	be.PutUint32(raw[ipv4Header+4:], seq)
 	raw[ipv4Header+12], raw[ipv4Header+flagsAt] = 5<<4, flags
 	p, _ := parsePacket(raw)
-	return p.with(payload)
+	return p.withPayload(payload)
 }
 
 func response(name string, addrs int) []byte {
@@ -181,7 +181,7 @@ func FuzzPacket(f *testing.F) {
 		if !ok {
 			return
 		}
-		again, ok := parsePacket(p.with([]byte("odd")))
+		again, ok := parsePacket(p.withPayload([]byte("odd")))
 		if !ok || string(again.payload()) != "odd" {
 			t.Fatalf("%x", again.raw)
 		}

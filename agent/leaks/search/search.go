@@ -48,10 +48,10 @@ type Config struct {
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader
 	PodOf         func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
-	Hidden        func() bool                       // see check.Conflicts.HidesLeaks
+	EventsHidden  func() bool                       // see check.Conflicts.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
-	Catch     *cilium.Catch // the BPF programs for Cilium; may be nil
+	Catch     *cilium.Catcher // the BPF programs for Cilium; may be nil
 	Log       *slog.Logger
 }
 
@@ -59,14 +59,14 @@ type Config struct {
 type Searcher struct {
 	*leaks.Detector
 	marks tunnel.Marks
-	catch *cilium.Catch // may be nil
+	catch *cilium.Catcher // may be nil
 	log   *slog.Logger
 
 	running   sync.Mutex
 	unsettled marker
 	suspects  *suspects
 	// RulesWereMissing means that the rules may have been missing, so that the next apply must search.
-	Damaged atomic.Bool
+	RulesWereMissing atomic.Bool
 }
 
 // New returns a Searcher without a view.
@@ -82,13 +82,13 @@ func New(cfg Config) *Searcher {
 // Expect records the plan that is about to be applied, and subscribes to the new conntrack entries of its pods.
 func (l *Searcher) Expect(plan cluster.Plan) {
 	l.Detector.Expect(plan)
-	if err := l.suspects.listenTo(plan); err != nil {
+	if err := l.suspects.subscribe(plan); err != nil {
 		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
 	}
 }
 
 // Close ends the subscription to events.
-func (l *Searcher) Close() { _ = l.suspects.listenTo(cluster.Plan{}) }
+func (l *Searcher) Close() { _ = l.suspects.subscribe(cluster.Plan{}) }
 
 func (l *Searcher) drain() {
 	l.running.Lock()
@@ -102,7 +102,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
 	defer func() {
-		if err := l.unsettled.set(l.Unsettled(time.Now())); err != nil {
+		if err := l.unsettled.set(l.MayHaveOlderConnections(time.Now())); err != nil {
 			l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
 		}
 	}()
@@ -133,7 +133,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 		}
 	}
 	end := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
-	for _, r := range l.News() {
+	for _, r := range l.NewReports() {
 		l.suspects.incomplete = true // the cause may have taken the ct mark off older connections too
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
@@ -154,8 +154,8 @@ func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
 	}
 	return l.catch.Bypassing(func(b cilium.Bypassing) bool {
 		c := connectionPastNetfilter(b)
-		search.Read(c)
-		return search.Suspects(c)
+		search.RecordExisting(c)
+		return search.ShouldBeSteered(c)
 	})
 }
 

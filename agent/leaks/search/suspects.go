@@ -33,8 +33,8 @@ type suspects struct {
 	index     conntrack.Index
 	hasPods   atomic.Bool // the plan selects a pod
 
-	mu       sync.Mutex // guards newEntries
-	openings conntrack.Openings
+	mu         sync.Mutex // guards newEntries
+	newEntries conntrack.SourceWatcher
 
 	known      map[uint32]conntrack.Entry // by ID, as the last search found them
 	opened     map[uint32]conntrack.Entry // by ID, since the last search
@@ -43,28 +43,28 @@ type suspects struct {
 }
 
 func newSuspects(cfg Config) *suspects {
-	s := &suspects{markOf: cfg.MarkOf, hidden: cfg.Hidden, observers: cfg.Observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+	s := &suspects{markOf: cfg.MarkOf, hidden: cfg.EventsHidden, observers: cfg.Observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
 	s.index = conntrack.Index{
-		PodOf: cfg.PodOf, Deaf: cfg.Hidden,
-		Ours: func(e *conntrack.Entry) bool { return cfg.MarkOf(e) != 0 },
-		Idle: func() bool { return !s.hasPods.Load() },
+		PodOf: cfg.PodOf, EventsSuppressed: cfg.EventsHidden,
+		MayDelete: func(e *conntrack.Entry) bool { return cfg.MarkOf(e) != 0 },
+		Idle:      func() bool { return !s.hasPods.Load() },
 	}
 	return s
 }
 
 // subscribe subscribes to the new entries of the plan's pods.
-func (s *suspects) listenTo(plan cluster.Plan) error {
+func (s *suspects) subscribe(plan cluster.Plan) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasPods.Store(len(plan.Pods) > 0)
-	return s.openings.Follow(leaks.Selected(plan))
+	return s.newEntries.Follow(leaks.Selected(plan))
 }
 
 // drain processes the pending conntrack events. It calls search only for an entry that needs it.
 func (s *suspects) drain(search func() *leaks.Search) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	complete := s.openings.Drain(func(e *conntrack.Entry) {
+	complete := s.newEntries.Drain(func(e *conntrack.Entry) {
 		s.observe(e)
 		if s.markOf(e) == 0 && len(s.opened) < mostSuspects && search().MaySuspect(connectionOf(e)) {
 			s.opened[e.ID()] = *e
@@ -112,7 +112,7 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.known)), maps.Values(s.opened)) {
 		tuples = append(tuples, e.Original)
 	}
-	sources := search.Unread()
+	sources := search.PodsToScan()
 	if s.incomplete || conntrack.LookUp(tuples, take) != nil {
 		sources = search.Selected()
 	}
@@ -123,7 +123,7 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 		s.observe(e)
 		take(e)
 		if s.markOf(e) == 0 && !e.Over() {
-			search.Read(connectionOf(e))
+			search.RecordExisting(connectionOf(e))
 		}
 		return also.Stale != nil && also.Stale(e)
 	}
@@ -148,6 +148,6 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 	if s.incomplete = len(found) > mostSuspects; s.incomplete {
 		s.known = nil
 	}
-	unclaimed := func(e conntrack.Entry) bool { return !search.Suspects(connectionOf(&e)) }
+	unclaimed := func(e conntrack.Entry) bool { return !search.ShouldBeSteered(connectionOf(&e)) }
 	return slices.DeleteFunc(slices.Collect(maps.Values(found)), unclaimed), slices.DeleteFunc(gone, unclaimed), nil
 }

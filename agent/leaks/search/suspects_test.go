@@ -47,7 +47,7 @@ func newWatchedNode(t *testing.T) *watchedNode {
 	}
 	n.Searcher = New(Config{
 		Marks: testedMarks, MarkOf: anyMark, PodOf: (*conntrack.Entry).Pod,
-		Hidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log,
+		EventsHidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log,
 	})
 	t.Cleanup(n.Close)
 	n.route("203.0.113.0/25")
@@ -114,7 +114,7 @@ func TestLeaksWithoutEventsAreFoundByADump(t *testing.T) {
 		"a rule suppresses some events": func(n *watchedNode) {
 			n.hidden = true
 			n.open("203.0.113.5", 0)
-			n.suspects.openings.Drain(func(*conntrack.Entry) {}) // no rule applies to an entry that netlink creates
+			n.suspects.newEntries.Drain(func(*conntrack.Entry) {}) // no rule applies to an entry that netlink creates
 		},
 		"a lost ct mark": func(n *watchedNode) {
 			e := n.open("203.0.113.5", steeredMark)

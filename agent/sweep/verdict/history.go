@@ -24,13 +24,13 @@ const (
 type History struct {
 	routes map[string]*routeHistory // of the routes that this node's pods have had
 	// routesOfPod are the routes that each pod address has had. A connection outlasts its pod's selection.
-	had map[netip.Addr][]string
-	now time.Time // of the last plan
+	routesOfPod map[netip.Addr][]string
+	now         time.Time // of the last plan
 }
 
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
 type routeHistory struct {
-	versions []version
+	versions []routeVersion
 	created  time.Time // a different creation time means that this agent has missed a deletion
 	missing  bool      // the last plan lacks the route
 	deleted  time.Time // when it last left the view, or returned; zero after ForgetExpired
@@ -38,22 +38,22 @@ type routeHistory struct {
 
 // admitted reports whether a version of the route has had the connection's VIP and destination.
 func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
-	return slices.ContainsFunc(h.versions, func(v version) bool {
+	return slices.ContainsFunc(h.versions, func(v routeVersion) bool {
 		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
 	})
 }
 
 // Follow records the next plan. It reports whether a DeletionGrace has begun, because a route was deleted or has returned.
 func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
-	if d.had == nil {
-		d.had = map[netip.Addr][]string{}
+	if d.routesOfPod == nil {
+		d.routesOfPod = map[netip.Addr][]string{}
 		d.routes = map[string]*routeHistory{}
 	}
 	d.now = now
 	for _, pod := range plan.Pods {
 		for _, r := range pod.Routes {
-			if name := plan.Routes[r].Name; !slices.Contains(d.had[pod.Addr], name) {
-				d.had[pod.Addr] = append(d.had[pod.Addr], name)
+			if name := plan.Routes[r].Name; !slices.Contains(d.routesOfPod[pod.Addr], name) {
+				d.routesOfPod[pod.Addr] = append(d.routesOfPod[pod.Addr], name)
 				d.routes[name] = cmp.Or(d.routes[name], &routeHistory{})
 			}
 		}
@@ -88,7 +88,7 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 
 // Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that its connections must be checked.
 func (d *History) Due() bool {
-	for _, names := range d.had {
+	for _, names := range d.routesOfPod {
 		if slices.ContainsFunc(names, d.graceIsOver) {
 			return true
 		}
@@ -107,15 +107,15 @@ func (d *History) isGone(name string) bool {
 
 // routeCandidates says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
 // agent, so it may know of none.
-type origin struct {
+type routeCandidates struct {
 	deleted     bool // a route whose grace is over, also if it has returned
 	mayReturn   bool // a missing route whose grace is not over
-	living      bool // a route that was not deleted
+	existing    bool // a route that was not deleted
 	podLostSome bool // the grace of any route of the pod is over
 }
 
-func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
-	names := d.had[e.Original.Src]
+func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCandidates) {
+	names := d.routesOfPod[e.Original.Src]
 	if !slices.ContainsFunc(names, func(name string) bool { return !d.routes[name].deleted.IsZero() }) {
 		return o
 	}
@@ -128,19 +128,19 @@ func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
 		case h.missing:
 			o.mayReturn = true
 		default:
-			o.living = true
+			o.existing = true
 		}
 	}
 	return o
 }
 
 // ForgetPod forgets the routes of an address whose pod is gone.
-func (d *History) ForgetPod(addr netip.Addr) { delete(d.had, addr) }
+func (d *History) ForgetPod(addr netip.Addr) { delete(d.routesOfPod, addr) }
 
 // ForgetExpired forgets the deletions whose grace is over.
-func (d *History) Swept() {
-	for addr, names := range d.had {
-		d.had[addr] = slices.DeleteFunc(names, d.isGone)
+func (d *History) ForgetExpired() {
+	for addr, names := range d.routesOfPod {
+		d.routesOfPod[addr] = slices.DeleteFunc(names, d.isGone)
 	}
 	for name, h := range d.routes {
 		if d.isGone(name) {

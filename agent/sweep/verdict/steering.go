@@ -29,14 +29,14 @@ func matches(d cluster.Destination, e *conntrack.Entry) bool {
 }
 
 // routeVersion is the part of a route that decides about connections.
-type version struct {
+type routeVersion struct {
 	vips         []netip.Addr
 	destinations []cluster.Destination
 }
 
-func versionOf(r cluster.PlannedRoute) version { return version{r.VIPs, r.Destinations} }
+func versionOf(r cluster.PlannedRoute) routeVersion { return routeVersion{r.VIPs, r.Destinations} }
 
-func (v version) equal(other version) bool {
+func (v routeVersion) equal(other routeVersion) bool {
 	return slices.Equal(v.vips, other.vips) && slices.EqualFunc(v.destinations, other.destinations, func(a, b cluster.Destination) bool {
 		return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
 	})

@@ -42,7 +42,7 @@ type Change struct {
 	Before, After cluster.Plan
 	// Owners maps each pod address of the node to its pod. FormerOwners has the pods that have lost an address, and is nil in
 	// the first sweep.
-	Owners, Former cluster.Owners
+	Owners, FormerOwners cluster.Owners
 	// PolicyRoutes are those of the current and the former VIPs, by their marks.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
 	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
@@ -59,17 +59,17 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	if mark == 0 {
 		return ofUnsteered(c, e)
 	}
-	policyRoute, hasWay := c.PolicyRoutes[mark]
+	policyRoute, hasPolicyRoute := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
-	from := c.Routes.originOf(e, policyRoute.VIP)
+	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
 		return Delete
 	case mark == c.ResetMark:
 		return Keep
-	case !hasWay && outbound:
+	case !hasPolicyRoute && outbound:
 		return end(e)
-	case !hasWay, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
+	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
 		return Delete
 	case outbound && c.revoked(e, policyRoute.VIP):
 		return end(e)
@@ -77,10 +77,10 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP:
 		return end(e)
-	case !from.deleted && (from.living || !from.podLostSome):
+	case !from.deleted && (from.existing || !from.podLostSome):
 		return Keep
 	}
-	certain := from.deleted && !from.living
+	certain := from.deleted && !from.existing
 	switch admitted := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
 	case admitted && !e.Open():
 		return Keep
@@ -94,10 +94,10 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 
 // DependsOnHolderEntry reports whether an open TCP connection or another answered flow depends on the holder's entry, because
 // the plan would not admit it at its VIP again.
-func Outlives(c *Change, e *conntrack.Entry) bool {
-	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
+func DependsOnHolderEntry(c *Change, e *conntrack.Entry) bool {
+	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
-	return hasWay && !policyRoute.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
+	return hasPolicyRoute && !policyRoute.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
 		!slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP)
 }
 
@@ -106,11 +106,11 @@ func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO
 // IfLost returns the verdict on a connection for which the holder has no entry. It may be Prompt although the connection has
 // used up its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
 func IfLost(c *Change, e *conntrack.Entry) Verdict {
-	policyRoute, hasWay := c.PolicyRoutes[c.MarkOf(e)]
+	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	switch {
-	case !hasWay, c.Routes.originOf(e, policyRoute.VIP).mayReturn:
+	case !hasPolicyRoute, c.Routes.candidatesFor(e, policyRoute.VIP).mayReturn:
 		return Keep
-	case !isTCP(e) && Outlives(c, e):
+	case !isTCP(e) && DependsOnHolderEntry(c, e):
 		return Delete
 	case !e.Open():
 		return Keep
@@ -122,7 +122,7 @@ func IfLost(c *Change, e *conntrack.Entry) Verdict {
 
 // revoked reports whether each route that can have admitted the connection now excludes its namespace.
 func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
-	for _, name := range c.Routes.had[e.Original.Src] {
+	for _, name := range c.Routes.routesOfPod[e.Original.Src] {
 		if c.Routes.routes[name].admitted(e, vip) {
 			if is = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !is {
 				return false
@@ -136,7 +136,7 @@ func ofUnsteered(c *Change, e *conntrack.Entry) Verdict {
 	switch {
 	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:
 		return Delete // it would keep the node's IP for as long as the pod keeps trying
-	case c.Former != nil && c.PodGone(e) && c.After.Takes(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort):
+	case c.FormerOwners != nil && c.PodGone(e) && c.After.MatchesAnyRoute(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort):
 		// The entry would let the next pod out unsteered. In the first sweep, a source that is no pod may be the host.
 		return Delete
 	}
@@ -156,17 +156,17 @@ func answered(e *conntrack.Entry) bool { return e.Status&conntrack.SeenReply != 
 // PodGone reports whether a connection's pod is gone. The pod is the source or, for a callback, the end that replies.
 // The other end is never a pod.
 func (c *Change) PodGone(e *conntrack.Entry) bool {
-	from := c.Owners.Ended(c.Former, e.Original.Src)
-	to := c.Owners.Ended(c.Former, e.Reply.Src)
-	if c.Former == nil { // neither end is a current pod
+	from := c.Owners.Ended(c.FormerOwners, e.Original.Src)
+	to := c.Owners.Ended(c.FormerOwners, e.Reply.Src)
+	if c.FormerOwners == nil { // neither end is a current pod
 		return from && to
 	}
 	return from || to
 }
 
 // AffectedPods returns the addresses of the pods whose new connections the change may steer differently.
-func (c *Change) Edited() []netip.Addr {
-	before := make(map[string]version, len(c.Before.Routes))
+func (c *Change) AffectedPods() []netip.Addr {
+	before := make(map[string]routeVersion, len(c.Before.Routes))
 	for _, r := range c.Before.Routes {
 		before[r.Name] = versionOf(r)
 	}

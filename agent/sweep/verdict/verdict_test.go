@@ -73,7 +73,7 @@ func ownersOf(addrs ...netip.Addr) cluster.Owners {
 // So do two of "pause". The agent loses its history at "restart".
 func changeOf(views string) *Change {
 	c := &Change{
-		Owners: ownersOf(web, db), Former: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
+		Owners: ownersOf(web, db), FormerOwners: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
 		PolicyRoutes: map[uint32]tunnel.PolicyRoute{oldMark: {Remote: tunnel.Remote{VIP: oldVIP}}, newMark: {Remote: tunnel.Remote{VIP: newVIP}}},
 		MarkOf:       func(e *conntrack.Entry) uint32 { return e.Mark },
 	}
@@ -90,7 +90,7 @@ func changeOf(views string) *Change {
 		default:
 			c.After = planOf(view)
 		}
-		c.Routes.Swept()
+		c.Routes.ForgetExpired()
 		c.Routes.Follow(c.After, now)
 	}
 	return c
@@ -108,7 +108,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		c.PolicyRoutes[oldMark] = tunnel.PolicyRoute{Remote: tunnel.Remote{VIP: oldVIP}, Gone: true}
 	}
 	podGone := func(c *Change) {
-		c.Former = ownersOf(web)
+		c.FormerOwners = ownersOf(web)
 		c.Owners = ownersOf(db)
 	}
 	type fates struct{ tcp, connect, udp, unansweredUDP Verdict }
@@ -183,7 +183,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 				t.Errorf("%s: %+v, want %+v, for %s", row.edit, got, row.want, dialled)
 			}
 		}
-		if row.want != untouched && row.also == nil && !c.Routes.Due() && !slices.Contains(c.Edited(), web) {
+		if row.want != untouched && row.also == nil && !c.Routes.Due() && !slices.Contains(c.AffectedPods(), web) {
 			t.Errorf("%s: a sweep would not read the pod's entries", row.edit)
 		}
 	}
@@ -198,8 +198,8 @@ func TestAConnectionThatTheHolderLacks(t *testing.T) {
 }
 
 func TestAViewWithoutAnEditConcernsNoPod(t *testing.T) {
-	if c := changeOf("pay:old b:new:unselected > pay:old b:old:unselected"); len(c.Edited()) > 0 || c.Routes.Due() {
-		t.Errorf("the change concerns %v, and a deletion is due: %t", c.Edited(), c.Routes.Due())
+	if c := changeOf("pay:old b:new:unselected > pay:old b:old:unselected"); len(c.AffectedPods()) > 0 || c.Routes.Due() {
+		t.Errorf("the change concerns %v, and a deletion is due: %t", c.AffectedPods(), c.Routes.Due())
 	}
 }
 
@@ -212,7 +212,7 @@ func TestAnUnansweredCallbackOutlastsAnEdit(t *testing.T) {
 // A connection is over with its pod, whoever opened it: the partner is no pod, and was none.
 func TestAConnectionIsOverWithItsPod(t *testing.T) {
 	for _, former := range []cluster.Owners{ownersOf(web), nil} { // nil: the agent has started with db alone
-		c := Change{Owners: ownersOf(db), Former: former}
+		c := Change{Owners: ownersOf(db), FormerOwners: former}
 		for pod, want := range map[netip.Addr]bool{web: true, db: false} {
 			for _, e := range []*conntrack.Entry{entryOf(pod, partner, unix.IPPROTO_UDP, 0, 0, 0), entryOf(partner, pod, unix.IPPROTO_UDP, 0, 0, 0)} {
 				if got := c.PodGone(e); got != want {

@@ -65,7 +65,7 @@ func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, err
 		Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3,
 	}}).DialContext
 	if caFile != "" {
-		pem, err := safefile.Named(caFile, maxAnswerBytes)
+		pem, err := safefile.ReadFileOrPipe(caFile, maxAnswerBytes)
 		roots := x509.NewCertPool()
 		switch {
 		case err != nil:

@@ -21,7 +21,7 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 	}
 	defer conn.Close()
 	table := wire.Table{Family: map[string]wire.Family{"inet": wire.Inet, "ip": wire.IPv4, "ip6": wire.IPv6}[s.Family], Name: s.Table}
-	set := wire.Set{Name: s.Full(), Key: []wire.Type{wire.IP(s.Version == 6).AddrType()}, Comment: allowlist.Mark}
+	set := wire.Set{Name: s.KernelName(), Key: []wire.Type{wire.IP(s.Version == 6).AddrType()}, Comment: allowlist.OwnerComment}
 	found, ranges, err := readNFT(conn, table, set.Name)
 	if errors.Is(err, unix.EPERM) {
 		err = fmt.Errorf("%w: run as root, or with the capability NET_ADMIN", err)
@@ -54,14 +54,14 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 }
 
 // readNFT reads a set. ranges is true if the set has the interval flag.
-func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Found, ranges bool, err error) {
+func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.SetState, ranges bool, err error) {
 	sets, err := conn.Sets(table)
 	set, exists := sets[name]
 	if err != nil || !exists {
 		return found, false, err
 	}
 	ranges = set.Flags&unix.NFT_SET_INTERVAL != 0
-	found = allowlist.Found{Exists: true, Type: set.KeyType(), Ours: set.Comment == allowlist.Mark, Addresses: map[netip.Addr]string{}}
+	found = allowlist.SetState{Exists: true, Type: set.KeyType(), Ours: set.Comment == allowlist.OwnerComment, Addresses: map[netip.Addr]string{}}
 	if set.Flags&(unix.NFT_SET_MAP|unix.NFT_SET_OBJECT) != 0 {
 		found.Type = "map of " + found.Type
 	}
@@ -78,11 +78,11 @@ func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Fo
 		switch {
 		case e.IntervalEnd:
 		case !a.IsValid():
-			found.Odd = append(found.Odd, "the catch-all element")
+			found.NonAddresses = append(found.NonAddresses, "the catch-all element")
 		case !ranges || single || !a.Next().IsValid():
 			found.Addresses[a] = e.Comment
 		default:
-			found.Odd = append(found.Odd, "a range from "+a.String())
+			found.NonAddresses = append(found.NonAddresses, "a range from "+a.String())
 		}
 	}
 	return found, ranges, nil

@@ -53,19 +53,19 @@ func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Addr
 	if err != nil || !c.Needed {
 		return c, err
 	}
-	if _, err := subprocess.Run(ctx, s.Restore(found.Exists, want), "ipset", "restore"); err != nil {
+	if _, err := subprocess.Run(ctx, s.ReplaceScript(found.Exists, want), "ipset", "restore"); err != nil {
 		return allowlist.Change{}, fmt.Errorf("change %s: %w", s, err)
 	}
 	return c, nil
 }
 
-func readIPSet(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
-	out, err := subprocess.Run(ctx, "", "ipset", "save", s.Full())
+func readIPSet(ctx context.Context, s allowlist.Set) (allowlist.SetState, error) {
+	out, err := subprocess.Run(ctx, "", "ipset", "save", s.KernelName())
 	switch {
 	case err == nil:
 		return s.ParseIPSet([]byte(out))
 	case strings.Contains(err.Error(), "does not exist"):
-		return allowlist.Found{}, nil
+		return allowlist.SetState{}, nil
 	}
-	return allowlist.Found{}, fmt.Errorf("look at %s: %w", s, err)
+	return allowlist.SetState{}, fmt.Errorf("look at %s: %w", s, err)
 }

@@ -100,7 +100,7 @@ func (k *Keeper) restore() {
 	}
 	var list allowlist.List
 	if err == nil {
-		list, err = allowlist.Unseal(text)
+		list, err = allowlist.DecodeWithChecksum(text)
 	}
 	if err == nil && list.Kind != k.cfg.Kind {
 		err = fmt.Errorf("it is a list of %s, not of %s: give another --state-dir", list.Kind, k.cfg.Kind)
@@ -118,7 +118,7 @@ func (k *Keeper) restore() {
 func (k *Keeper) deliver(came allowlist.List) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	list, err := allowlist.Believe(k.trusted, came)
+	list, err := allowlist.Accept(k.trusted, came)
 	k.logChange("rejected the received list, the previous list stays in effect", err)
 	if err == nil {
 		k.trusted, k.unsaved = list, true
@@ -154,7 +154,7 @@ func (k *Keeper) apply(ctx context.Context) error {
 	}
 	var errs []error
 	if unsaved {
-		if err := atomicfile.Write(k.cfg.File, 0o600, allowlist.Seal(*list)); err != nil {
+		if err := atomicfile.Write(k.cfg.File, 0o600, allowlist.EncodeWithChecksum(*list)); err != nil {
 			errs = append(errs, err)
 			k.mu.Lock()
 			k.unsaved = true

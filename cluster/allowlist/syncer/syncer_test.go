@@ -154,7 +154,7 @@ func TestFlagsWorkOnTheSavedList(t *testing.T) {
 func TestAListThatIsNoneOfTheirsIsNotTaken(t *testing.T) {
 	nodes := routes("192.0.2.9")
 	nodes.Kind = allowlist.Nodes
-	for name, text := range map[string]string{"damaged": "sallyport-allowlist 1 crc32c 00000000\n{}", "of nodes": string(allowlist.Seal(nodes))} {
+	for name, text := range map[string]string{"damaged": "sallyport-allowlist 1 crc32c 00000000\n{}", "of nodes": string(allowlist.EncodeWithChecksum(nodes))} {
 		t.Run(name, func(t *testing.T) {
 			cfg := syncer.Config{Kind: allowlist.Routes, File: filepath.Join(t.TempDir(), "list")}
 			if err := os.WriteFile(cfg.File, []byte(text), 0o600); err != nil {

@@ -41,5 +41,5 @@ func (f *Sets) Watch(ctx context.Context, changed func()) error {
 			gather()
 		}
 	}
-	return listwatch.Follower{Heard: heard, Lost: gather}.Follow(ctx, socket)
+	return listwatch.Follower{OnMessage: heard, OnOverflow: gather}.Follow(ctx, socket)
 }

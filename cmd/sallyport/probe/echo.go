@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	mostPage = 1 << 20 // bytes
-	// mostListed keeps the result within the 4,096 bytes of a container's termination message.
-	mostListed = 64
+	maxPageBytes = 1 << 20 // bytes
+	// maxListedAddrs keeps the result within the 4,096 bytes of a container's termination message.
+	maxListedAddrs = 64
 )
 
 // queryEchoService fetches the page of a "what is my IP" service (--echo-url), and records in p the source address that the
 // page shows. If the page has several candidates, they all go into p.Listed.
-func echo(ctx context.Context, url string, p *trace.Probe) error {
-	var own netip.Addr
+func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
+	var localAddr netip.Addr
 	// After a redirect, the last connection is the one whose source the answer has.
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		own, p.Address = addrPort(got.Conn.LocalAddr()).Addr(), addrPort(got.Conn.RemoteAddr())
+		localAddr, p.Address = addrPort(got.Conn.LocalAddr()).Addr(), addrPort(got.Conn.RemoteAddr())
 	}})
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -41,12 +41,12 @@ func echo(ctx context.Context, url string, p *trace.Probe) error {
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("the server answered with HTTP status %d", resp.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, mostPage))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxPageBytes))
 	if err != nil {
 		return err
 	}
 	// Pages also repeat the Host header, and list the server's own addresses.
-	sources := slices.DeleteFunc(addresses(string(body)), func(a netip.Addr) bool { return a != own && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
+	sources := slices.DeleteFunc(addressesIn(string(body)), func(a netip.Addr) bool { return a != localAddr && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
 	if len(sources) == 1 {
 		p.Seen = sources[0]
 	} else {
@@ -57,24 +57,24 @@ func echo(ctx context.Context, url string, p *trace.Probe) error {
 
 var words = regexp.MustCompile(`[\w.:]+`)
 
-// addresses returns the distinct addresses that are whole words of a text. A word may have a label before the address,
+// addressesIn returns the distinct addresses that are whole words of a text. A word may have a label before the address,
 // and a port after it.
-func addresses(text string) (all []netip.Addr) {
+func addressesIn(text string) (all []netip.Addr) {
 	for _, word := range words.FindAllString(text, -1) {
 		word = strings.TrimRight(word, ".")
 		_, unlabelled, _ := strings.Cut(word, ":")
-		addr := address(word)
+		addr := parseAddrWord(word)
 		if !addr.IsValid() {
-			addr = address(unlabelled)
+			addr = parseAddrWord(unlabelled)
 		}
-		if addr.IsValid() && !slices.Contains(all, addr) && len(all) < mostListed {
+		if addr.IsValid() && !slices.Contains(all, addr) && len(all) < maxListedAddrs {
 			all = append(all, addr)
 		}
 	}
 	return all
 }
 
-func address(word string) netip.Addr {
+func parseAddrWord(word string) netip.Addr {
 	if at, err := netip.ParseAddrPort(strings.TrimPrefix(word, "::ffff:")); err == nil {
 		return at.Addr()
 	}

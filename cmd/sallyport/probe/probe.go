@@ -45,7 +45,7 @@ func Run(ctx context.Context, c Config) trace.Probe {
 
 func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	if c.EchoURL != "" {
-		return echo(ctx, c.EchoURL, p)
+		return queryEchoService(ctx, c.EchoURL, p)
 	}
 	network := c.To.Protocol.String()
 	if network == "sctp" {
@@ -63,13 +63,13 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	deadline, _ := ctx.Deadline()
 	if c.To.Protocol == cluster.TCP {
 		p.Connected = true
-		p.Seen, err = reflector.Greeting(conn, min(greetingTimeout, time.Until(deadline)))
+		p.Seen, err = reflector.ReadSource(conn, min(greetingTimeout, time.Until(deadline)))
 		return err
 	}
 	if err := conn.SetDeadline(deadline); err != nil {
 		return err
 	}
-	if _, err := conn.Write(reflector.Question()); err != nil {
+	if _, err := conn.Write(reflector.UDPRequest()); err != nil {
 		return err
 	}
 	line, err := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
@@ -77,7 +77,7 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 		return fmt.Errorf("no answer: %w", err)
 	}
 	p.Connected = true
-	p.Seen = reflector.Source(line).Addr()
+	p.Seen = reflector.ParseSource(line).Addr()
 	return nil
 }
 

@@ -123,7 +123,7 @@ func TestAddressesOfBothFamiliesAreFound(t *testing.T) {
 		"a::after v1.2.3.4 1.2.3.4.5":   "[]",
 		"10.0.0.1, 10.0.0.2, 10.0.0.1":  "[10.0.0.1 10.0.0.2]",
 	} {
-		if got := fmt.Sprint(addresses(text)); got != want {
+		if got := fmt.Sprint(addressesIn(text)); got != want {
 			t.Errorf("%q has %s, want %s", text, got, want)
 		}
 	}

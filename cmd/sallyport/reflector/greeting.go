@@ -12,33 +12,33 @@ import (
 	"time"
 )
 
-// Source parses the ADDRESS:PORT line that a Server sends. It returns the zero AddrPort for any other line.
-func Source(line string) netip.AddrPort {
+// ParseSource parses the ADDRESS:PORT line that a Server sends. It returns the zero AddrPort for any other line.
+func ParseSource(line string) netip.AddrPort {
 	at, _ := netip.ParseAddrPort(strings.TrimSpace(line))
 	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
-// atOnce is the time within which a close counts as the server rejecting the client. Idle connections last longer.
-const atOnce = 2 * time.Second
+// rejectWindow is the time within which a close counts as the server rejecting the client. Idle connections last longer.
+const rejectWindow = 2 * time.Second
 
-// Greeting reads the source address that a Server sends on a new TCP connection, and sends nothing. For any other kind of
+// ReadSource reads the source address that a Server sends on a new TCP connection, and sends nothing. For any other kind of
 // server it returns the zero Addr. An error means that the server closed the connection at once, as one does that has blocked
 // the source.
-func Greeting(conn net.Conn, wait time.Duration) (netip.Addr, error) {
+func ReadSource(conn net.Conn, wait time.Duration) (netip.Addr, error) {
 	start := time.Now()
 	_ = conn.SetReadDeadline(start.Add(wait)) // the read fails too
 	from := bufio.NewReader(conn)
 	line, err := from.ReadSlice('\n')
 	said := string(line)
-	if seen := Source(said); seen.IsValid() {
+	if seen := ParseSource(said); seen.IsValid() {
 		return seen.Addr(), nil
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		_ = conn.SetReadDeadline(start.Add(min(wait, atOnce)))
+		_ = conn.SetReadDeadline(start.Add(min(wait, rejectWindow)))
 		_, err = io.Copy(io.Discard, from)
 	}
 	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) > atOnce:
+	case errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) > rejectWindow:
 		return netip.Addr{}, nil
 	case said == "":
 		return netip.Addr{}, errors.New("the server closed the connection at once")

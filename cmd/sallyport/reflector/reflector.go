@@ -17,12 +17,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// questionSize is the minimum size of a datagram that gets a reply. No reply is longer, so the server cannot amplify traffic
+// minRequestSize is the minimum size of a datagram that gets a reply. No reply is longer, so the server cannot amplify traffic
 // towards a forged source.
-const questionSize = 64
+const minRequestSize = 64
 
-// Question returns a datagram that the server answers.
-func Question() []byte { return make([]byte, questionSize) }
+// UDPRequest returns a datagram that the server answers.
+func UDPRequest() []byte { return make([]byte, minRequestSize) }
 
 // Server answers on TCP and UDP.
 type Server struct {
@@ -62,8 +62,8 @@ func (s *Server) Addr() netip.AddrPort {
 func (s *Server) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { s.tcp.Close(); s.udp.Close() })()
 	g := new(errgroup.Group)
-	g.Go(func() error { return s.connections(ctx) })
-	g.Go(s.datagrams)
+	g.Go(func() error { return s.serveTCP(ctx) })
+	g.Go(s.serveUDP)
 	return g.Wait()
 }
 
@@ -73,9 +73,9 @@ func (s *Server) answer(network string, to netip.AddrPort) []byte {
 	return []byte(to.String() + "\n")
 }
 
-func (s *Server) connections(ctx context.Context) error {
+func (s *Server) serveTCP(ctx context.Context) error {
 	var open errgroup.Group
-	open.SetLimit(mostOpen)
+	open.SetLimit(maxOpenConns)
 	for {
 		conn, err := s.tcp.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
@@ -89,20 +89,20 @@ func (s *Server) connections(ctx context.Context) error {
 		to, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 		_, _ = conn.Write(s.answer("tcp", to)) // the line fits any send buffer: it does not block
-		if !open.TryGo(func() error { keep(ctx, conn); return nil }) {
+		if !open.TryGo(func() error { serveKeepOpen(ctx, conn); return nil }) {
 			conn.Close()
 		}
 	}
 }
 
-func (s *Server) datagrams() error {
+func (s *Server) serveUDP() error {
 	buf := make([]byte, 2048)
 	for {
 		n, session, err := dns.ReadFromSessionUDP(s.udp, buf)
 		if errors.Is(err, net.ErrClosed) {
 			return nil
 		}
-		if err != nil || n < questionSize {
+		if err != nil || n < minRequestSize {
 			continue
 		}
 		from, _ := netip.ParseAddrPort(session.RemoteAddr().String())

@@ -23,10 +23,10 @@ func TestADatagramIsAnsweredFromTheAddressThatWasAsked(t *testing.T) {
 	defer client.Close()
 	_ = client.SetDeadline(time.Now().Add(time.Minute))
 	for _, asked := range []net.IP{net.IPv4(127, 0, 0, 9), net.IPv6loopback} {
-		if _, err := client.WriteToUDP(Question(), &net.UDPAddr{IP: asked, Port: int(s.Addr().Port())}); err != nil {
+		if _, err := client.WriteToUDP(UDPRequest(), &net.UDPAddr{IP: asked, Port: int(s.Addr().Port())}); err != nil {
 			t.Fatal(err)
 		}
-		if _, from, err := client.ReadFromUDP(make([]byte, questionSize)); err != nil || !from.IP.Equal(asked) {
+		if _, from, err := client.ReadFromUDP(make([]byte, minRequestSize)); err != nil || !from.IP.Equal(asked) {
 			t.Errorf("%s was asked, and the reply is from %v: %v", asked, from, err)
 		}
 	}

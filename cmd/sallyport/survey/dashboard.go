@@ -31,8 +31,8 @@ type Dashboard struct {
 	Forwarder Forwarder // asks which gateways are holders
 	// Gateway, a pod's or a node's name, selects the only gateway to use; "": a ready one, preferably a holder.
 	Gateway string
-	// Moved, if not nil, is called with each newly picked gateway.
-	Moved func(Member)
+	// OnPick, if not nil, is called with each newly picked gateway.
+	OnPick func(Member)
 
 	mu      sync.Mutex
 	current *Member
@@ -78,8 +78,8 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 		d.failed, i = nil, 0
 	}
 	d.current = &members[i]
-	if d.Moved != nil {
-		d.Moved(members[i])
+	if d.OnPick != nil {
+		d.OnPick(members[i])
 	}
 	return members[i], nil
 }
@@ -97,8 +97,8 @@ func (m Member) heldInUse() (n int) {
 	return n
 }
 
-// drop marks the gateway as failed, so that Pick chooses another.
-func (d *Dashboard) drop(m Member) {
+// markFailed marks the gateway as failed, so that Pick chooses another.
+func (d *Dashboard) markFailed(m Member) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.current == nil || d.current.Pod != m.Pod {
@@ -152,7 +152,7 @@ func (d *Dashboard) forward(w http.ResponseWriter, r *http.Request) {
 		ErrorLog:  log.New(io.Discard, "", 0), // it would only log disconnected readers and stopped gateways
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil { // the reader is still there
-				d.drop(m)
+				d.markFailed(m)
 			}
 			http.Error(w, err.Error(), http.StatusBadGateway)
 		},

@@ -142,7 +142,7 @@ func page(t *testing.T, url string) string {
 func TestDashboardMovesToAnotherGateway(t *testing.T) {
 	i := &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "False"), gatewayPod("gw-1", "n2", "True"), gatewayPod("gw-2", "n3", "True")}}
 	var moved []string
-	d := &Dashboard{Moved: func(m Member) { moved = append(moved, m.Pod) }}
+	d := &Dashboard{OnPick: func(m Member) { moved = append(moved, m.Pod) }}
 	url := serves(t, d, i)
 	if got := page(t, url); got != "gw-1" {
 		t.Errorf("page of %s, want that of the first that is ready", got)

@@ -35,13 +35,13 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	gateways := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program != "gateway" })
 	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
 	c.askAll(ctx, gateways, forwarder)
-	whole := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
-	r := examine(ctx, c, targets, whole.unsteered()...)
-	if down := whole.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
+	helmRelease := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
+	r := examine(ctx, c, targets, helmRelease.unsteered()...)
+	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
 		// The agents' probes of the VIPs fail too, and would blame the network.
 		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })
 	}
-	r.Findings = slices.Insert(r.Findings, 0, whole.findings()...)
+	r.Findings = slices.Insert(r.Findings, 0, helmRelease.findings()...)
 	for _, p := range targets {
 		if apierrors.IsForbidden(p.err) {
 			return r, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in the namespace of the Helm release", p.err)
@@ -114,6 +114,6 @@ func (p *doctorTarget) ask(ctx context.Context, timeout time.Duration) {
 	}
 	// The program read its clock at some time between request and response.
 	took := time.Since(began)
-	p.host.Ahead, p.host.Doubt = p.host.Now.Sub(began.Add(took/2)), took/2
+	p.host.ClockAhead, p.host.ClockUncertainty = p.host.Now.Sub(began.Add(took/2)), took/2
 	p.err = err
 }

@@ -77,8 +77,8 @@ func (r release) unfinishedUpgrade() []doctor.Finding {
 	return finding(doctor.Info, "the Helm release is "+status, "if helm no longer runs, unlock the release with: "+r.rollback())
 }
 
-// cleanup returns the DaemonSet that only an uninstall creates, or nil.
-func (r release) cleanup() *metav1.ObjectMeta {
+// cleanupDaemonSet returns the DaemonSet that only an uninstall creates, or nil.
+func (r release) cleanupDaemonSet() *metav1.ObjectMeta {
 	set, _ := r.workload("cleanup")
 	return set
 }
@@ -94,7 +94,7 @@ func (r release) unfinishedUninstall() []doctor.Finding {
 			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
 	case cleaning > 0:
 		return finding(doctor.Warning, "the cleanup pods of an uninstall keep agents and gateways from starting",
-			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanup().Name)
+			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanupDaemonSet().Name)
 	}
 	return nil
 }
@@ -115,15 +115,15 @@ func (r release) whyHooksWait() string {
 	return ""
 }
 
-// whyAbsent explains why an installation has no pod, and what to do. asked is the namespace that was searched.
-func (r release) whyAbsent(asked string) string {
+// whyNoPods explains why an installation has no pod, and what to do. asked is the namespace that was searched.
+func (r release) whyNoPods(asked string) string {
 	var causes []string
 	for _, f := range r.causes() {
 		causes = append(causes, f.Found+": "+f.Cure)
 	}
 	agents, _ := r.workload("agent")
 	gateways, _ := r.workload("gateway")
-	removed := r.Complete && agents == nil && gateways == nil && r.cleanup() == nil
+	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
 	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
 	case asked != r.namespace && !removed:

@@ -48,7 +48,7 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	case err != nil:
 		return nil, err
 	}
-	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !controlled(&p) })
+	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !ownedByChartWorkload(&p) })
 	if len(pods) == 0 {
 		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
 	}
@@ -65,20 +65,20 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 
 // adviceWithoutPods explains why the namespace has no gateway or agent, and what to do.
 func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
-	home, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
-	if namespace != "" && namespace != home {
+	crdNamespace, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
+	if namespace != "" && namespace != crdNamespace {
 		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // this release does not own the CRD
-			return r.withoutPods(namespace)
+			return r.explainNoPods(namespace)
 		}
 	}
-	if home == "" {
+	if crdNamespace == "" {
 		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
 	}
-	return c.release(ctx, cluster, home, nil).withoutPods(namespace)
+	return c.release(ctx, cluster, crdNamespace, nil).explainNoPods(namespace)
 }
 
-// controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.
-func controlled(p *corev1.Pod) bool {
+// ownedByChartWorkload reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.
+func ownedByChartWorkload(p *corev1.Pod) bool {
 	component := p.Labels[componentLabel]
 	kind := map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"}[component]
 	owner := metav1.GetControllerOf(p)

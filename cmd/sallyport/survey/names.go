@@ -30,22 +30,22 @@ func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []
 // in the last DNS answer. Otherwise it returns the next best.
 func AddressOf(all []dnscache.Entry, name string) (netip.Addr, error) {
 	var best netip.Addr
-	least, known := 0, false
+	bestPenalty, known := 0, false
 	for _, e := range all {
 		if e.Host != name {
 			continue
 		}
 		known = true
 		for _, a := range e.Addresses {
-			lacks := 0
+			penalty := 0
 			if a.Addr.Is6() != e.VIP.Is6() {
-				lacks += 2
+				penalty += 2
 			}
 			if !a.Current() {
-				lacks++
+				penalty++
 			}
-			if !best.IsValid() || cmp.Or(lacks-least, a.Addr.Compare(best)) < 0 {
-				best, least = a.Addr, lacks
+			if !best.IsValid() || cmp.Or(penalty-bestPenalty, a.Addr.Compare(best)) < 0 {
+				best, bestPenalty = a.Addr, penalty
 			}
 		}
 	}

@@ -30,8 +30,8 @@ func (r release) waitingNodes() (found []doctor.Finding) {
 
 // explainNoPods explains why the release has no gateway or agent pod, and lists the nodes that wait for an agent. asked is
 // the namespace that was searched.
-func (r release) withoutPods(asked string) string {
-	lines := []string{r.whyAbsent(asked)}
+func (r release) explainNoPods(asked string) string {
+	lines := []string{r.whyNoPods(asked)}
 	for _, f := range r.waitingNodes() {
 		lines = append(lines, f.Found+": "+f.Cure)
 	}

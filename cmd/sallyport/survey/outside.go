@@ -20,18 +20,18 @@ import (
 
 const (
 	outsideVariable = "SALLYPORT_OUTSIDE_GATEWAYS"
-	// A dead node's pod stays ready for almost a minute. So a request goes to up to mostAgentsTried agents, nextAgentAfter
+	// A dead node's pod stays ready for almost a minute. So a request goes to up to maxAgentsTried agents, nextAgentAfter
 	// apart.
-	mostAgentsTried = 3
-	nextAgentAfter  = time.Second
+	maxAgentsTried = 3
+	nextAgentAfter = time.Second
 )
 
 // outsideMembers returns the outside gateways that any agent lists.
 func outsideMembers(pods []corev1.Pod) (members []Member) {
 	agents := map[string][]Member{}
 	for i := range pods {
-		if m := member(&pods[i]); m.Program == "agent" {
-			for _, h := range outsideOf(&pods[i]) {
+		if m := memberOfPod(&pods[i]); m.Program == "agent" {
+			for _, h := range outsideGatewaysOf(&pods[i]) {
 				agents[h.Name] = append(agents[h.Name], m)
 			}
 		}
@@ -39,12 +39,12 @@ func outsideMembers(pods []corev1.Pod) (members []Member) {
 	for name, all := range agents {
 		ready := slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return !m.Ready })
 		via := slices.Concat(ready, slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return m.Ready || m.Problem != "" }))
-		members = append(members, Member{Program: "gateway", Namespace: all[0].Namespace, Pod: name, Node: name, Outside: true, via: via[:min(len(via), mostAgentsTried)]})
+		members = append(members, Member{Program: "gateway", Namespace: all[0].Namespace, Pod: name, Node: name, Outside: true, via: via[:min(len(via), maxAgentsTried)]})
 	}
 	return members
 }
 
-func outsideOf(p *corev1.Pod) cluster.Outside {
+func outsideGatewaysOf(p *corev1.Pod) cluster.Outside {
 	for _, c := range p.Spec.Containers {
 		for _, variable := range c.Env {
 			if variable.Name == outsideVariable {

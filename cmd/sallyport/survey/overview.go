@@ -99,11 +99,11 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	slices.SortFunc(o.Pods, func(a, b status.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
 	})
-	o.VIPs, o.Names = vips(o.Gateways), entries(o.Gateways)
+	o.VIPs, o.Names = mergeVIPs(o.Gateways), mergeDNSEntries(o.Gateways)
 	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
 	partners := partnersOf(o.Gateways)
 	for i := range routes {
-		r := route(&routes[i])
+		r := summarizeRoute(&routes[i])
 		r.Partner = partners[r.Name]
 		if !current {
 			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
@@ -131,7 +131,7 @@ func partnersOf(gateways []Member) map[string]string {
 }
 
 // addRelease adds the expected numbers of gateways and agents, and the findings about the Helm release.
-func (o *Overview) compareWith(r release) {
+func (o *Overview) addRelease(r release) {
 	o.ExpectedGateways = r.expected("gateway")
 	o.ExpectedAgents = r.expected("agent")
 	for _, f := range slices.Backward(r.findings()) {
@@ -145,9 +145,9 @@ func (o *Overview) compareWith(r release) {
 	}
 }
 
-// vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that reaches the
+// mergeVIPs merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that reaches the
 // most voters.
-func vips(gateways []Member) []VIP {
+func mergeVIPs(gateways []Member) []VIP {
 	best := map[netip.Addr]VIP{}
 	holders := map[netip.Addr][]string{}
 	for _, m := range gateways {
@@ -155,19 +155,19 @@ func vips(gateways []Member) []VIP {
 			continue
 		}
 		for _, v := range m.Status.VIPs {
-			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.Barred}
+			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.WhyIneligible}
 			seen.Nodes = v.Nodes
 			seen.Block = v.Block
 			seen.BlockUsed = v.BlockUsed
-			if v.Excluded {
+			if v.ExcludedByNode {
 				seen.Note = ""
 			}
 			if v.Held {
 				seen.Node, seen.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
-			before, told := best[v.Addr]
-			if !told || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
+			before, have := best[v.Addr]
+			if !have || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
 				best[v.Addr] = seen
 			}
 		}
@@ -190,20 +190,20 @@ func vips(gateways []Member) []VIP {
 
 // mergeDNSEntries returns the DNS cache entries of all VIPs. For each VIP it uses the holder's if it has any, and otherwise
 // another gateway's.
-func entries(gateways []Member) (all []dnscache.Entry) {
-	told := map[netip.Addr]bool{}
+func mergeDNSEntries(gateways []Member) (all []dnscache.Entry) {
+	have := map[netip.Addr]bool{}
 	for _, held := range []bool{true, false} {
 		for _, m := range gateways {
 			if m.Status == nil {
 				continue
 			}
 			for _, v := range m.Status.VIPs {
-				if told[v.Addr] || v.Held != held {
+				if have[v.Addr] || v.Held != held {
 					continue
 				}
 				for _, e := range m.Status.Names {
 					if e.VIP == v.Addr {
-						all, told[v.Addr] = append(all, e), true
+						all, have[v.Addr] = append(all, e), true
 					}
 				}
 			}
@@ -222,7 +222,7 @@ func addresses(s v1alpha1.EgressRouteSpec) string {
 	return cmp.Or(s.VIP, strings.Join(texts, ", "))
 }
 
-func route(r *v1alpha1.EgressRoute) Route {
+func summarizeRoute(r *v1alpha1.EgressRoute) Route {
 	out := Route{Name: r.Name, VIP: addresses(r.Spec), Holder: r.Status.Holder, Pods: r.Status.Pods, Accepted: "Unknown", Ready: "Unknown"}
 	for _, c := range r.Status.Conditions {
 		switch c.Type {

@@ -40,7 +40,7 @@ func TestTheHoldersOwnWordCounts(t *testing.T) {
 			"gw-0", "node of gw-0", "gw-0 gw-2", "held by gw-0 and gw-1 at once"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got := vips(test.gateways)
+			got := mergeVIPs(test.gateways)
 			if len(got) != 1 {
 				t.Fatalf("%+v", got)
 			}

@@ -12,7 +12,7 @@ func (c Config) proxyProblems(ctx context.Context, api Installation, namespace s
 	pods, _ := api.Pods(ctx, namespace, c.Selector+","+componentLabel+"=proxy") // the same request for the gateways has succeeded
 	var proxies []Member
 	for i := range pods {
-		if m := member(&pods[i]); m.Program == "proxy" && m.Ready {
+		if m := memberOfPod(&pods[i]); m.Program == "proxy" && m.Ready {
 			proxies = append(proxies, m)
 		}
 	}

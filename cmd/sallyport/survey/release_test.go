@@ -72,7 +72,7 @@ func TestFindingsOfARelease(t *testing.T) {
 		{"a mount that has failed earlier", func(r *release) { r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}} }, "[]"},
 		{"a missing Secret", func(r *release) {
 			r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}}
-			r.members[1] = member(&corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}})
+			r.members[1] = memberOfPod(&corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}})
 		}, "waits for a volume (no secret)"},
 		{"a node that waits for its agent", func(r *release) {
 			r.Waiting = []corev1.Node{waiting}
@@ -137,7 +137,7 @@ func TestWhyAPodWaits(t *testing.T) {
 	} {
 		pod := gatewayPod("gw-0", "n1", "False")
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{container}
-		if got := member(&pod).Problem; !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := memberOfPod(&pod).Problem; !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("want %q, got %q", want, got)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 // This file diagnoses the gateways' StatefulSet for status and doctor: a rolling update that has stopped, and a manual
 // scale-down.
 
-// rolloutPatience is how long a new gateway may be unready before its rollout counts as stopped. A healthy gateway waits
+// rolloutTimeout is how long a new gateway may be unready before its rollout counts as stopped. A healthy gateway waits
 // at most 30 seconds for the holders' conntrack entries.
-const rolloutPatience = 35 * time.Second
+const rolloutTimeout = 35 * time.Second
 
 // gateways returns the gateways' StatefulSet, or nil.
 func (r release) gateways() *appsv1.StatefulSet {
@@ -38,21 +38,21 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 	gateways := r.membersOf("gateway")
 	isOld := func(m Member) bool { return !m.Outside && m.revision != set.Status.UpdateRevision }
 	stopped := slices.IndexFunc(gateways, func(m Member) bool {
-		return !m.Outside && !isOld(m) && !m.Ready && now.Sub(m.created) > rolloutPatience
+		return !m.Outside && !isOld(m) && !m.Ready && now.Sub(m.created) > rolloutTimeout
 	})
 	if stopped < 0 || !slices.ContainsFunc(gateways, isOld) {
 		return nil
 	}
 	cure := "correct the cause that this pod reports, and repeat the helm command"
-	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.wayBack(set))
+	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.undoAdvice(set))
 }
 
 // changingVoters matches the StatefulSet's annotation sallyport.dev/electorate, which describes the set of voters, while
 // the number of gateways is being changed.
 var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
 
-// wayBack returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.
-func (r release) wayBack(set *appsv1.StatefulSet) string {
+// undoAdvice returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.
+func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
 	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
 	switch working := r.lastWorkingRevision(); {

@@ -66,9 +66,9 @@ type Member struct {
 	revision  string // of a StatefulSet's pod
 }
 
-// Take surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
+// FetchOverview surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
 // says so.
-func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (Overview, error) {
+func FetchOverview(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (Overview, error) {
 	members, err := c.members(ctx, cluster)
 	if err != nil {
 		return Overview{}, err
@@ -88,9 +88,9 @@ func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (
 		m := members[refused]
 		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
 	}
-	whole := c.release(ctx, cluster, members[0].Namespace, members)
-	o := overview(members, routes, slices.Concat(whole.unsteered(), c.proxyProblems(ctx, cluster, members[0].Namespace, forwarder))...)
-	o.compareWith(whole)
+	helmRelease := c.release(ctx, cluster, members[0].Namespace, members)
+	o := overview(members, routes, slices.Concat(helmRelease.unsteered(), c.proxyProblems(ctx, cluster, members[0].Namespace, forwarder))...)
+	o.addRelease(helmRelease)
 	return o, nil
 }
 
@@ -102,7 +102,7 @@ func (c Config) members(ctx context.Context, cluster Installation) ([]Member, er
 	}
 	members := outsideMembers(pods)
 	for i := range pods {
-		members = append(members, member(&pods[i]))
+		members = append(members, memberOfPod(&pods[i]))
 	}
 	slices.SortFunc(members, func(a, b Member) int {
 		return cmp.Or(strings.Compare(a.Program, b.Program), strings.Compare(a.Node, b.Node), strings.Compare(a.Pod, b.Pod))
@@ -110,7 +110,7 @@ func (c Config) members(ctx context.Context, cluster Installation) ([]Member, er
 	return members, nil
 }
 
-func member(p *corev1.Pod) Member {
+func memberOfPod(p *corev1.Pod) Member {
 	m := Member{Program: p.Labels[componentLabel], Namespace: p.Namespace, Pod: p.Name, Node: p.Spec.NodeName, uid: p.UID}
 	m.created = p.CreationTimestamp.Time
 	m.revision = p.Labels[appsv1.StatefulSetRevisionLabel]

@@ -19,7 +19,7 @@ func TestOnlyADeadNodesGatewayGetsTheStepThatReplacesIt(t *testing.T) {
 	} {
 		pod := gatewayPod(name, "n3", conditions[0])
 		pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.ContainersReady, Status: conditions[1]})
-		m := member(&pod)
+		m := memberOfPod(&pod)
 		m.ask(t.Context(), time.Minute, cluster)
 		if strings.Contains(m.Problem, "kubectl delete node n3") != (name == "dead") {
 			t.Errorf("%s: %s", name, m.Problem)

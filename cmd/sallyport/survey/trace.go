@@ -33,7 +33,7 @@ type Workloads interface {
 // ResolvePodName parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the
 // release's, as for the other commands. In the first case it clears c.Namespace. current is the namespace of the
 // kubeconfig's context.
-func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
+func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
 	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
 	if given == "" {
@@ -53,8 +53,8 @@ func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current st
 	return q, err
 }
 
-// target is an agent or gateway whose /trace is requested. Which of the two it is may only show in its response.
-type target struct {
+// traceTarget is an agent or gateway whose /trace is requested. Which of the two it is may only show in its response.
+type traceTarget struct {
 	program, where string
 	get            func(ctx context.Context, path string) ([]byte, error)
 
@@ -79,7 +79,7 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 	if err != nil {
 		return trace.Facts{}, err
 	}
-	var targets []*target
+	var targets []*traceTarget
 	agents := 0
 	for _, m := range members {
 		if m.Program == "agent" && (api == nil || m.Node != api.Node) {
@@ -88,7 +88,7 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 		if m.Program == "agent" {
 			agents++
 		}
-		targets = append(targets, &target{program: m.Program, where: m.Node, get: func(ctx context.Context, path string) ([]byte, error) {
+		targets = append(targets, &traceTarget{program: m.Program, where: m.Node, get: func(ctx context.Context, path string) ([]byte, error) {
 			if m.Problem != "" {
 				return nil, errors.New(m.Problem)
 			}
@@ -132,9 +132,9 @@ func Image(ctx context.Context, c Config, cluster Installation) (string, error) 
 
 // TraceAt is like Trace, for the agents and gateways at the addresses of --http.
 func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace.Question) trace.Facts {
-	var targets []*target
+	var targets []*traceTarget
 	for _, e := range endpoints(addrs) {
-		targets = append(targets, &target{where: e.String(), get: e.get})
+		targets = append(targets, &traceTarget{where: e.String(), get: e.get})
 	}
 	facts := gather(ctx, q, timeout, targets)
 	if q.From.IsValid() { // agents know nothing of calls from outside
@@ -178,7 +178,7 @@ func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, e
 
 // gather asks all targets concurrently. The agent's answer decides which VIP is meant, and a gateway that answered for
 // another VIP is asked again.
-func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*target) trace.Facts {
+func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*traceTarget) trace.Facts {
 	facts := trace.Facts{Question: q}
 	var vip netip.Addr
 	if q.From.IsValid() {
@@ -200,12 +200,12 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 		}
 	}
 	if facts.Agent != nil && len(facts.Agent.Callers) > 0 { // only gateways know all Services
-		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool { return t.answer.Gateway == nil })
+		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool { return t.answer.Gateway == nil })
 		ask(ctx, timeout, server.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
 	}
 	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
 		vip := facts.Agent.View.VIP
-		other := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {
+		other := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool {
 			return t.answer.Gateway == nil || t.answer.Gateway.View.VIP == vip
 		})
 		ask(ctx, timeout, server.TracePath(q, vip), other)
@@ -222,7 +222,7 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 }
 
 // ask fetches the path from all targets concurrently, and stores the response or the error in each.
-func ask(ctx context.Context, timeout time.Duration, path string, targets []*target) {
+func ask(ctx context.Context, timeout time.Duration, path string, targets []*traceTarget) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
 	var asked sync.WaitGroup

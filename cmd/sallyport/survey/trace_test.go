@@ -38,7 +38,7 @@ func TestTheNamespaceIsThePodsOrTheReleases(t *testing.T) {
 		{"", "old", "current/old", ""},
 	} {
 		config := Config{Namespace: c.flag}
-		q, err := config.Locate(t.Context(), cluster, c.name, "current")
+		q, err := config.ResolvePodName(t.Context(), cluster, c.name, "current")
 		if err != nil || q.Namespace+"/"+q.Pod != c.pod || config.Namespace != c.release {
 			t.Errorf("%+v: the pod is %s/%s, and the release is in %q: %v", c, q.Namespace, q.Pod, config.Namespace, err)
 		}

@@ -8,9 +8,9 @@ import (
 // unsteered returns a problem for each route that selects pods on nodes without an agent. Nothing steers those pods'
 // traffic, so it uses the node's IP. The gateways probe such nodes too, but a firewall may drop their probes.
 func unsteered(gateways, agents []Member) (found []cluster.Problem) {
-	steered := map[string]bool{}
+	hasAgent := map[string]bool{}
 	for _, a := range agents {
-		steered[a.Node] = true
+		hasAgent[a.Node] = true
 	}
 	for _, g := range gateways {
 		if g.Status == nil {
@@ -18,12 +18,12 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 		}
 		// cluster.Unsteered words the problems. It needs a plan with those pods and their routes.
 		var plan cluster.Plan
-		routes, without := map[string]int{}, map[string]bool{}
+		routes, agentless := map[string]int{}, map[string]bool{}
 		for _, p := range status.Distinct(g.Status.Pods) {
-			if steered[p.Node] {
+			if hasAgent[p.Node] {
 				continue
 			}
-			without[p.Node] = true
+			agentless[p.Node] = true
 			pod := cluster.PlannedPod{Node: p.Node} // without an address it counts for either family
 			for _, name := range p.Routes {
 				if _, known := routes[name]; !known {
@@ -34,7 +34,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 			}
 			plan.Pods = append(plan.Pods, pod)
 		}
-		found = append(found, cluster.Unsteered(plan, false, without)...)
+		found = append(found, cluster.Unsteered(plan, false, agentless)...)
 	}
 	return found
 }

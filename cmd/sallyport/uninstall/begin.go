@@ -31,9 +31,9 @@ func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	return fmt.Errorf("read ConfigMap %s: %w", u.cfg.Cleanup, err)
 }
 
-// begin removes gateLabel from the DaemonSet's nodeSelector, which starts the cleaning pods. It reports whether the
+// startCleanupPods removes gateLabel from the DaemonSet's nodeSelector, which starts the cleaning pods. It reports whether the
 // label was already gone.
-func (u *Uninstall) begin(ctx context.Context, set *appsv1.DaemonSet) (begun bool, err error) {
+func (u *Uninstall) startCleanupPods(ctx context.Context, set *appsv1.DaemonSet) (started bool, err error) {
 	if set.Spec.Template.Spec.NodeSelector[gateLabel] == "" {
 		return true, nil
 	}

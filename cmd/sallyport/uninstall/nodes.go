@@ -48,7 +48,7 @@ func (u *Uninstall) freeNodes(ctx context.Context) error {
 // trigger an update.
 func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node) error {
 	if _, annotated := n.Annotations[kube.BootIDKey]; !annotated {
-		if !kube.Waits(n) {
+		if !kube.WaitsForAgent(n) {
 			return nil
 		}
 		// Kubernetes tries again to remove its taint only when the Node changes, which can take five minutes.

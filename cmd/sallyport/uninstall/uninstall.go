@@ -87,28 +87,28 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	var now progress
+	var state progress
 	var logged map[string]bool
 	var lastErr error
 	for {
-		done, err := u.step(ctx, &now, time.Since(begin) >= u.cfg.AbsentAfter)
+		done, err := u.step(ctx, &state, time.Since(begin) >= u.cfg.AbsentAfter)
 		if done { // no gateway is left to write a status again
 			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx))
 			done = err == nil
-		} else if now.clean != nil { // the gateways are deleted, and a node may never become clean
+		} else if state.clean != nil { // the gateways are deleted, and a node may never become clean
 			err = errors.Join(err, u.markRoutes(ctx))
 		}
-		for _, node := range slices.Sorted(maps.Keys(now.clean)) {
+		for _, node := range slices.Sorted(maps.Keys(state.clean)) {
 			if !logged[node] {
 				u.log.Info("node is clean", "node", node)
 			}
 		}
-		logged = maps.Clone(now.clean)
+		logged = maps.Clone(state.clean)
 		if done {
-			for _, node := range now.absent {
+			for _, node := range state.absent {
 				u.log.Warn("node is not ready and was skipped: clean it later, see Uninstall in docs/operations.md", "node", node)
 			}
-			u.log.Info("uninstalled", "clean", len(now.clean), "absent", len(now.absent))
+			u.log.Info("uninstalled", "clean", len(state.clean), "absent", len(state.absent))
 			return nil
 		}
 		if apierrors.IsForbidden(err) || errors.Is(err, errNotHook) || errors.Is(err, errNoNode) {
@@ -119,7 +119,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Join(lastErr, now.timeoutError(u.cfg.Timeout))
+			return errors.Join(lastErr, state.timeoutError(u.cfg.Timeout))
 		case <-tick.C:
 		}
 	}
@@ -135,7 +135,7 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 	if err := u.apps.Get().Namespace(u.cfg.Namespace).Resource("daemonsets").Name(u.cfg.Cleanup).Do(ctx).Into(&set); err != nil {
 		return false, fmt.Errorf("read DaemonSet %s: %w", u.cfg.Cleanup, err)
 	}
-	if begun, err := u.begin(ctx, &set); !begun {
+	if begun, err := u.startCleanupPods(ctx, &set); !begun {
 		return false, err
 	}
 	if set.Status.ObservedGeneration < set.Generation || set.Status.ObservedGeneration == 0 {

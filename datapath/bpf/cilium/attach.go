@@ -19,9 +19,9 @@ var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 
 // hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. Cilium attaches at the
 // tail of tcx, and tcx runs before tc filters. loadCopy loads a second copy of a program.
-func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
+func hooksOf(dir string, loadCopy func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
 	const loopback = 1 // its index in every network namespace
-	tcx := links{filepath.Join(dir, "links"), twin}
+	tcx := tcxHooks{filepath.Join(dir, "links"), loadCopy}
 	if _, err := tcx.List(tc.Site{Index: loopback}); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
 		return filters
 	}
@@ -30,9 +30,9 @@ func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hoo
 
 // tcxHooks implements tc.Hooks with tcx links. It pins the links in dir, so that the programs stay attached when the agent
 // ends.
-type links struct {
-	dir  string
-	twin func(*ebpf.Program) (*ebpf.Program, error)
+type tcxHooks struct {
+	dir      string
+	loadCopy func(*ebpf.Program) (*ebpf.Program, error)
 }
 
 func hookOf(s tc.Site) ebpf.AttachType {
@@ -46,7 +46,7 @@ func pinOf(s tc.Site, p tc.Program) string {
 	return fmt.Sprintf("%s-%d-%s", p.Name, s.Index, hookOf(s))
 }
 
-func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
+func (tcxHooks) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
 	there, err := bpf.Attached(s.Index, hookOf(s))
 	if err != nil {
 		return nil, err
@@ -59,18 +59,18 @@ func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
 
 // Put implements tc.Hooks. If a pinned link from an earlier call or process is still first, it only replaces that link's
 // program.
-func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
+func (h tcxHooks) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
-	earlier, err := link.LoadPinnedLink(pin, nil)
-	moves := err == nil
-	if moves {
-		defer earlier.Close()
-		if earlier.Update(p.Program) == nil && isFirst() {
+	oldLink, err := link.LoadPinnedLink(pin, nil)
+	hasOldLink := err == nil
+	if hasOldLink {
+		defer oldLink.Close()
+		if oldLink.Update(p.Program) == nil && isFirst() {
 			return nil
 		}
 		// tcx cannot reorder a link, and accepts a program only once at a hook. The old link may still be catching packets,
 		// so a second copy of the program is attached first, and only then is that link removed.
-		if head, err = h.twin(p.Program); err != nil {
+		if head, err = h.loadCopy(p.Program); err != nil {
 			return err
 		}
 		defer head.Close()
@@ -88,14 +88,14 @@ func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	if err := l.Pin(next); err != nil {
 		return err
 	}
-	if err := os.Rename(next, pin); err != nil || !moves {
+	if err := os.Rename(next, pin); err != nil || !hasOldLink {
 		return err
 	}
-	_ = earlier.Detach() // fails if the link's device is gone
+	_ = oldLink.Detach() // fails if the link's device is gone
 	return l.Update(p.Program)
 }
 
-func (h links) Prune(want tc.Plan) error {
+func (h tcxHooks) Prune(want tc.Plan) error {
 	wanted := map[string]bool{}
 	for s, programs := range want {
 		for _, p := range programs {

@@ -27,7 +27,7 @@ type Bypassing struct {
 }
 
 // Bypassing returns the connections that the programs let bypass netfilter, and for which keep returns true.
-func (c *Catch) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) {
+func (c *Catcher) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) {
 	c.mu.Lock()
 	kernel := c.kernel
 	c.mu.Unlock()
@@ -48,7 +48,7 @@ func (c *Catch) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) 
 }
 
 // Divert hands the connection's further packets to netfilter.
-func (c *Catch) Divert(b Bypassing) error {
+func (c *Catcher) Divert(b Bypassing) error {
 	err := c.kernel.SallyPaths.Put(b.key, byTunnel)
 	if err == nil {
 		err = c.kernel.SallyOlder.Delete(b.key)

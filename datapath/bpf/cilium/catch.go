@@ -39,30 +39,30 @@ const checkEvery = 2 * time.Second
 // Catcher loads, attaches and configures one node's BPF programs. Cilium forwards pods' packets past netfilter, so the programs
 // catch those that Sallyport's nftables rules must see. They redirect them to an "inlet": a veth device whose ingress leads
 // through netfilter.
-type Catch struct {
-	dir    string // where maps and links are pinned
-	tunnel tunnel.Config
-	other  uint16 // see otherPort of New
-	log    *slog.Logger
+type Catcher struct {
+	dir        string // where maps and links are pinned
+	tunnel     tunnel.Config
+	secondPort uint16 // see otherPort of New
+	log        *slog.Logger
 
-	mu      sync.Mutex
-	kernel  *catchObjects // nil before the first Apply
-	hooks   tc.Hooks
-	tables  *tables        // nil: the maps must be read again
-	caught  *steer.Caught  // the packets to redirect, as of the last Apply
-	owners  cluster.Owners // the pod that has each address
-	host    devices
-	settled bool // the last sync of the devices has succeeded
+	mu            sync.Mutex
+	kernel        *catchObjects // nil before the first Apply
+	hooks         tc.Hooks
+	tables        *tables        // nil: the maps must be read again
+	caught        *steer.Caught  // the packets to redirect, as of the last Apply
+	owners        cluster.Owners // the pod that has each address
+	host          devices
+	devicesSynced bool // the last sync of the devices has succeeded
 }
 
 // New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
 // the tunnel's, whose packets must go to netfilter so that pods cannot reach it.
-func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catch {
-	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, other: otherPort, log: log}
+func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catcher {
+	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: otherPort, log: log}
 }
 
 // Load loads the programs, unless it has done so before. It attaches nothing.
-func (c *Catch) Load() error {
+func (c *Catcher) Load() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.load()
@@ -70,36 +70,36 @@ func (c *Catch) Load() error {
 
 // Apply makes the programs redirect the packets that caught describes. If an address now belongs to another pod, its
 // connections are deleted from the BPF maps.
-func (c *Catch) Apply(caught *steer.Caught, owners cluster.Owners) error {
+func (c *Catcher) Apply(caught *steer.Caught, owners cluster.Owners) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.load(); err != nil {
 		return err
 	}
-	look := !c.settled || hasNames(caught) != hasNames(c.caught) || !c.host.hasTunnel
+	needsSync := !c.devicesSynced || inspectsDNS(caught) != inspectsDNS(c.caught) || !c.host.hasTunnel
 	c.caught, c.owners = caught, owners
-	if look {
-		return c.keep()
+	if needsSync {
+		return c.relistAndSync()
 	}
 	return c.write()
 }
 
 // inspectsDNS reports whether the DNS responses of any pod must be redirected.
-func hasNames(c *steer.Caught) bool {
+func inspectsDNS(c *steer.Caught) bool {
 	for _, s := range c.Ranges {
-		if s.Named {
+		if s.InspectDNS {
 			return true
 		}
 	}
 	for _, s := range c.Pods {
-		if s.Named {
+		if s.InspectDNS {
 			return true
 		}
 	}
 	return false
 }
 
-func (c *Catch) load() error {
+func (c *Catcher) load() error {
 	if c.kernel != nil {
 		return nil
 	}
@@ -132,7 +132,7 @@ func (c *Catch) load() error {
 		return err
 	}
 	if c.kernel = kernel; c.hooks == nil {
-		c.hooks = hooksOf(c.dir, c.twin)
+		c.hooks = hooksOf(c.dir, c.loadCopy)
 	}
 	return nil
 }
@@ -142,16 +142,16 @@ func liftMemlock() error {
 	return unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
 }
 
-func (c *Catch) spec() (*ebpf.CollectionSpec, error) {
+func (c *Catcher) spec() (*ebpf.CollectionSpec, error) {
 	spec, err := loadCatch()
 	if err != nil {
 		return nil, err
 	}
-	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)})
+	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.secondPort)})
 }
 
 // loadCopy loads a program a second time, with the same maps.
-func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
+func (c *Catcher) loadCopy(p *ebpf.Program) (*ebpf.Program, error) {
 	info, infoErr := p.Info()
 	spec, err := c.spec()
 	if err := errors.Join(infoErr, err); err != nil {
@@ -167,22 +167,22 @@ func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
 }
 
 // relistAndSync is syncKernel with a new list of the network devices.
-func (c *Catch) keep() error { return c.keepAt(true) }
+func (c *Catcher) relistAndSync() error { return c.syncKernel(true) }
 
 // syncKernel brings the inlets, the BPF maps and the attached programs in sync with the network devices. It uses the last list
 // of the devices and their addresses unless relist is set.
-func (c *Catch) keepAt(relist bool) (err error) {
-	defer func() { c.settled = err == nil }()
-	in, err := keepInlets(c.dir)
+func (c *Catcher) syncKernel(relist bool) (err error) {
+	defer func() { c.devicesSynced = err == nil }()
+	in, err := ensureInlets(c.dir)
 	if err != nil {
 		return err
 	}
 	if err := c.kernel.SallyInlets.Put(uint32(0), in); err != nil {
 		return fmt.Errorf("write the inlets to their BPF map: %w", err)
 	}
-	before := c.host.watched
+	before := c.host.uplinks
 	if relist {
-		if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
+		if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, inspectsDNS(c.caught)); err != nil {
 			return err
 		}
 	}
@@ -192,14 +192,14 @@ func (c *Catch) keepAt(relist bool) (err error) {
 	if err := errors.Join(c.host.sites.Attach(c.hooks), c.hooks.Prune(c.host.sites)); err != nil {
 		return bpf.Explain(err, oldestKernel, tc.BuildOptions)
 	}
-	if !slices.Equal(before, c.host.watched) {
-		c.log.Info("BPF programs hand pods' packets to netfilter", "devices", c.host.watched)
+	if !slices.Equal(before, c.host.uplinks) {
+		c.log.Info("BPF programs hand pods' packets to netfilter", "devices", c.host.uplinks)
 	}
 	return nil
 }
 
 // write updates the BPF maps. After an error, the next call reads them from the kernel again.
-func (c *Catch) write() (err error) {
+func (c *Catcher) write() (err error) {
 	if c.tables == nil {
 		c.tables, err = readTables(&c.kernel.catchMaps)
 	}
@@ -215,17 +215,17 @@ func (c *Catch) write() (err error) {
 // Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed reports
 // changes of the devices, and is closed when the context ends. If attaching starts to fail, Run calls failed, and the next
 // Apply returns the error.
-func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
+func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
 	var stale atomic.Bool // the devices have changed since Run listed them
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if was := c.settled; c.caught != nil && c.keepAt(stale.Swap(false) || !was) != nil && was {
+		if was := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !was) != nil && was {
 			failed()
 		}
 		return nil
 	})
-	loop.Settle = 0
+	loop.Debounce = 0
 	loop.Resync = checkEvery
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -239,36 +239,36 @@ func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func())
 }
 
 // Pending returns how the attached programs differ from those of the last Apply.
-func (c *Catch) Pending() []string {
+func (c *Catcher) Pending() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.host.sites.Pending(c.hooks)
 }
 
 // Devices returns the names of the devices at which pods' packets are caught.
-func (c *Catch) Devices() []string {
+func (c *Catcher) Devices() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.host.watched
+	return c.host.uplinks
 }
 
 // PodInterfaces returns, for each pod address, the index of the interface that its packets come from. It is empty before the
 // programs are loaded.
-func (c *Catch) Homes() map[netip.Addr]int {
+func (c *Catcher) PodInterfaces() map[netip.Addr]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	homes := map[netip.Addr]int{}
+	byPod := map[netip.Addr]int{}
 	if c.kernel != nil {
 		entries, _ := read[address, uint32](c.kernel.SallyHomes) // for a pod without an entry, the API server decides
 		for pod, index := range entries {
-			homes[pod.addr()] = int(index)
+			byPod[pod.addr()] = int(index)
 		}
 	}
-	return homes
+	return byPod
 }
 
 // ForgetPodInterface removes an address that PodInterfaces has returned.
-func (c *Catch) ForgetHome(pod netip.Addr) error {
+func (c *Catcher) ForgetPodInterface(pod netip.Addr) error {
 	return c.kernel.SallyHomes.Delete(address(pod.As16()))
 }
 

@@ -141,7 +141,7 @@ func TestAnotherProgramsMarkIsNotTakenForADetour(t *testing.T) {
 func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
 	c := loaded(t)
 	caught, owners := onePod("1")
-	caught.Pods[thePod] = steer.Sender{Named: true}
+	caught.Pods[thePod] = steer.Sender{InspectDNS: true}
 	write(t, c, caught, owners)
 	message := func(p packet, id uint16, response bool) []byte {
 		m := new(dns.Msg).SetQuestion("eu.pay.example.", dns.TypeA)
@@ -171,7 +171,7 @@ func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
 func TestDNSOverTCPIsInspectedAfterTheMasqueradeChangesItsPort(t *testing.T) {
 	c := loaded(t)
 	caught, owners := onePod("1")
-	caught.Pods[thePod] = steer.Sender{Named: true}
+	caught.Pods[thePod] = steer.Sender{InspectDNS: true}
 	write(t, c, caught, owners)
 	const syn, ack, sequenceAt, ackAt = 0x02, 0x10, 14 + 20 + 4, 14 + 20 + 8
 	opening := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_TCP, sport: 20000, dport: 53, flags: syn}.frame(plain)
@@ -249,7 +249,7 @@ func TestTheProgramsStayFirst(t *testing.T) {
 			}
 			has("at first", idOf(t, other), idOf(t, c.kernel.SallyCatch))
 			displaced := c.Pending()
-			must(t, c.keep())
+			must(t, c.relistAndSync())
 			has("after a check", idOf(t, c.kernel.SallyCatch), idOf(t, other))
 			if len(displaced) != 1 || len(c.Pending()) != 0 {
 				t.Errorf("pending before the check: %q, and after it: %q", displaced, c.Pending())
@@ -300,7 +300,7 @@ func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
 	// A monitor has Cilium's handle at another priority.
 	tc("tc filter del dev eth0 egress prio 1; tc filter add dev eth0 egress prio 10 handle 1 bpf bytecode '1,6 0 0 0' classid 1:1")
 	must(t, c.Apply(onePod("1")))
-	must(t, c.keep())
+	must(t, c.relistAndSync())
 	tc("tc filter del dev eth0 egress prio 10")
 	attrs := netlink.FilterAttrs{LinkIndex: egress.Index, Parent: netlink.HANDLE_MIN_EGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
 	must(t, netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: attrs, Fd: cilium.FD(), Name: "cil_to_netdev-eth0", DirectAction: true}))
@@ -367,7 +367,7 @@ func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 	for range 5 {
 		l, err := link.AttachTCX(link.TCXOptions{Interface: egress.Index, Program: observer, Attach: hookOf(egress), Anchor: link.Head()})
 		must(t, err)
-		must(t, errors.Join(c.keep(), l.Detach(), l.Close()))
+		must(t, errors.Join(c.relistAndSync(), l.Detach(), l.Close()))
 	}
 }
 

@@ -24,15 +24,15 @@ const ciliumPodPrefix = "lxc"
 type devices struct {
 	sites     tc.Plan
 	addrs     []netip.Addr // the node's own
-	watched   []string     // the devices by which pods' packets may leave the node, sorted
+	uplinks   []string     // the devices by which pods' packets may leave the node, sorted
 	hasTunnel bool
 }
 
 // readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that leads out
 // of the node. The programs for DNS are attached only if withDNS is true, which means that a route has FQDN destinations.
-func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, error) {
-	links, err := listwatch.Whole(netlink.LinkList)
-	addrs, addrErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, error) {
+	links, err := listwatch.RetryDump(netlink.LinkList)
+	addrs, addrErr := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err := errors.Join(err, addrErr); err != nil {
 		return devices{}, fmt.Errorf("list the devices: %w", err)
 	}
@@ -56,7 +56,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 			d.sites[s] = append(d.sites[s], tc.Program{Name: name, Program: p})
 		}
 		dns := func(s tc.Site, p *ebpf.Program) {
-			if names {
+			if withDNS {
 				put(s, "sally_dns", p)
 			}
 		}
@@ -67,7 +67,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
-		case strings.HasPrefix(name, tunnel.HeldPrefix): // it carries no packets
+		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // it carries no packets
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":
@@ -83,17 +83,17 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 				put(in, "sally_direct", p.SallyDirect)
 			}
 		case attrs.EncapType == "ether":
-			d.watched = append(d.watched, name)
+			d.uplinks = append(d.uplinks, name)
 			put(out, "sally_catch", p.SallyCatch)
 			put(in, "sally_direct", p.SallyDirect)
 			dns(in, p.SallyDnsWire)
 		default:
-			d.watched = append(d.watched, name)
+			d.uplinks = append(d.uplinks, name)
 			put(out, "sally_catch", p.SallyCatchL3)
 			put(in, "sally_direct", p.SallyDirectL3)
 			dns(in, p.SallyDnsL3)
 		}
 	}
-	slices.Sort(d.watched)
+	slices.Sort(d.uplinks)
 	return d, nil
 }

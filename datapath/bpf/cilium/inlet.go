@@ -23,7 +23,7 @@ var inletMAC = net.HardwareAddr{2, 0x53, 0x41, 0x4c, 0, 1}
 func isMissing(err error) bool { return errors.As(err, &netlink.LinkNotFoundError{}) }
 
 // ensureInlets creates and configures the inlets as needed. Their alias is dir, which tells Remove where the pins are.
-func keepInlets(dir string) (inlets, error) {
+func ensureInlets(dir string) (inlets, error) {
 	if _, err := netlink.LinkByName(steer.Inlet); isMissing(err) {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.HardwareAddr, attrs.MTU = steer.Inlet, inletMAC, 65535
@@ -33,21 +33,21 @@ func keepInlets(dir string) (inlets, error) {
 			return inlets{}, fmt.Errorf("create the veth %s: %w", steer.Inlet, err)
 		}
 	}
-	packets, err := keepInlet(steer.Inlet, dir, 1)
-	responses, responsesErr := keepInlet(steer.ResponseInlet, dir, 2)
+	packets, err := ensureInlet(steer.Inlet, dir, 1)
+	responses, responsesErr := ensureInlet(steer.ResponseInlet, dir, 2)
 	return inlets{packets, responses}, errors.Join(err, responsesErr)
 }
 
 // ensureInlet returns the device's index. Packets come in from addresses that are routed elsewhere, so its rp_filter is
 // loose. Even a loose filter needs an address on the device, and one in 127.0.0.0/8 affects nothing else.
-func keepInlet(name, alias string, number byte) (uint32, error) {
+func ensureInlet(name, alias string, number byte) (uint32, error) {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return 0, fmt.Errorf("find %s: %w", name, err)
 	}
 	attrs := l.Attrs()
 	acceptsLocal := name == steer.ResponseInlet // the DNS server may be the node itself
-	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !differs(name, "rp_filter", 2) && (!acceptsLocal || !differs(name, "accept_local", 1)) {
+	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !sysctlDiffers(name, "rp_filter", 2) && (!acceptsLocal || !sysctlDiffers(name, "accept_local", 1)) {
 		return uint32(attrs.Index), nil
 	}
 	settings := []sysctl.Setting{sysctl.LooseRPFilter}
@@ -68,7 +68,7 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 
 // sysctlDiffers reports whether an IPv4 sysctl of the device is known to have another value. udev applies the host's sysctl.d
 // to a new device, possibly after the agent has set it up.
-func differs(device, setting string, want int) bool {
+func sysctlDiffers(device, setting string, want int) bool {
 	have, err := sysctl.OfDevice(device, setting)
 	return err == nil && have != want
 }

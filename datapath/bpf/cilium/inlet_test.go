@@ -11,7 +11,7 @@ import (
 // udev applies sysctl.d to every new device, and "sysctl --system" to all of them.
 func TestTheSysctlsOfTheInletsAreRestored(t *testing.T) {
 	netns.Test(t)
-	_, err := keepInlets("/pins")
+	_, err := ensureInlets("/pins")
 	must(t, err)
 	for _, c := range []struct{ sysctl, foreign, want string }{
 		{steer.Inlet + "/rp_filter", "1", "2\n"},
@@ -20,7 +20,7 @@ func TestTheSysctlsOfTheInletsAreRestored(t *testing.T) {
 	} {
 		file := "/proc/sys/net/ipv4/conf/" + c.sysctl
 		must(t, os.WriteFile(file, []byte(c.foreign), 0))
-		_, err := keepInlets("/pins")
+		_, err := ensureInlets("/pins")
 		must(t, err)
 		if got, err := os.ReadFile(file); string(got) != c.want {
 			t.Errorf("%s is %q, want %q: %v", c.sysctl, got, c.want, err)

@@ -19,8 +19,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// loaded returns a Catch in a new network namespace, with a BPF file system of its own.
-func loaded(t *testing.T) *Catch {
+// loaded returns a Catcher in a new network namespace, with a BPF file system of its own.
+func loaded(t *testing.T) *Catcher {
 	t.Helper()
 	netns.Test(t)
 	dir := t.TempDir()
@@ -31,7 +31,7 @@ func loaded(t *testing.T) *Catch {
 	return loadedAt(t, dir)
 }
 
-func loadedAt(t *testing.T, dir string) *Catch {
+func loadedAt(t *testing.T, dir string) *Catcher {
 	t.Helper()
 	c := New(dir, tunnel.DefaultConfig(), 4794, slog.New(slog.DiscardHandler))
 	if err := c.Load(); err != nil {
@@ -129,7 +129,7 @@ func actsOn(table nf.Table, chain string, p packet) bool {
 			return actsOn(table, r.Action.(nf.Goto).Chain, p)
 		}
 		c := table.Classifiers[slices.IndexFunc(table.Classifiers, func(c nf.Classifier) bool { return c.Name == by.By })]
-		targets := c.Others
+		targets := c.DefaultTargets
 		if i := slices.IndexFunc(c.Sources, func(s nf.Source) bool { return s.Addr == p.src }); i >= 0 {
 			targets = c.Classes[c.Sources[i].Class]
 		}
@@ -187,7 +187,7 @@ func run(t failer, p *ebpf.Program, frame []byte) bool {
 	return verdict == redirect
 }
 
-func write(t failer, c *Catch, caught *steer.Caught, owners cluster.Owners) {
+func write(t failer, c *Catcher, caught *steer.Caught, owners cluster.Owners) {
 	c.caught, c.owners = caught, owners
 	if err := c.kernel.SallyInlets.Put(uint32(0), inlets{100, 101}); err != nil {
 		t.Fatal(err)

@@ -53,7 +53,7 @@ func (m *mirror[K, V]) add(want map[K]V) error {
 	return nil
 }
 
-func (m *mirror[K, V]) trim(want map[K]V) error {
+func (m *mirror[K, V]) deleteUnwanted(want map[K]V) error {
 	for k := range m.have {
 		if _, is := want[k]; is {
 			continue
@@ -80,7 +80,7 @@ type tables struct {
 	except  []netip.Prefix    // Caught.Except of the last write
 	sets    map[string]uint32 // the number of each set of ports
 	// lastNumber is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
-	last uint32
+	lastNumber uint32
 }
 
 func readTables(k *catchMaps) (*tables, error) {
@@ -89,10 +89,10 @@ func readTables(k *catchMaps) (*tables, error) {
 		return nil, fmt.Errorf("read the pinned BPF maps: %w", err)
 	}
 	for k := range t.targets.have {
-		t.last = max(t.last, k.Class)
+		t.lastNumber = max(t.lastNumber, k.Class)
 	}
 	for k := range t.ports.have {
-		t.last = max(t.last, k.Set)
+		t.lastNumber = max(t.lastNumber, k.Set)
 	}
 	return t, nil
 }
@@ -116,7 +116,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 		}
 	}
 	pods, ranges := map[address]source{}, map[addrRange]source{}
-	for _, addrs := range [][]netip.Addr{own, c.NoPods} {
+	for _, addrs := range [][]netip.Addr{own, c.NonPodAddrs} {
 		for _, a := range addrs {
 			pods[a.As16()] = source{NoPod: true}
 		}
@@ -124,18 +124,18 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	for a, s := range c.Pods {
 		owner := fnv.New64a()
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
-		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.Named}
+		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.InspectDNS}
 	}
 	for p, s := range c.Ranges {
-		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.Named}
+		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.InspectDNS}
 	}
-	if err := t.forget(pods); err != nil {
+	if err := t.forgetRemovedPods(pods); err != nil {
 		return err
 	}
 	if err := errors.Join(t.ranges.add(ranges), t.pods.add(pods)); err != nil {
 		return err
 	}
-	if err := errors.Join(t.pods.trim(pods), t.ranges.trim(ranges)); err != nil || !changed {
+	if err := errors.Join(t.pods.deleteUnwanted(pods), t.ranges.deleteUnwanted(ranges)); err != nil || !changed {
 		return err
 	}
 	t.classes = classes
@@ -145,7 +145,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 		used[p.Set] = true
 	}
 	maps.DeleteFunc(t.sets, func(_ string, number uint32) bool { return !used[number] })
-	return errors.Join(t.targets.trim(targets), t.ports.trim(ports))
+	return errors.Join(t.targets.deleteUnwanted(targets), t.ports.deleteUnwanted(ports))
 }
 
 // compile returns the entries of each class, and whether any differ from those of the last write.
@@ -158,8 +158,8 @@ func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed boo
 			continue
 		}
 		if !known {
-			t.last++
-			was.number = t.last
+			t.lastNumber++
+			was.number = t.lastNumber
 		}
 		classes[name], changed = newClass(was.number, targets, t.numberOf), true
 	}
@@ -168,15 +168,15 @@ func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed boo
 
 func (t *tables) numberOf(ports string) uint32 {
 	if t.sets[ports] == 0 {
-		t.last++
-		t.sets[ports] = t.last
+		t.lastNumber++
+		t.sets[ports] = t.lastNumber
 	}
 	return t.sets[ports]
 }
 
 // forgetRemovedPods deletes the connections of the pods that are not in next, so that a new pod with the same address inherits
 // none.
-func (t *tables) forget(next map[address]source) error {
+func (t *tables) forgetRemovedPods(next map[address]source) error {
 	gone := map[address]bool{}
 	for a, s := range t.pods.have {
 		if s.Owner != 0 && s.Owner != next[a].Owner {

@@ -43,8 +43,8 @@ func (m retryMaps) apply(want steer.Retries) error {
 	for _, p := range want.Except {
 		destinations[keyOf(steer.Destination{Class: exceptions, Prefix: p})] = value{}
 	}
-	_, destinationsErr := bpf.Equal(m.SallyDests, destinations, "destinations of routes")
-	_, classesErr := bpf.Equal(m.SallyPods, classes, "addresses of selected pods")
+	_, destinationsErr := bpf.SyncMap(m.SallyDests, destinations, "destinations of routes")
+	_, classesErr := bpf.SyncMap(m.SallyPods, classes, "addresses of selected pods")
 	return errors.Join(destinationsErr, classesErr)
 }
 

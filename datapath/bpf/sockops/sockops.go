@@ -40,9 +40,9 @@ var bounds = []struct {
 
 // Counts are the numbers of steered connections that the program has handled since it was attached.
 type Counts struct {
-	Sooner  uint64 // got the shorter SYN wait
-	Asking  uint64 // got the lower minimum RTO
-	Refused uint64 // the kernel refused a setting
+	ShorterSYNWait uint64 // got the shorter SYN wait
+	LowerMinRTO    uint64 // got the lower minimum RTO
+	Refused        uint64 // the kernel refused a setting
 }
 
 // Check returns an error for each wait that is out of bounds.
@@ -127,7 +127,7 @@ func (p *Program) Apply(r steer.Retries) error { return p.kernel.apply(r) }
 
 // Counts returns the counts since the program was attached.
 func (p *Program) Counts() (c Counts, _ error) {
-	err := errors.Join(p.kernel.Sooner.Get(&c.Sooner), p.kernel.Asking.Get(&c.Asking), p.kernel.Refused.Get(&c.Refused))
+	err := errors.Join(p.kernel.Sooner.Get(&c.ShorterSYNWait), p.kernel.Asking.Get(&c.LowerMinRTO), p.kernel.Refused.Get(&c.Refused))
 	if err != nil {
 		return c, fmt.Errorf("read a counter of connections: %w", err)
 	}

@@ -143,7 +143,7 @@ func TestOnlyConnectionsOfRoutesAreTouched(t *testing.T) {
 			t.Errorf("%s: %d retries, want %d", c.what, got, want)
 		}
 	}
-	if counts, err := p.Counts(); err != nil || counts != (Counts{Sooner: takenOnes}) {
+	if counts, err := p.Counts(); err != nil || counts != (Counts{ShorterSYNWait: takenOnes}) {
 		t.Errorf("counts %+v, %v, want %d sooner and none refused", counts, err, takenOnes)
 	}
 }
@@ -210,7 +210,7 @@ func TestAnEstablishedConnectionAsksAgainSooner(t *testing.T) {
 	if c.Retries != ordinaryRetries(t) {
 		t.Errorf("%d SYNs, although only requests are to be sent again sooner", c.Retries)
 	}
-	if counts, err := p.Counts(); err != nil || counts != (Counts{Asking: 1}) {
+	if counts, err := p.Counts(); err != nil || counts != (Counts{LowerMinRTO: 1}) {
 		t.Errorf("counts %+v, %v", counts, err)
 	}
 }

@@ -42,7 +42,7 @@ func (s Site) addQdisc() error {
 	if err := netlink.QdiscAdd(s.Qdisc()); !errors.Is(err, unix.EEXIST) {
 		return err
 	}
-	qdiscs, err := listwatch.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) })
+	qdiscs, err := listwatch.RetryDump(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) })
 	if slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Attrs().LinkIndex == s.Index && q.Type() == "ingress" }) {
 		return errors.New("its qdisc ingress has no egress hook: replace that qdisc with clsact")
 	}
@@ -58,7 +58,7 @@ func (s Site) parent() uint32 {
 
 // Filters returns the site's filters, of any software.
 func (s Site) Filters() ([]netlink.Filter, error) {
-	return listwatch.Whole(func() ([]netlink.Filter, error) {
+	return listwatch.RetryDump(func() ([]netlink.Filter, error) {
 		return netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: s.Index}}, s.parent())
 	})
 }
@@ -141,7 +141,7 @@ func (h Filters) addPlaceholder(s Site) error {
 
 // Prune implements Hooks.
 func (h Filters) Prune(want Plan) error {
-	devices, err := listwatch.Whole(netlink.LinkList)
+	devices, err := listwatch.RetryDump(netlink.LinkList)
 	errs := []error{err}
 	for _, l := range devices {
 		for _, egress := range []bool{true, false} {

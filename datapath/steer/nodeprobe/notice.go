@@ -55,7 +55,7 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 
 // Notices calls onNotice with the source of each notice of one address family, and onTicket with each ticket, until ctx ends.
 // Anybody who can ping the host can forge both.
-func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr), ticketed func(inside netip.Addr, ticket []byte)) error {
+func Notices(ctx context.Context, v6 bool, onNotice func(inside netip.Addr), onTicket func(inside netip.Addr, ticket []byte)) error {
 	pings, err := net.ListenIP(icmpNetwork(v6), nil)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
 		return nil
@@ -78,10 +78,10 @@ func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr), ticket
 			return fmt.Errorf("receive pings: %w", err)
 		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == NoticeID:
 			source, _ := netip.AddrFromSlice(from.IP)
-			heard(source.Unmap())
+			onNotice(source.Unmap())
 		case n > noticeSize && binary.BigEndian.Uint16(buf[4:]) == ticketID:
 			source, _ := netip.AddrFromSlice(from.IP)
-			ticketed(source.Unmap(), slices.Clone(buf[noticeSize:n]))
+			onTicket(source.Unmap(), slices.Clone(buf[noticeSize:n]))
 		}
 	}
 }

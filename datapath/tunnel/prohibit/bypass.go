@@ -27,25 +27,25 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 		family = netlink.FAMILY_V6
 		nobody = netip.IPv6Unspecified()
 	}
-	addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, family) })
-	links, linksErr := listwatch.Whole(netlink.LinkList)
+	addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, family) })
+	links, linksErr := listwatch.RetryDump(netlink.LinkList)
 	if err := errors.Join(err, linksErr); err != nil {
 		return p, fmt.Errorf("list the host's devices: %w", err)
 	}
 	// Three rule priorities: the exempt packets jump to after, past the rules that look up the blocking table.
-	exempt, blocked, after := cfg.Unmarked()+1, cfg.Unmarked()+2, cfg.Unmarked()+3
+	exempt, blocked, after := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
 	// The kernel ignores a rule that skips to a priority without a rule. No packet matches this one.
-	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(nobody, nobody.BitLen()), From: cfg.Device})
-	addRule(&p, tunnel.Rule{Priority: exempt, Past: after, From: cfg.Device})
-	addRule(&p, tunnel.Rule{Priority: exempt, Past: after, From: tunnel.CiliumHost}) // the rp_filter of packets to pods
+	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(nobody, nobody.BitLen()), InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: tunnel.CiliumHost}) // the rp_filter of packets to pods
 	uplinks := map[int]bool{}
 	for _, a := range addrs { // the sources may be the pods' CIDRs of the whole cluster, and may cover its nodes
 		if own, _ := netip.AddrFromSlice(a.IP); own.Unmap().IsGlobalUnicast() {
-			addRule(&p, tunnel.Rule{Priority: exempt, Past: after, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
+			addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
 			uplinks[a.LinkIndex] = true
 		}
 	}
-	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
 		uplinks[hop.Index] = true
 	}
 	for _, from := range sources {

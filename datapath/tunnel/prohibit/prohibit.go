@@ -16,7 +16,7 @@ func Plan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) tunn
 	p := tunnel.OneTable(v6, cfg.ProhibitTable())
 	addRoutes(&p, destinations, tunnel.Route{Type: tunnel.Prohibit})
 	for _, from := range sources {
-		addRule(&p, tunnel.Rule{Priority: cfg.Unmarked(), Src: from})
+		addRule(&p, tunnel.Rule{Priority: cfg.UnmarkedPriority(), Src: from})
 	}
 	return p
 }

@@ -12,7 +12,7 @@ import (
 func TestTheDeviceHasOnlyItsOwnAddress(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
-	plan := cfg.Downward(local, maps.All(pods(5)))
+	plan := cfg.GatewayPlan(local, maps.All(pods(5)))
 	a := applier(t, cfg)
 	apply(t, a, plan)
 	shell(t, "ip addr add 192.0.2.1/32 dev sally0 noprefixroute; ip addr del 127.83.0.3/32 dev sally0")

@@ -23,8 +23,8 @@ func calledBack(t *testing.T, cfg tunnel.Config, from, vip netip.Addr, all, call
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := cfg.Downward(from, maps.All(all))
-	cfg.Callbacks(&plan, policyRoutes[0], maps.All(called))
+	plan := cfg.GatewayPlan(from, maps.All(all))
+	cfg.AddCallbackRoutes(&plan, policyRoutes[0], maps.All(called))
 	return plan, policyRoutes[0]
 }
 
@@ -51,7 +51,7 @@ func TestTheOuterSourceTellsTheVIP(t *testing.T) {
 			for _, c := range []struct {
 				mark uint32
 				seen string
-			}{{policyRoute.Mark, "packets 1 "}, {l.cfg.Marks.Value(l.cfg.Marks.Down()), "packets 1 "}} {
+			}{{policyRoute.Mark, "packets 1 "}, {l.cfg.Marks.Value(l.cfg.Marks.ReplySlot()), "packets 1 "}} {
 				l.call(s, c.mark)
 				if _, from, err := server.ReadFrom(make([]byte, 10)); err != nil || netip.MustParseAddrPort(from.String()).Addr() != s.partner {
 					t.Fatalf("from %s: %v", from, err)
@@ -90,7 +90,7 @@ func TestCallbacksHaveTablesOfTheirOwn(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	apply(t, a, cfg.Downward(local, maps.All(pods(9))))
+	apply(t, a, cfg.GatewayPlan(local, maps.All(pods(9))))
 	before := state(t)
 	plan, policyRoute := calledBack(t, cfg, local, vipA, pods(9), pods(2))
 	apply(t, a, plan)

@@ -36,36 +36,36 @@ func (a *Applier) Check() []cluster.Problem {
 			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
 		}
 	}
-	found := with(cluster.Harm{})
-	stopped := with(cluster.Forwarding.OfFamily(false))
+	report := with(cluster.Harm{})
+	reportOutage := with(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
-		a.checkIPv6(found, with(cluster.Forwarding.OfFamily(true)))
+		a.checkIPv6(report, with(cluster.Forwarding.OfFamily(true)))
 		if a.mirrors[unix.AF_INET].last == 0 { // no VIP is of IPv4
 			return problems
 		}
 	}
 	forwards, err := a.conn.forwarding(netconfaAll)
 	if err != nil {
-		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
+		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
 		return problems
 	}
 	dev, err := a.conn.link(a.cfg.Device, 0)
 	if !forwards && err == nil && dev.forwarding != 0 { // the kernel goes by the setting of the input interface
-		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
+		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
 		forwards = true
 	}
 	if !forwards {
-		stopped(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
+		reportOutage(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
 	}
 	if errors.Is(err, unix.ENODEV) {
 		return problems
 	}
 	if err != nil {
-		found(cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
+		report(cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
 		return problems
 	}
 	if forwards && dev.forwarding == 0 {
-		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
+		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
 	local := recordedEnd(dev)
 	if !local.IsValid() {
@@ -73,14 +73,14 @@ func (a *Applier) Check() []cluster.Problem {
 	}
 	underlay, err := a.recentUnderlay(local)
 	if err != nil {
-		found(cluster.KindInterface.Named(dev.name), "%v", err)
+		report(cluster.KindInterface.Named(dev.name), "%v", err)
 		return problems
 	}
 	if forwards && underlay.forwarding == 0 {
-		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
+		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
 	}
 	if dev.mtu+tunnel.Overhead < minMTU {
-		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
+		report(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
 	}
 	return problems
 }
@@ -90,13 +90,13 @@ type reporter func(object cluster.Object, format string, args ...any)
 
 // checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface. reportOutage is for
 // the problems that stop all forwarding, and report for the others.
-func (a *Applier) checkIPv6(found, stopped reporter) {
+func (a *Applier) checkIPv6(report, reportOutage reporter) {
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
 	case err != nil:
-		found(forwarding, "%v", err)
+		report(forwarding, "%v", err)
 	case forwards == 0:
-		stopped(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
+		reportOutage(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
 	}
 	underlay, err := a.recentUnderlay(a.localIPv6)
 	outerMTU := underlay.familyMTU(true)
@@ -105,9 +105,9 @@ func (a *Applier) checkIPv6(found, stopped reporter) {
 	}
 	switch left := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
-		found(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
+		report(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
 	case left < minMTU:
-		stopped(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
+		reportOutage(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
 	}
 }
 

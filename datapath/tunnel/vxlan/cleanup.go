@@ -44,7 +44,7 @@ func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	links, err := c.links()
 	errs = append(errs, err)
 	for _, l := range links {
-		if ours(l) {
+		if isTunnelDevice(l) {
 			errs = append(errs, c.change(ctx, []request{deleteLink(l)}))
 			log.Info("tunnel device removed", "device", l.name)
 		}

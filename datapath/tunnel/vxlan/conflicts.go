@@ -26,7 +26,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		return nil, err
 	}
 	for _, l := range links {
-		if l.kind == "vxlan" && !ours(l) && l.vxlan.port == a.cfg.Port {
+		if l.kind == "vxlan" && !isTunnelDevice(l) && l.vxlan.port == a.cfg.Port {
 			found(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
 		}
 	}
@@ -38,12 +38,12 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
-	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Field()
+	down, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
 	outward := a.cfg.Outward(false, nil)
 	for _, r := range rules { // callbacks and package sourceroute use further tables and priorities
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
-		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
+		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.ReplySlot()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
 		}
 	}

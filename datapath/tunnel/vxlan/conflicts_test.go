@@ -13,7 +13,7 @@ import (
 func TestConflictsAreNamed(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	low := cfg.Marks.Value(1)
-	down := cfg.TableBase + cfg.Marks.Down()
+	down := cfg.TableBase + cfg.Marks.ReplySlot()
 	for _, c := range []struct {
 		theirs string // commands that make what another program has
 		want   string // of the problem: object, flag; "" for none
@@ -40,8 +40,8 @@ func TestConflictsAreNamed(t *testing.T) {
 			a := applier(t, cfg)
 			// What is ours is no conflict.
 			apply(t, a, up(t, cfg, vipA, vipB))
-			apply(t, a, cfg.Downward(local, maps.All(pods(2))))
-			apply(t, a, cfg.Downward(localIPv6, maps.All(podsIPv6(2))))
+			apply(t, a, cfg.GatewayPlan(local, maps.All(pods(2))))
+			apply(t, a, cfg.GatewayPlan(localIPv6, maps.All(podsIPv6(2))))
 			shell(t, c.theirs)
 			problems, err := a.Conflicts()
 			if err != nil {
@@ -77,7 +77,7 @@ func TestConflictsWithCallbacks(t *testing.T) {
 	for _, c := range []struct {
 		plan tunnel.Plan
 		want int
-	}{{cfg.Downward(local, maps.All(pods(2))), 0}, {plan, 2}} {
+	}{{cfg.GatewayPlan(local, maps.All(pods(2))), 0}, {plan, 2}} {
 		apply(t, a, c.plan)
 		if problems, err := a.Conflicts(); err != nil || len(problems) != c.want {
 			t.Errorf("%d clashes are named, want %d: %v, %v", len(problems), c.want, problems, err)

@@ -12,9 +12,9 @@ import (
 )
 
 // routeOnlyPlan is a plan that was passed to ApplyRoutes: ip rules and kernel routes that do not lead into the tunnel.
-type directPlan struct {
+type routeOnlyPlan struct {
 	tunnel.Plan
-	damaged bool // the kernel may lack a part of it
+	needsRepair bool // the kernel may lack a part of it
 }
 
 // ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel
@@ -23,40 +23,40 @@ type directPlan struct {
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.direct = slices.DeleteFunc(a.direct, func(p *directPlan) bool { return p.IPv6 == plan.IPv6 && p.FirstTable == plan.FirstTable })
+	a.routeOnly = slices.DeleteFunc(a.routeOnly, func(p *routeOnlyPlan) bool { return p.IPv6 == plan.IPv6 && p.FirstTable == plan.FirstTable })
 	plan, refused := usablePart(plan)
-	p := &directPlan{Plan: plan}
+	p := &routeOnlyPlan{Plan: plan}
 	if len(plan.Routes)+len(plan.Rules) > 0 {
-		a.direct = append(a.direct, p)
+		a.routeOnly = append(a.routeOnly, p)
 	}
-	return errors.Join(refused, a.applyDirect(ctx, p))
+	return errors.Join(refused, a.applyRouteOnly(ctx, p))
 }
 
 // Repair applies again those plans of ApplyRoutes, in one address family, of which Watch has found a route or rule missing.
 func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, p := range a.direct {
-		if p.damaged && p.IPv6 == v6 {
-			err = errors.Join(err, a.applyDirect(ctx, p))
+	for _, p := range a.routeOnly {
+		if p.needsRepair && p.IPv6 == v6 {
+			err = errors.Join(err, a.applyRouteOnly(ctx, p))
 		}
 	}
 	return err
 }
 
-func (a *Applier) applyDirect(ctx context.Context, p *directPlan) error {
+func (a *Applier) applyRouteOnly(ctx context.Context, p *routeOnlyPlan) error {
 	plan, at, err := a.resolve(p.Plan)
 	if err == nil {
 		err = a.applyTables(ctx, plan, at, a.lister(plan, at))
 	}
-	p.damaged = err != nil
+	p.needsRepair = err != nil
 	return err
 }
 
 // resolve looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down.
-func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, end, error) {
-	at := end{devices: map[string]int{}}
-	names := []string{plan.Shares}
+func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
+	at := localEnd{devices: map[string]int{}}
+	names := []string{plan.SharedTableDevice}
 	for _, r := range plan.Routes {
 		names = append(names, r.Device)
 	}
@@ -78,19 +78,21 @@ func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, end, error) {
 }
 
 // lister returns the function that asks the kernel for the routes that a plan is compared with.
-func (a *Applier) lister(plan tunnel.Plan, at end) routeLister {
+func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
 	protocol := uint8(0)
-	if plan.Shares != "" {
+	if plan.SharedTableDevice != "" {
 		protocol = tunnel.Protocol
 	}
-	return func(first, last, sizeHint int) ([]*entry, error) {
+	return func(first, last, sizeHint int) ([]*kernelRoute, error) {
 		all, err := a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, protocol, sizeHint)
-		return slices.DeleteFunc(all, func(e *entry) bool { return plan.Shares != "" && e.oif != at.devices[plan.Shares] }), err
+		return slices.DeleteFunc(all, func(e *kernelRoute) bool {
+			return plan.SharedTableDevice != "" && e.oif != at.devices[plan.SharedTableDevice]
+		}), err
 	}
 }
 
 // missingRequests returns the requests that would add the plan's missing ip rules and routes.
-func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err error) {
+func (a *Applier) missingRequests(plan tunnel.Plan, at localEnd) (rules, routes []request, err error) {
 	plan.Shortcut = nil // packets arrive without it
 	rules, _, errRules := a.diffRules(plan)
 	routes, _, err = diffRoutes(plan, at, a.lister(plan, at))
@@ -99,10 +101,10 @@ func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err 
 
 // markForRepair marks the plans for which hit returns true as needing Repair, and reports whether there are any. The caller
 // holds mu.
-func (a *Applier) damage(hit func(tunnel.Plan) bool) (found bool) {
-	for _, p := range a.direct {
+func (a *Applier) markForRepair(hit func(tunnel.Plan) bool) (found bool) {
+	for _, p := range a.routeOnly {
 		if hit(p.Plan) {
-			p.damaged = true
+			p.needsRepair = true
 			found = true
 		}
 	}
@@ -112,7 +114,7 @@ func (a *Applier) damage(hit func(tunnel.Plan) bool) (found bool) {
 // lostRoutesThrough reports whether routes through an interface are missing. The kernel removes them without an event
 // when the interface goes down or loses its last address. The caller holds mu.
 func (a *Applier) lostRoutesThrough(name string) bool {
-	return a.damage(func(plan tunnel.Plan) bool {
+	return a.markForRepair(func(plan tunnel.Plan) bool {
 		if !slices.ContainsFunc(plan.Routes, func(r tunnel.Route) bool { return r.Device == name }) {
 			return false
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // localEnd is this host's end of the tunnel: the values that all kernel routes into the tunnel have in common.
-type end struct {
+type localEnd struct {
 	vni uint32
 	oif int // the index of the tunnel device
 	// local is the outer source. Left to itself, the kernel would choose the VIP if that is the remote and this host
@@ -20,7 +20,7 @@ type end struct {
 }
 
 // outerSource returns the outer source of a route's packets.
-func (at end) from(r tunnel.Route) netip.Addr {
+func (at localEnd) outerSource(r tunnel.Route) netip.Addr {
 	if r.Src.IsValid() {
 		return r.Src
 	}
@@ -28,8 +28,8 @@ func (at end) from(r tunnel.Route) netip.Addr {
 }
 
 // localEnd returns this host's tunnel end for the plan's routes into the device with the index oif.
-func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
-	at := end{vni: a.cfg.VNI, oif: oif, local: plan.Local, mtu: plan.MTU}
+func (a *Applier) localEnd(plan tunnel.Plan, oif int) (localEnd, error) {
+	at := localEnd{vni: a.cfg.VNI, oif: oif, local: plan.Local, mtu: plan.MTU}
 	if !plan.Local.Is6() {
 		return at, nil
 	}

@@ -29,7 +29,7 @@ func upIPv6(t *testing.T, cfg tunnel.Config) tunnel.Plan {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Up(ipv6.one, policyRoutes)
+	return cfg.AgentPlan(ipv6.one, policyRoutes)
 }
 
 func TestIPv6AsTheKernelListsIt(t *testing.T) {
@@ -54,7 +54,7 @@ throw 2001:db8:2::10 dev lo proto 83 scope global metric 1024 pref medium
 func TestIPv6RepairAfterTampering(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
-	a, plan := applier(t, cfg), cfg.Downward(ipv6.one, maps.All(podsIPv6(5)))
+	a, plan := applier(t, cfg), cfg.GatewayPlan(ipv6.one, maps.All(podsIPv6(5)))
 	apply(t, a, plan)
 	const look = "ip -6 -d rule; ip -6 -d route show table 5331; ip -d link show sally0"
 	before := shell(t, look)
@@ -174,7 +174,7 @@ func TestOneEndDecidesOfTheDevice(t *testing.T) {
 	host(t)
 	shell(t, "ip link add eth1 mtu 9000 type veth peer name peer1; ip link set eth1 up; ip addr add 2001:db8:7::1/64 dev eth1 nodad")
 	cfg := tunnel.DefaultConfig()
-	a, four, six := applier(t, cfg), up(t, cfg, vipA), cfg.Downward(netip.MustParseAddr("2001:db8:7::1"), maps.All(podsIPv6(1)))
+	a, four, six := applier(t, cfg), up(t, cfg, vipA), cfg.GatewayPlan(netip.MustParseAddr("2001:db8:7::1"), maps.All(podsIPv6(1)))
 	apply(t, a, six)
 	apply(t, a, four)
 	if n := writes(a, func() { apply(t, a, six); apply(t, a, four) }); n != 0 {
@@ -189,7 +189,7 @@ func TestOneEndDecidesOfTheDevice(t *testing.T) {
 func TestIPv6IsNotWiderThanPods(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
-	a, plan := applier(t, cfg), cfg.Downward(ipv6.one, maps.All(podsIPv6(1)))
+	a, plan := applier(t, cfg), cfg.GatewayPlan(ipv6.one, maps.All(podsIPv6(1)))
 	for pods, want := range map[int]string{0: "1444", 1450: "1444", 1400: "1400"} {
 		plan.MTU = pods
 		apply(t, a, plan)
@@ -254,9 +254,11 @@ func TestSlotsAreOneSpace(t *testing.T) {
 		return marks
 	}
 	down := func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
-		return c.Downward(local, nil, policyRoutes...)
+		return c.GatewayPlan(local, nil, policyRoutes...)
 	}
-	upward := func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan { return c.Up(local, policyRoutes) }
+	upward := func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
+		return c.AgentPlan(local, policyRoutes)
+	}
 	had := claim(gateway, cfg.Marks, down, ipv6.vip, ipv6.vip.Next())
 	got := claim(agent, cfg.Marks, upward, vipA, vipB, vipB.Next(), ipv6.vip)
 	if got.Given[ipv6.vip] != had.Given[ipv6.vip] {
@@ -265,7 +267,7 @@ func TestSlotsAreOneSpace(t *testing.T) {
 	if slots := slices.Sorted(maps.Values(got.Given)); len(slots) != 5 || len(slices.Compact(slots)) != 5 {
 		t.Errorf("slots are %v", got.Given)
 	}
-	if _, vips, err := agent.Reserved(cfg.Marks, cfg.Up(local, nil)); err != nil || !slices.Contains(vips, ipv6.vip) || len(vips) != 4 {
+	if _, vips, err := agent.Reserved(cfg.Marks, cfg.AgentPlan(local, nil)); err != nil || !slices.Contains(vips, ipv6.vip) || len(vips) != 4 {
 		t.Errorf("the agent has claimed %v, %v", vips, err)
 	}
 	if got = claim(agent, got, upward, vipA); len(got.Given) != 6-1 { // what was given is kept in mind

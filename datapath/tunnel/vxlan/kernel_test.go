@@ -42,7 +42,7 @@ func TestCleanupLeavesNoTrace(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
 	apply(t, a, up(t, cfg, vipA, vipB))
-	apply(t, a, cfg.Downward(local, maps.All(pods(400))))
+	apply(t, a, cfg.GatewayPlan(local, maps.All(pods(400))))
 	// What other versions and configurations left.
 	shell(t, `ip link add sallyold type vxlan id 9 dstport 4799
 ip rule add pref 7 fwmark 0x5 lookup 77 proto 83; ip rule add pref 7 lookup 77 proto 83; ip -6 rule add pref 7 fwmark 0x5 lookup 77 proto 83
@@ -70,10 +70,10 @@ func TestForeignIsNotTouched(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
 	apply(t, a, up(t, cfg, vipA, vipB))
-	apply(t, a, cfg.Downward(local, maps.All(pods(50))))
+	apply(t, a, cfg.GatewayPlan(local, maps.All(pods(50))))
 	apply(t, a, up(t, cfg))
-	apply(t, a, cfg.Downward(local, nil))
-	for _, p := range []tunnel.Plan{up(t, cfg), cfg.Downward(local, nil)} {
+	apply(t, a, cfg.GatewayPlan(local, nil))
+	for _, p := range []tunnel.Plan{up(t, cfg), cfg.GatewayPlan(local, nil)} {
 		if err := a.Remove(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}
@@ -91,7 +91,7 @@ func TestForeignRouteInOurPlace(t *testing.T) {
 	shell(t, "ip route add table 5331 10.244.0.3 via 192.0.2.77")
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	err := a.Apply(t.Context(), cfg.Downward(local, maps.All(pods(5))))
+	err := a.Apply(t.Context(), cfg.GatewayPlan(local, maps.All(pods(5))))
 	if err == nil || !strings.Contains(err.Error(), "10.244.0.3/32") || !strings.Contains(err.Error(), "--table-base") {
 		t.Errorf("error is %v", err)
 	}
@@ -108,7 +108,7 @@ func TestRepairAfterTampering(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	plan := cfg.Downward(local, maps.All(pods(5)))
+	plan := cfg.GatewayPlan(local, maps.All(pods(5)))
 	apply(t, a, plan)
 	look := "ip -d rule; ip -d route show table 5331; ip addr show dev sally0 | grep -v valid | sed 's/^[0-9]*//'; " +
 		"cat /proc/sys/net/ipv4/conf/sally0/rp_filter; ip -d link show sally0 | sed 's/^[0-9]*//'"
@@ -166,7 +166,7 @@ func TestTwoProgramsShareTheDevice(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	agent, gate := applier(t, cfg), applier(t, cfg)
-	upward, down := up(t, cfg, vipA), cfg.Downward(local, maps.All(pods(20)))
+	upward, down := up(t, cfg, vipA), cfg.GatewayPlan(local, maps.All(pods(20)))
 	apply(t, agent, upward)
 	apply(t, gate, down)
 	if n := writes(agent, func() { apply(t, agent, upward) }); n != 0 {
@@ -197,7 +197,7 @@ func TestTwoProgramsRace(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	agent, gate := applier(t, cfg), applier(t, cfg)
-	upward, down := up(t, cfg, vipA), cfg.Downward(local, maps.All(pods(20)))
+	upward, down := up(t, cfg, vipA), cfg.GatewayPlan(local, maps.All(pods(20)))
 	for range 20 {
 		errs := make(chan error)
 		go func() { errs <- agent.Apply(context.Background(), upward) }()
@@ -214,7 +214,7 @@ func TestNewTunnelEndMovesTheRoutes(t *testing.T) {
 	shell(t, "ip addr add 192.0.2.3/24 dev eth0")
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	plan := cfg.Downward(local, maps.All(pods(10)))
+	plan := cfg.GatewayPlan(local, maps.All(pods(10)))
 	apply(t, a, plan)
 	shell(t, "ip addr del 192.0.2.1/24 dev eth0; ip addr add 192.0.2.3/24 dev eth0 2>/dev/null || true")
 	plan.Local = netip.MustParseAddr("192.0.2.3")
@@ -235,7 +235,7 @@ func TestMTUFollowsTheUnderlay(t *testing.T) {
 	a := applier(t, cfg)
 	for _, mtu := range []int{1500, 9000, 1400, 1280, 1279} {
 		shell(t, fmt.Sprintf("ip link set eth0 mtu %d", mtu))
-		apply(t, a, cfg.Downward(local, nil))
+		apply(t, a, cfg.GatewayPlan(local, nil))
 		if dev, err := a.conn.link("sally0", 0); err != nil || dev.mtu != mtu-tunnel.Overhead {
 			t.Errorf("underlay %d, tunnel %d, %v", mtu, dev.mtu, err)
 		}
@@ -248,7 +248,7 @@ func TestMTUFollowsTheUnderlay(t *testing.T) {
 		t.Errorf("problems are %s", problems)
 	}
 	shell(t, "ip addr add 192.0.2.200/32 dev lo")
-	plan := cfg.Downward(netip.MustParseAddr("192.0.2.200"), nil)
+	plan := cfg.GatewayPlan(netip.MustParseAddr("192.0.2.200"), nil)
 	apply(t, a, plan)
 	if dev, err := a.conn.link("sally0", 0); err != nil || dev.mtu != 1279-tunnel.Overhead {
 		t.Errorf("with the tunnel end on lo the MTU is %d, %v", dev.mtu, err)
@@ -270,7 +270,7 @@ func TestCheck(t *testing.T) {
 			shell(t, "sysctl -qw net.ipv4.ip_forward=1")
 			cfg := tunnel.DefaultConfig()
 			a := applier(t, cfg)
-			apply(t, a, cfg.Downward(local, nil))
+			apply(t, a, cfg.GatewayPlan(local, nil))
 			if p := a.Check(); len(p) != 0 {
 				t.Fatalf("a healthy host has problems: %v", p)
 			}
@@ -288,22 +288,22 @@ func TestCheck(t *testing.T) {
 
 func TestErrorsNameObjectAndCure(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
-	down := cfg.Downward(local, maps.All(pods(3)))
+	down := cfg.GatewayPlan(local, maps.All(pods(3)))
 	for _, c := range []struct {
 		name, before string
 		plan         tunnel.Plan
 		want         []string
 	}{
-		{"no such address", "", cfg.Downward(netip.MustParseAddr("192.0.2.9"), nil), []string{"192.0.2.9", "192.0.2.1 on eth0", "--node-ip"}},
+		{"no such address", "", cfg.GatewayPlan(netip.MustParseAddr("192.0.2.9"), nil), []string{"192.0.2.9", "192.0.2.1 on eth0", "--node-ip"}},
 		{"address on our device only", "ip link add sallyold type vxlan external gpe dstport 1; ip addr add 192.0.2.9/32 dev sallyold",
-			cfg.Downward(netip.MustParseAddr("192.0.2.9"), nil), []string{"no interface"}},
+			cfg.GatewayPlan(netip.MustParseAddr("192.0.2.9"), nil), []string{"no interface"}},
 		{"no address", "", tunnel.Plan{}, []string{"--node-ip"}},
 		{"no address of IPv6", "", tunnel.Plan{IPv6: true, Rules: down.Rules}, []string{"in IPv6", "InternalIP"}},
-		{"no such address of IPv6", "", cfg.Downward(netip.MustParseAddr("2001:db8:2::9"), nil), []string{"2001:db8:2::9", "2001:db8:2::1 on eth0", "--node-ip"}},
-		{"IPv6 is off", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1", cfg.Downward(localIPv6, nil), []string{"2001:db8:2::1", "disable_ipv6 to 0", "ipv6.disable=1"}},
-		{"IPv6 is off on new devices", "sysctl -qw net.ipv6.conf.default.disable_ipv6=1", cfg.Downward(localIPv6, nil), []string{"sally0", "net.ipv6.conf.sally0.disable_ipv6"}},
+		{"no such address of IPv6", "", cfg.GatewayPlan(netip.MustParseAddr("2001:db8:2::9"), nil), []string{"2001:db8:2::9", "2001:db8:2::1 on eth0", "--node-ip"}},
+		{"IPv6 is off", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1", cfg.GatewayPlan(localIPv6, nil), []string{"2001:db8:2::1", "disable_ipv6 to 0", "ipv6.disable=1"}},
+		{"IPv6 is off on new devices", "sysctl -qw net.ipv6.conf.default.disable_ipv6=1", cfg.GatewayPlan(localIPv6, nil), []string{"sally0", "net.ipv6.conf.sally0.disable_ipv6"}},
 		{"too narrow for IPv6", "ip addr add 2001:db8:3::1/64 dev lo; ip link set eth0 mtu 1300",
-			cfg.Downward(netip.MustParseAddr("2001:db8:3::1"), nil), []string{"sally0 has an MTU of 1264", "2001:db8:3::1 to 1336 or more"}},
+			cfg.GatewayPlan(netip.MustParseAddr("2001:db8:3::1"), nil), []string{"sally0 has an MTU of 1264", "2001:db8:3::1 to 1336 or more"}},
 		{"rule of the other family", "", tunnel.Plan{IPv6: true, Local: localIPv6, FirstTable: 5331, LastTable: 5331, Rules: down.Rules}, []string{"ip rule 95", "address family"}},
 		{"port of another GPE device", "ip link add other0 type vxlan external gpe dstport 4793", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
 		{"port of a plain device", "ip link add other0 type vxlan id 3 dstport 4793; ip link set other0 up", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
@@ -343,7 +343,7 @@ func TestBadRoutesDoNotStopTheOthers(t *testing.T) {
 	nodeOf := pods(3)
 	nodeOf[netip.MustParseAddr("2001:db8::2")] = local
 	nodeOf[netip.MustParseAddr("10.244.7.7")] = netip.MustParseAddr("2001:db8::1")
-	err := a.Apply(t.Context(), cfg.Downward(local, maps.All(nodeOf)))
+	err := a.Apply(t.Context(), cfg.GatewayPlan(local, maps.All(nodeOf)))
 	if err == nil || strings.Count(err.Error(), "not of the address family") != 2 {
 		t.Errorf("error is %v", err)
 	}
@@ -357,7 +357,7 @@ func TestRefusedMessagesAreNamed(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	apply(t, a, cfg.Downward(local, nil))
+	apply(t, a, cfg.GatewayPlan(local, nil))
 	oif, err := a.applyDevice(t.Context(), local)
 	if err != nil {
 		t.Fatal(err)
@@ -369,7 +369,7 @@ func TestRefusedMessagesAreNamed(t *testing.T) {
 			index = 9999
 		}
 		r := tunnel.Route{Table: 5331, Dst: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 32), Remote: vipA}
-		reqs = append(reqs, putRoute(r, end{vni: 51, oif: index, local: local}, false))
+		reqs = append(reqs, putRoute(r, localEnd{vni: 51, oif: index, local: local}, false))
 	}
 	err = a.conn.change(t.Context(), reqs)
 	if !errors.Is(err, unix.ENODEV) {
@@ -421,7 +421,7 @@ ip link add eth0 type veth peer name peer0; ip addr add 192.0.2.1/24 dev eth0; i
 		if err != nil {
 			return err
 		}
-		err = a.Apply(t.Context(), cfg.Downward(local, nil))
+		err = a.Apply(t.Context(), cfg.GatewayPlan(local, nil))
 		return errors.Join(err, a.Close())
 	})
 	if err != nil {
@@ -455,7 +455,7 @@ func TestRebuildIsLogged(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
 	a.log = slog.New(slog.NewTextHandler(&log, nil))
-	apply(t, a, cfg.Downward(local, nil))
+	apply(t, a, cfg.GatewayPlan(local, nil))
 	for _, want := range []string{"recreating it", "sally0", "port=4000", "wanted_port=4793"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("log lacks %q:\n%s", want, log.String())

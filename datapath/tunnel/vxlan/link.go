@@ -199,7 +199,7 @@ type address struct {
 // addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6.
 // An index other than 0 makes the kernel list only that interface's. With IPVS, the host has an address for each Service.
 func (c *conn) addresses(family uint8, index int) ([]address, error) {
-	list, err := listwatch.Whole(func() (list []address, _ error) {
+	list, err := listwatch.RetryDump(func() (list []address, _ error) {
 		err := c.Addresses(family, index, func(a netlink.Address) {
 			c.reads++
 			if family == unix.AF_INET || !a.Addr.IsLinkLocalUnicast() {

@@ -66,7 +66,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		if a, err = New(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			return err
 		}
-		f := (&watch{applier: a, mtus: mtus{}, moved: func() { moved.Store(true) }, repair: func(what string) { told <- what }}).follower()
+		f := (&watch{applier: a, mtus: mtus{}, reapply: func() { moved.Store(true) }, repair: func(what string) { told <- what }}).follower()
 		sock, err := f.Open()
 		if err != nil {
 			return err

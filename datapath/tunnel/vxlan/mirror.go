@@ -22,7 +22,7 @@ type mirror struct {
 
 	first, last int // 0 where no tables are ours
 	// have is sorted as by sortedRoutes. It is nil if the routes must be read again.
-	have    []*entry
+	have    []*kernelRoute
 	expires time.Time // when the routes are read again in any case
 }
 
@@ -70,7 +70,7 @@ func (m *mirror) suspend() error {
 
 // current returns the routes as they are now. The result is read-only, and valid until the next call. sizeHint is the
 // expected number of routes.
-func (m *mirror) current(first, last, sizeHint int) ([]*entry, error) {
+func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 	if !m.subscribed {
 		if err := m.subscribe(true); err != nil {
 			return nil, err
@@ -121,7 +121,7 @@ func (m *mirror) takeEvent(h netlink.Header, b []byte) {
 			return
 		}
 		index := int(asU32(b[4:])) // the same offset in struct ifinfomsg and struct ifaddrmsg
-		if slices.ContainsFunc(m.have, func(e *entry) bool { return e.oif == index }) {
+		if slices.ContainsFunc(m.have, func(e *kernelRoute) bool { return e.oif == index }) {
 			m.have = nil
 		}
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
@@ -135,12 +135,12 @@ func (m *mirror) takeEvent(h netlink.Header, b []byte) {
 }
 
 // takeRoute processes the event of a route that was added or deleted.
-func (m *mirror) takeRoute(e *entry, h netlink.Header) {
-	at, is := slices.BinarySearchFunc(m.have, e.key, func(e *entry, k key) int { return e.key.compare(k) })
+func (m *mirror) takeRoute(e *kernelRoute, h netlink.Header) {
+	at, is := slices.BinarySearchFunc(m.have, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
 	several := is && at+1 < len(m.have) && m.have[at+1].key == e.key
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
-	case several || !e.plain || is && !m.have[at].plain:
+	case several || !e.noTOS || is && !m.have[at].noTOS:
 		m.have = nil // only the kernel knows the order of routes with one key
 	case h.Type == unix.RTM_DELROUTE && is:
 		m.have = slices.Delete(m.have, at, at+1)

@@ -76,7 +76,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 	for i := range 40 {
 		nodeOf[numbered(s.pod, i)] = s.two
 	}
-	table := cfg.Downward(s.one, nil).FirstTable
+	table := cfg.GatewayPlan(s.one, nil).FirstTable
 	m := mirrorOf(t, a, familyOf(s == ipv6), table, mirrorBufferSize)
 	pod := func() netip.Addr { return numbered(s.pod, random.IntN(60)) }
 	others := []func() string{
@@ -108,7 +108,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 				nodeOf[addr] = numbered(s.two, 20+random.IntN(3))
 			}
 			// Others' routes may be in the way, which is said and not the matter here.
-			_ = a.Apply(t.Context(), cfg.Downward(s.one, maps.All(nodeOf)))
+			_ = a.Apply(t.Context(), cfg.GatewayPlan(s.one, maps.All(nodeOf)))
 		} else {
 			what = others[random.IntN(len(others))]()
 		}
@@ -121,11 +121,11 @@ func TestMirrorListsNothingAnewForRoutes(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a, nodeOf := applier(t, cfg), pods(300)
-	apply(t, a, cfg.Downward(local, maps.All(nodeOf)))
-	apply(t, a, cfg.Downward(local, maps.All(nodeOf)))
+	apply(t, a, cfg.GatewayPlan(local, maps.All(nodeOf)))
+	apply(t, a, cfg.GatewayPlan(local, maps.All(nodeOf)))
 	a.mirrors[unix.AF_INET].expires = never()
 	stays := netip.MustParseAddr("10.244.0.3")
-	entryOf := func() *entry {
+	entryOf := func() *kernelRoute {
 		for _, e := range a.mirrors[unix.AF_INET].have {
 			if e.dst.Addr() == stays {
 				return e
@@ -140,7 +140,7 @@ func TestMirrorListsNothingAnewForRoutes(t *testing.T) {
 		delete(nodeOf, netip.AddrFrom4([4]byte{10, 244, 0, byte(100 + i)}))
 		nodeOf[netip.AddrFrom4([4]byte{10, 244, 9, byte(i)})] = vipB
 		nodeOf[netip.MustParseAddr("10.244.0.4")] = netip.AddrFrom4([4]byte{192, 0, 2, byte(100 + i)})
-		if n := writes(a, func() { apply(t, a, cfg.Downward(local, maps.All(nodeOf))) }); n != 3 {
+		if n := writes(a, func() { apply(t, a, cfg.GatewayPlan(local, maps.All(nodeOf))) }); n != 3 {
 			t.Fatalf("a pod that came, one that went and one that moved took %d messages", n)
 		}
 		if entryOf() != first {
@@ -154,13 +154,13 @@ func TestMirrorThatMissedSomething(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	table := cfg.Downward(local, nil).FirstTable
+	table := cfg.GatewayPlan(local, nil).FirstTable
 	m := mirrorOf(t, a, unix.AF_INET, table, 1)
 	for i := range 5 {
-		apply(t, a, cfg.Downward(local, maps.All(pods(100*(i+1)))))
+		apply(t, a, cfg.GatewayPlan(local, maps.All(pods(100*(i+1)))))
 		m.expires = never()
 		sameAsListed(t, m, "more than there is room for")
-		apply(t, a, cfg.Downward(local, nil))
+		apply(t, a, cfg.GatewayPlan(local, nil))
 		m.expires = never()
 		sameAsListed(t, m, "all of it gone")
 	}
@@ -170,7 +170,7 @@ func TestMirrorThatMissedSomething(t *testing.T) {
 func TestMirrorIsNotBelievedForEver(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
-	a, plan := applier(t, cfg), cfg.Downward(local, maps.All(pods(5)))
+	a, plan := applier(t, cfg), cfg.GatewayPlan(local, maps.All(pods(5)))
 	apply(t, a, plan)
 	apply(t, a, plan)
 	shell(t, fmt.Sprintf("ip route flush table %d", plan.FirstTable))

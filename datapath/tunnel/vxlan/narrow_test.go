@@ -14,7 +14,7 @@ func TestNarrowPods(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	plan := cfg.Downward(local, func(yield func(_, _ netip.Addr) bool) {
+	plan := cfg.GatewayPlan(local, func(yield func(_, _ netip.Addr) bool) {
 		yield(netip.MustParseAddr("10.244.2.9"), netip.MustParseAddr("192.0.2.2"))
 	})
 	for _, mtu := range []int{0, 1450, 1400, 0} {

@@ -52,7 +52,7 @@ func events(t *testing.T, f func()) []string {
 	}
 }
 
-func short(e entry) string {
+func short(e kernelRoute) string {
 	if e.kind == unix.RTN_THROW {
 		return fmt.Sprintf("%d throw %s", e.table, e.dst)
 	}
@@ -141,7 +141,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		at, err := a.end(plan, oif)
+		at, err := a.localEnd(plan, oif)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -177,12 +177,12 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 			rt.Fatalf("%d routes and %d rules, want %d and %d", len(list), len(rules), len(plan.Routes), len(plan.Rules)+1)
 		}
 		for _, r := range plan.Routes {
-			if !slices.ContainsFunc(list, func(e *entry) bool { return e.key == place(r) && e.is(r, at) }) {
+			if !slices.ContainsFunc(list, func(e *kernelRoute) bool { return e.key == place(r) && e.is(r, at) }) {
 				rt.Fatalf("%v is missing", r)
 			}
 		}
 		for _, r := range plan.Rules {
-			if !slices.ContainsFunc(rules, func(have listedRule) bool { return have.Rule == r && !have.odd }) {
+			if !slices.ContainsFunc(rules, func(have listedRule) bool { return have.Rule == r && !have.foreignAttrs }) {
 				rt.Fatalf("%v is missing", r)
 			}
 		}

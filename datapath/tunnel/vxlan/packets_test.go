@@ -92,8 +92,8 @@ ip route add default via 10.244.1.1; ip route add default via 2001:db8:244:1::1`
 		t.Fatal(err)
 	}
 	for i, s := range bothStacks {
-		l.up[s] = l.cfg.Up(s.one, policyRoutes[i:i+1])
-		l.down[s] = l.cfg.Downward(s.two, maps.All(map[netip.Addr]netip.Addr{s.pod: s.one}))
+		l.up[s] = l.cfg.AgentPlan(s.one, policyRoutes[i:i+1])
+		l.down[s] = l.cfg.GatewayPlan(s.two, maps.All(map[netip.Addr]netip.Addr{s.pod: s.one}))
 	}
 	return l
 }

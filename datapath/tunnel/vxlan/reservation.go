@@ -38,12 +38,12 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(
 		plan, err := planned(marks)
 		var reqs []request
 		for _, r := range list { // delete first: a new reservation may be for the same slot
-			if r.To.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
+			if r.ReservedFor.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
 				reqs = append(reqs, deleteRule(r))
 			}
 		}
 		for _, r := range plan.Rules {
-			if r.To.IsValid() && !slices.Contains(have, r) {
+			if r.ReservedFor.IsValid() && !slices.Contains(have, r) {
 				reqs = append(reqs, addRule(r))
 			}
 		}
@@ -70,8 +70,8 @@ func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, 
 	var vips []netip.Addr
 	for _, r := range list {
 		all = append(all, r.Rule)
-		if r.To.IsValid() && r.Mask == marks.Mask && plan.FirstTable <= r.Table && r.Table <= plan.LastTable {
-			vips = append(vips, r.To)
+		if r.ReservedFor.IsValid() && r.Mask == marks.Mask && plan.FirstTable <= r.Table && r.Table <= plan.LastTable {
+			vips = append(vips, r.ReservedFor)
 		}
 	}
 	return marks.Reserved(all), vips, err

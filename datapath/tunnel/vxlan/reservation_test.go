@@ -34,9 +34,9 @@ func TestASlotStays(t *testing.T) {
 				slots[w.VIP] = w.Table - cfg.TableBase
 			}
 			if a == agent {
-				return c.Up(local, policyRoutes), err
+				return c.AgentPlan(local, policyRoutes), err
 			}
-			return c.Downward(local, nil, policyRoutes...), err
+			return c.GatewayPlan(local, nil, policyRoutes...), err
 		})
 		return marks, slots, err
 	}
@@ -93,9 +93,11 @@ func agentAndGatewayAgree(t *testing.T, s *stack) {
 		plan     func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan
 		marks    tunnel.Marks
 	}{
-		{a: applier(t, cfg), from: 10, to: 30, plan: func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan { return c.Up(s.one, policyRoutes) }},
+		{a: applier(t, cfg), from: 10, to: 30, plan: func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
+			return c.AgentPlan(s.one, policyRoutes)
+		}},
 		{a: applier(t, cfg), from: 20, to: 38, plan: func(c tunnel.Config, policyRoutes []tunnel.PolicyRoute) tunnel.Plan {
-			return c.Downward(s.one, nil, policyRoutes...)
+			return c.GatewayPlan(s.one, nil, policyRoutes...)
 		}},
 	}
 	before := map[netip.Addr]int{}

@@ -26,7 +26,7 @@ const (
 )
 
 // RPFilterDrops reports whether a strict reverse-path filter would drop a packet with the mark that arrives on the interface.
-func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool, error) {
+func (a *Applier) RPFilterDrops(iface string, from, to netip.Addr, mark uint32) (bool, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if from.Is6() { // IPv6 has no such filter
@@ -36,7 +36,7 @@ func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool,
 	if strict == NotStrict {
 		return false, err
 	}
-	return a.refuses(index, from, to, mark), nil
+	return a.rejectsSource(index, from, to, mark), nil
 }
 
 // LacksRouteBack reports whether the tunnel device's loose filter would drop an IPv4 packet, because this host has no
@@ -48,11 +48,11 @@ func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	dev, err := a.conn.link(a.cfg.Device, 0)
-	return err == nil && a.refuses(dev.index, from, to, mark)
+	return err == nil && a.rejectsSource(dev.index, from, to, mark)
 }
 
 // rejectsSource asks the kernel to route a packet as if it arrived on the interface, and reports whether it rejects the source.
-func (a *Applier) refuses(index int, from, to netip.Addr, mark uint32) bool {
+func (a *Applier) rejectsSource(index int, from, to netip.Addr, mark uint32) bool {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: unix.AF_INET, Dst_len: 32, Src_len: 32}}
 	_, err := a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_SRC, from.AsSlice()),
 		attr(unix.RTA_IIF, u32(index)), attr(unix.RTA_MARK, nl.Uint32Attr(mark))))

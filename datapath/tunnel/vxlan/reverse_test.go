@@ -33,8 +33,8 @@ ip route add 203.0.113.0/24 dev eth7; sysctl -qw net.ipv4.ip_forward=1 net.ipv4.
 		{"eth0.rp_filter=2", false, false}, // the cure
 	} {
 		shell(t, "sysctl -qw net.ipv4.conf."+c.set)
-		gotNode, err1 := a.Refused("eth0", node, vipA, mark)
-		gotPartner, err2 := a.Refused("eth0", partner, vipA, cfg.Marks.Value(cfg.Marks.Down()))
+		gotNode, err1 := a.RPFilterDrops("eth0", node, vipA, mark)
+		gotPartner, err2 := a.RPFilterDrops("eth0", partner, vipA, cfg.Marks.Value(cfg.Marks.ReplySlot()))
 		if err1 != nil || err2 != nil || gotNode != c.node || gotPartner != c.partner {
 			t.Errorf("after %s the node's packets are refused %t, want %t; the partner's %t, want %t; %v %v", c.set, gotNode, c.node, gotPartner, c.partner, err1, err2)
 		}

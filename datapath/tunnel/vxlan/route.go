@@ -63,7 +63,7 @@ func (k key) compare(other key) int {
 }
 
 // kernelRoute is a route as the kernel lists it.
-type entry struct {
+type kernelRoute struct {
 	key
 	protocol uint8
 	kind     uint8 // such as unix.RTN_THROW
@@ -80,9 +80,9 @@ type entry struct {
 	// 8200, section 8.1).
 	checksum bool
 	// noTOS is false for a route with a TOS, which can exist beside ours with the same key.
-	plain bool
+	noTOS bool
 	// foreignAttrs is set if the route has an attribute that ours never have.
-	odd bool
+	foreignAttrs bool
 	// message is the kernel's own message for the route. Sent back as RTM_DELROUTE, it deletes the route.
 	message []byte
 }
@@ -90,13 +90,13 @@ type entry struct {
 // routes lists the routes of a family with the given table and protocol; 0 means any. The kernel does the filtering
 // (net/ipv4/fib_frontend.c, ip_valid_fib_dump_req). sizeHint is the expected number of routes: growing the list to
 // thousands would take as long as reading them.
-func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]entry, error) {
+func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]kernelRoute, error) {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: family, Protocol: protocol}}
 	var attrs []*nl.RtAttr
 	if table != 0 {
 		attrs = append(attrs, attr(unix.RTA_TABLE, u32(table)))
 	}
-	list := make([]entry, 0, sizeHint)
+	list := make([]kernelRoute, 0, sizeHint)
 	err := c.dump(unix.RTM_GETROUTE, body(msg, attrs...), func() { list = list[:0] }, func(b []byte) {
 		// A kernel without IPv6 answers with the routes of every family it has.
 		if len(b) < unix.SizeofRtMsg || b[0] != family {
@@ -116,11 +116,11 @@ func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]
 	return list, nil
 }
 
-func decodeRoute(b []byte) entry {
+func decodeRoute(b []byte) kernelRoute {
 	h := nl.DeserializeRtMsg(b)
-	e := entry{
+	e := kernelRoute{
 		key:      key{table: int(h.Table)},
-		protocol: h.Protocol, kind: h.Type, plain: h.Tos == 0,
+		protocol: h.Protocol, kind: h.Type, noTOS: h.Tos == 0,
 		message: bytes.Clone(b),
 	}
 	dst := netip.IPv4Unspecified()
@@ -158,19 +158,19 @@ func decodeRoute(b []byte) entry {
 				case metric == unix.RTAX_LOCK && asU32(value) == 1<<unix.RTAX_MTU:
 					e.locked = true
 				default:
-					e.odd = true
+					e.foreignAttrs = true
 				}
 			}
 		case unix.RTA_MULTIPATH, unix.RTA_FLOW, unix.RTA_VIA, unix.RTA_NEWDST, rtaNHID:
-			e.odd = true
+			e.foreignAttrs = true
 		}
 	}
 	e.dst = netip.PrefixFrom(dst, int(h.Dst_len))
-	e.odd = e.odd || (encap != 0 && encap != encapOf(e.remote))
+	e.foreignAttrs = e.foreignAttrs || (encap != 0 && encap != encapOf(e.remote))
 	return e
 }
 
-func (e *entry) decodeEncap(b []byte) {
+func (e *kernelRoute) decodeEncap(b []byte) {
 	for typ, data := range attributes(b) {
 		switch typ {
 		case lwtunnelIPID:
@@ -183,10 +183,10 @@ func (e *entry) decodeEncap(b []byte) {
 			e.local = asAddr(data)
 		case lwtunnelIPFlags:
 			e.checksum = bytes.Equal(data, withChecksum)
-			e.odd = e.odd || !e.checksum && len(bytes.Trim(data, "\x00")) > 0
+			e.foreignAttrs = e.foreignAttrs || !e.checksum && len(bytes.Trim(data, "\x00")) > 0
 		case lwtunnelIPTTL, lwtunnelIPTOS, lwtunnelIPOpts:
 			// 0 leaves the TTL to the host.
-			e.odd = e.odd || len(bytes.Trim(data, "\x00")) > 0
+			e.foreignAttrs = e.foreignAttrs || len(bytes.Trim(data, "\x00")) > 0
 		}
 	}
 }
@@ -200,19 +200,19 @@ func encapOf(remote netip.Addr) int {
 }
 
 // is reports whether the kernel's route is the wanted one.
-func (e *entry) is(r tunnel.Route, at end) bool {
+func (e *kernelRoute) is(r tunnel.Route, at localEnd) bool {
 	switch {
-	case e.odd || !e.plain || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
+	case e.foreignAttrs || !e.noTOS || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
 		return false
 	case !r.Remote.IsValid(): // IPv6 gives a route without an interface the interface lo
 		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
 	}
 	over6 := r.Remote.Is6()
-	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.from(r) && e.mtu == at.mtu &&
+	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.outerSource(r) && e.mtu == at.mtu &&
 		e.locked == over6 && e.checksum == over6
 }
 
-func (e *entry) String() string {
+func (e *kernelRoute) String() string {
 	kind := ""
 	if e.kind == unix.RTN_THROW {
 		kind = "throw "
@@ -221,7 +221,7 @@ func (e *entry) String() string {
 }
 
 // putRoute returns the request that adds a route, or replaces the route with its key.
-func putRoute(r tunnel.Route, at end, replace bool) request {
+func putRoute(r tunnel.Route, at localEnd, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
 		Protocol: tunnel.Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
@@ -249,7 +249,7 @@ func putRoute(r tunnel.Route, at end, replace bool) request {
 		header := []*nl.RtAttr{
 			attr(lwtunnelIPID, binary.BigEndian.AppendUint64(nil, uint64(at.vni))),
 			attr(lwtunnelIPDst, r.Remote.AsSlice()),
-			attr(lwtunnelIPSrc, at.from(r).AsSlice()),
+			attr(lwtunnelIPSrc, at.outerSource(r).AsSlice()),
 		}
 		var metrics []*nl.RtAttr
 		if at.mtu != 0 {
@@ -286,11 +286,11 @@ func putRoute(r tunnel.Route, at end, replace bool) request {
 	}}
 }
 
-func deleteRoute(e *entry) request {
+func deleteRoute(e *kernelRoute) request {
 	return request{
 		typ: unix.RTM_DELROUTE, body: e.message, harmless: []unix.Errno{unix.ESRCH, unix.ENOENT},
 		// IPv6 does not compare where the tunnel leads to (net/ipv6/route.c, ip6_route_del).
-		ambiguous: e.odd || e.dst.Addr().Is6() || (e.kind == unix.RTN_UNICAST && !e.remote.IsValid()),
+		ambiguous: e.foreignAttrs || e.dst.Addr().Is6() || (e.kind == unix.RTN_UNICAST && !e.remote.IsValid()),
 		what:      func() string { return "remove " + e.String() },
 	}
 }

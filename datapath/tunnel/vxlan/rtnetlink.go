@@ -83,7 +83,7 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 				}
 				r := part[h.Seq-first]
 				last = last || h.Seq == seq
-				if err := netlink.Refusal(h, body); err != nil && !slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) }) {
+				if err := netlink.ParseError(h, body); err != nil && !slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) }) {
 					errs = append(errs, fmt.Errorf("%s: %w", r.what(), err))
 				}
 				return nil
@@ -104,7 +104,7 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 func (c *conn) dump(typ uint16, body []byte, reset func(), each func(body []byte)) error {
 	var r netlink.Request
 	put(&r, typ, unix.NLM_F_DUMP, 0, body)
-	_, err := listwatch.Whole(func() (struct{}, error) {
+	_, err := listwatch.RetryDump(func() (struct{}, error) {
 		reset()
 		return struct{}{}, c.Ask(&r, func(body []byte) error {
 			c.reads++

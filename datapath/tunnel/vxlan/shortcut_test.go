@@ -30,7 +30,7 @@ func TestPacketsWithoutAMarkSkipOurRulesAndNoOthers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			plan := cfg.Up(c.local, policyRoutes)
+			plan := cfg.AgentPlan(c.local, policyRoutes)
 			takes := func(when string, mark uint32, table int) {
 				t.Helper()
 				if way, err := a.Lookup(netip.MustParseAddr(c.partner), mark); err != nil || way.Table != table {
@@ -48,7 +48,7 @@ func TestPacketsWithoutAMarkSkipOurRulesAndNoOthers(t *testing.T) {
 
 			for priority := 92; priority <= 95; priority++ {
 				told, tell := context.WithCancel(t.Context())
-				follower := (&watch{applier: a, mtus: mtus{}, moved: tell, repair: func(string) {}}).follower()
+				follower := (&watch{applier: a, mtus: mtus{}, reapply: tell, repair: func(string) {}}).follower()
 				sock, err := follower.Open()
 				if err != nil {
 					t.Fatal(err)

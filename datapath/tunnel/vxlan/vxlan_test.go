@@ -88,7 +88,7 @@ func up(t *testing.T, cfg tunnel.Config, vips ...netip.Addr) tunnel.Plan {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Up(local, policyRoutes)
+	return cfg.AgentPlan(local, policyRoutes)
 }
 
 // pods spreads n pods over a few nodes.
@@ -140,7 +140,7 @@ func TestApplyAgainSendsNothing(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	for _, plan := range []tunnel.Plan{up(t, cfg, vipA, vipB), cfg.Downward(local, maps.All(pods(300)))} {
+	for _, plan := range []tunnel.Plan{up(t, cfg, vipA, vipB), cfg.GatewayPlan(local, maps.All(pods(300)))} {
 		if n := writes(a, func() { apply(t, a, plan) }); n == 0 {
 			t.Error("the first Apply sent nothing")
 		}
@@ -150,7 +150,7 @@ func TestApplyAgainSendsNothing(t *testing.T) {
 	}
 	nodeOf := pods(300)
 	nodeOf[netip.MustParseAddr("10.244.0.7")] = netip.MustParseAddr("192.0.2.200")
-	if n := writes(a, func() { apply(t, a, cfg.Downward(local, maps.All(nodeOf))) }); n != 1 {
+	if n := writes(a, func() { apply(t, a, cfg.GatewayPlan(local, maps.All(nodeOf))) }); n != 1 {
 		t.Errorf("one pod that moved took %d messages", n)
 	}
 }

@@ -23,21 +23,21 @@ import (
 //
 // It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
 // every ip rule when it restarts.
-func (a *Applier) Watch(ctx context.Context, moved func(), repair func(what string)) error {
-	w := &watch{applier: a, mtus: mtus{}, moved: moved, repair: repair} // outlives a subscription, so no change is missed between two
+func (a *Applier) Watch(ctx context.Context, reapply func(), repair func(what string)) error {
+	w := &watch{applier: a, mtus: mtus{}, reapply: reapply, repair: repair} // outlives a subscription, so no change is missed between two
 	return w.follower().Run(ctx)
 }
 
 func (w *watch) follower() listwatch.Follower {
 	return listwatch.Follower{
-		Open: w.open, Heard: w.heard,
-		Lost: func() { // a lost event may have been about ours
+		Open: w.open, OnMessage: w.onEvent,
+		OnOverflow: func() { // a lost event may have been about ours
 			w.applier.mu.Lock()
-			w.applier.damage(func(tunnel.Plan) bool { return true })
+			w.applier.markForRepair(func(tunnel.Plan) bool { return true })
 			w.applier.mu.Unlock()
 			w.repair("possibly routes or ip rules (netlink events were lost)")
 		},
-		Failed: func(err error) {
+		OnError: func(err error) {
 			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply", "error", err)
 		},
 	}
@@ -48,7 +48,7 @@ type watch struct {
 	applier *Applier
 	mtus    mtus
 	device  link // the tunnel device, as of its last event
-	moved   func()
+	reapply func()
 	repair  func(what string)
 }
 
@@ -73,7 +73,7 @@ func (w *watch) open() (*nl.NetlinkSocket, error) {
 	return sock, nil
 }
 
-func (w *watch) heard(m syscall.NetlinkMessage) {
+func (w *watch) onEvent(m syscall.NetlinkMessage) {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
@@ -86,11 +86,11 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 			}
 		}
 	case unix.RTM_NEWRULE:
-		if len(m.Data) >= unix.SizeofRtMsg && w.applier.barsShortcut(decodeRule(m.Data)) {
-			w.moved()
+		if len(m.Data) >= unix.SizeofRtMsg && w.applier.forbidsShortcut(decodeRule(m.Data)) {
+			w.reapply()
 		}
 	case unix.RTM_DELADDR, unix.RTM_DELRULE, unix.RTM_DELROUTE, unix.RTM_NEWROUTE:
-		if what := w.applier.lost(m); what != "" {
+		if what := w.applier.removedByOthers(m); what != "" {
 			w.repair(what)
 		}
 	}
@@ -100,13 +100,13 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 func (w *watch) link(l link, gone bool) {
 	name := w.applier.cfg.Device
 	if other := w.mtus.update(l, gone); other && l.name != name {
-		w.moved()
+		w.reapply()
 	}
 	w.applier.mu.Lock()
 	returned := l.up && w.applier.lostRoutesThrough(l.name)
 	w.applier.mu.Unlock()
 	if returned {
-		w.moved()
+		w.reapply()
 	}
 	if l.name != name && l.index != w.device.index {
 		return
@@ -136,7 +136,7 @@ func (w *watch) checkDevice() {
 
 // removedByOthers returns the name of the address, rule or route of ours that other software has removed or replaced in this
 // event, or "".
-func (a *Applier) lost(m syscall.NetlinkMessage) string {
+func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	if len(m.Data) < unix.SizeofIfAddrmsg {
 		return ""
 	}
@@ -147,8 +147,8 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 		return ""
 	}
 	hits := func(table int, ours bool) bool {
-		return (have.last != 0 && have.first <= table && table <= have.last) || a.damage(func(p tunnel.Plan) bool {
-			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.Shares == "")
+		return (have.last != 0 && have.first <= table && table <= have.last) || a.markForRepair(func(p tunnel.Plan) bool {
+			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.SharedTableDevice == "")
 		})
 	}
 	switch m.Header.Type {

@@ -50,10 +50,10 @@ func (n Node) Start(public netip.Addr) error {
 		return err
 	}
 	defer objects.Close()
-	links, err := listwatch.Whole(netlink.LinkList)
+	links, err := listwatch.RetryDump(netlink.LinkList)
 	errs := []error{err}
 	for _, l := range links {
-		addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
+		addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
 		errs = append(errs, err)
 		for _, a := range addrs {
 			if a.Scope <= unix.RT_SCOPE_HOST {
@@ -140,7 +140,7 @@ func isSelected(l netlink.Link) bool {
 		slices.ContainsFunc([]string{"cilium_", "lo", "lxc", "cni", "docker"}, func(p string) bool { return strings.HasPrefix(at.Name, p) }) {
 		return false
 	}
-	routes, _ := listwatch.Whole(func() ([]netlink.Route, error) { // a device that is gone has none
+	routes, _ := listwatch.RetryDump(func() ([]netlink.Route, error) { // a device that is gone has none
 		return netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{LinkIndex: at.Index}, netlink.RT_FILTER_OIF|netlink.RT_FILTER_TABLE)
 	})
 	global := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Dst.IP.IsGlobalUnicast() })

@@ -66,7 +66,7 @@ func (j *Journal) Begin(now time.Time) {
 
 // Checkpoint writes to the checkpoint that the journal has all records up to now. It does nothing while records are buffered, or
 // a loss is not on record yet.
-func (j *Journal) Vouch(now time.Time) {
+func (j *Journal) Checkpoint(now time.Time) {
 	if j.complete() {
 		j.setBusySince(now)
 		defer j.setBusySince(time.Time{})

@@ -14,7 +14,7 @@ func TestOnlyARunThatWroteEverythingLeavesNoLostLine(t *testing.T) {
 		lost int
 	}{
 		"stopped": {func(j *Journal) { j.End(noon) }, 0},
-		"killed":  {func(j *Journal) { j.Vouch(noon) }, 1},
+		"killed":  {func(j *Journal) { j.Checkpoint(noon) }, 1},
 		"stopped with unwritten records": {func(j *Journal) {
 			j.Close()
 			j.cfg.Path += "/no directory"
@@ -50,12 +50,12 @@ func TestAQuietDaysFileVouchesAlone(t *testing.T) {
 	j.Flush(noon)
 	midnight := noon.Add(12 * time.Hour)
 	j.Flush(midnight)
-	j.Vouch(midnight.Add(time.Hour))
+	j.Checkpoint(midnight.Add(time.Hour))
 	if old, err := rotatedFiles(path); err != nil || len(old) != 1 || os.Remove(old[0]) != nil {
 		t.Fatalf("rotated files %v, %v", old, err)
 	}
 	var r Reading
-	if err := r.Look(path, nil); err != nil {
+	if err := r.ReadJournal(path, nil); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := r.History.Gaps(vip, midnight.Add(time.Second), midnight.Add(2*time.Hour)); len(gaps) != 1 || gaps[0].From != midnight.Add(time.Hour) {

@@ -27,7 +27,7 @@ func WriteExcerpt(to io.Writer, q audit.Question, paths []string) error {
 	var reading Reading
 	var errs []error
 	for _, path := range paths {
-		if err := reading.Look(path, search.Add); !errors.Is(err, fs.ErrNotExist) {
+		if err := reading.ReadJournal(path, search.Add); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}

@@ -33,7 +33,7 @@ type Config struct {
 }
 
 // MinKeep is the smallest valid Config.Keep.
-const LeastKeep = 1 << 20
+const MinKeep = 1 << 20
 
 // Validate returns all errors of the configuration.
 func (c Config) Validate() error {
@@ -41,7 +41,7 @@ func (c Config) Validate() error {
 	if c.Path != Stdout && !filepath.IsAbs(c.Path) {
 		errs = append(errs, fmt.Errorf("%s: give an absolute path, or - for the standard output", c.Path))
 	}
-	if c.Keep < LeastKeep {
+	if c.Keep < MinKeep {
 		errs = append(errs, fmt.Errorf("keep %d bytes: give 1MiB or more", c.Keep))
 	}
 	if c.For < 0 {
@@ -129,7 +129,7 @@ func (j *Journal) Flush(now time.Time) {
 	var own, kept int
 	err := j.prepare(int64(len(j.buf)), now)
 	if err == nil {
-		own, err = j.writeOwn(now)
+		own, err = j.writeLossAndPreface(now)
 	}
 	if err == nil {
 		kept, err = j.write(j.buf)
@@ -157,7 +157,7 @@ func (j *Journal) setBusySince(since time.Time) {
 
 // writeLossAndPreface writes the journal's own records: a LostEvent for unreported losses, and then the preface if it is due. A
 // search treats the line before a LostEvent as the beginning of the gap, so the LostEvent comes first.
-func (j *Journal) writeOwn(now time.Time) (lines int, err error) {
+func (j *Journal) writeLossAndPreface(now time.Time) (lines int, err error) {
 	if j.crashed || j.unreported > 0 {
 		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written"}
 		if j.crashed {

@@ -24,7 +24,7 @@ func record(port int, at time.Time) *audit.Record {
 
 func testJournal(t *testing.T) (*Journal, string) {
 	path := filepath.Join(t.TempDir(), "audit", "c.jsonl")
-	j := New(Config{Path: path, Keep: LeastKeep, Gateway: "a"})
+	j := New(Config{Path: path, Keep: MinKeep, Gateway: "a"})
 	t.Cleanup(j.Close)
 	return j, path
 }
@@ -47,7 +47,7 @@ func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []Loo
 		a.Found = append(a.Found, r)
 	}}
 	var reading Reading
-	if err := reading.Look(path, s.Add); err != nil {
+	if err := reading.ReadJournal(path, s.Add); err != nil {
 		t.Fatal(err)
 	}
 	s.Finish()
@@ -114,8 +114,8 @@ func TestNoMoreIsKeptThanAsked(t *testing.T) {
 			most = max(most, sum)
 		}
 	}
-	if most > LeastKeep || most < LeastKeep/2 {
-		t.Errorf("%d bytes were kept, want at most %d and not much less", most, LeastKeep)
+	if most > MinKeep || most < MinKeep/2 {
+		t.Errorf("%d bytes were kept, want at most %d and not much less", most, MinKeep)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestAFullDiskIsCounted(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	path := filepath.Join(dir, "c.jsonl")
-	j := New(Config{Path: path, Keep: LeastKeep, Gateway: "a"})
+	j := New(Config{Path: path, Keep: MinKeep, Gateway: "a"})
 	t.Cleanup(j.Close)
 	const all = 100
 	for port := range all {
@@ -264,11 +264,11 @@ func TestDamageIsSaidAndPassedOver(t *testing.T) {
 }
 
 func TestALogThatIsNoneIsAnError(t *testing.T) {
-	if err := new(Reading).Look(filepath.Join(t.TempDir(), "none"), nil); err == nil {
+	if err := new(Reading).ReadJournal(filepath.Join(t.TempDir(), "none"), nil); err == nil {
 		t.Error("a log that is not there is no error")
 	}
 	dir := t.TempDir()
-	j := New(Config{Path: dir, Keep: LeastKeep})
+	j := New(Config{Path: dir, Keep: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.Flush(noon)
 	if s := j.State(); s.Lost != 1 || s.Error == "" {
@@ -282,7 +282,7 @@ func TestALogIsAnOrdinaryFileOfItsOwner(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	j := New(Config{Path: path, Keep: LeastKeep})
+	j := New(Config{Path: path, Keep: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.End(noon)
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
@@ -292,7 +292,7 @@ func TestALogIsAnOrdinaryFileOfItsOwner(t *testing.T) {
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	j = New(Config{Path: pipe, Keep: LeastKeep})
+	j = New(Config{Path: pipe, Keep: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.End(noon)
 	if s := j.State(); s.Lost != 1 || s.Error == "" {

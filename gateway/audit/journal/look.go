@@ -36,7 +36,7 @@ type Reading struct {
 
 // ReadJournal reads a journal: the file at path, and the rotated files beside it. It passes each start and end record to each,
 // with its line. Their texts are valid only during that call. It reads all that it can, and the error names the rest.
-func (g *Reading) Look(path string, each func(*audit.Record, string)) error {
+func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) error {
 	complete, _ := checkpointOf(path).read() // first, because the files only grow
 	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
 	// It may be a pipe, such as a shell makes for <(COMMAND).

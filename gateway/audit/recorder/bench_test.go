@@ -39,7 +39,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 		Config: journal.Config{Path: filepath.Join(b.TempDir(), "c.jsonl"), Keep: 1 << 28, Gateway: "gateway-0"}, Starts: starts, Queue: 1 << 16,
 	}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
 	a.Learn(plan)
-	a.Holds(vip, "gateway-0")
+	a.SetHolder(vip, "gateway-0")
 	events := make([]conntrack.Event, 0, 2*batch)
 	event := func(kind conntrack.EventKind, n int) {
 		events = append(events, conntrack.Event{Kind: kind, Entry: conntrack.Entry{
@@ -58,7 +58,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 				event(conntrack.Destroyed, i-open)
 			}
 		}
-		a.Hear(events)
+		a.QueueEvents(events)
 		records = a.drain(records[:0], &spare)
 		a.write(records)
 		if n%open == 0 { // a second is over

@@ -10,7 +10,7 @@ import (
 )
 
 // causeQueueFull is the Cause of a LostEvent, the record that says that records are missing, if the queue was full.
-const tooMany = "more connections than were written down in time"
+const causeQueueFull = "more connections than were written down in time"
 
 // compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route has
 // become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped has no
@@ -20,7 +20,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	d := a.directory.Load()
 	var present []audit.Observation
 	_, err := conntrack.Filter{Zone: a.zone}.Dump(func(e *conntrack.Entry) bool {
-		if e.Zone == a.zone && d.Concerns(snat.RouteOf(e.Mark)) {
+		if e.Zone == a.zone && d.AuditsRoute(snat.RouteOf(e.Mark)) {
 			s, _ := a.observation(&conntrack.Event{Entry: *e})
 			s.Kind = audit.Present
 			present = append(present, s)
@@ -36,7 +36,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	// Process the events so far first: they may explain the missing connections, and they change the count.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
 		out = a.drain(out, spare)
-		out = a.tracker.Miss(out, missing, time.Now(), d)
+		out = a.tracker.EndMissing(out, missing, time.Now(), d)
 	}
 	found := a.tracker.Found() - a.found
 	if gap.overrun || gap.newRoutes { // the found connections may be old, and say nothing about the dropped events
@@ -49,12 +49,12 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	switch {
 	case gap.overrun:
 	case gap.newRoutes:
-		r.Cause = tooMany
+		r.Cause = causeQueueFull
 	default:
 		// found may include connections that were dropped after this comparison began. They count the next time.
 		n := uint64(max(0, int64(gap.began)-found))
 		a.found += int64(gap.began - n)
-		r.Lost, r.Cause = &n, tooMany
+		r.Lost, r.Cause = &n, causeQueueFull
 		if n == 0 {
 			return out
 		}

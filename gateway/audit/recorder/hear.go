@@ -16,7 +16,7 @@ import (
 // holder. They only queue an item for the goroutine that writes the audit log.
 
 // QueueEvents queues the conntrack events of audited routes. It never waits for the disk.
-func (a *Recorder) Hear(batch []conntrack.Event) {
+func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	if a == nil {
 		return
 	}
@@ -28,7 +28,7 @@ func (a *Recorder) Hear(batch []conntrack.Event) {
 			a.queue.gaps.dropped, a.queue.gaps.overrun, some = true, true, true
 			continue
 		}
-		if !d.Concerns(snat.RouteOf(ev.Entry.Mark)) {
+		if !d.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) {
 			continue
 		}
 		var ok bool
@@ -50,7 +50,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	sent, received := e.Sent, e.Received
 	s := audit.Observation{
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
-		Over: e.Over(), Reset: e.Broken(), Callback: e.Callback(),
+		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
 	if s.Callback {
 		pods, partners = partners, pods
@@ -78,35 +78,35 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 }
 
 // SetHolder records who holds a VIP.
-func (a *Recorder) Holds(vip netip.Addr, holder string) {
+func (a *Recorder) SetHolder(vip netip.Addr, holder string) {
 	if a != nil {
-		a.queue.add(item{at: time.Now(), kind: holding, vip: vip, holder: holder})
+		a.queue.add(item{at: time.Now(), kind: kindHolder, vip: vip, holder: holder})
 		a.wakeUp()
 	}
 }
 
 // TookOver records that this gateway has taken a VIP from a holder that failed, whose last records may be lost.
-func (a *Recorder) Inherited() {
+func (a *Recorder) TookOver() {
 	if a != nil {
-		a.queue.add(item{at: time.Now(), kind: inherited})
+		a.queue.add(item{at: time.Now(), kind: kindTookOver})
 		a.wakeUp()
 	}
 }
 
 // HolderUnknown records that this gateway knows no holder of the VIP.
-func (a *Recorder) Adrift(vip netip.Addr) {
+func (a *Recorder) HolderUnknown(vip netip.Addr) {
 	if a != nil {
-		a.queue.add(item{at: time.Now(), kind: drifting, vip: vip})
+		a.queue.add(item{at: time.Now(), kind: kindHolderUnknown, vip: vip})
 	}
 }
 
 // Synced records that this kernel has all of the holder's conntrack entries. It returns at once, and takes effect after the
 // events of those entries have been queued.
-func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
+func (a *Recorder) Synced(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
 	}
-	settle := a.queue.settling(vip)
+	settle := a.queue.prepareSynced(vip)
 	go func() {
 		if a.listener().Flush(ctx) == nil {
 			settle()
@@ -115,8 +115,8 @@ func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 }
 
 // Unsynced records that this kernel may again lack some of the holder's conntrack entries.
-func (a *Recorder) Unsettled(vip netip.Addr) {
+func (a *Recorder) Unsynced(vip netip.Addr) {
 	if a != nil {
-		a.queue.unsettle(vip)
+		a.queue.addUnsynced(vip)
 	}
 }

@@ -27,7 +27,7 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 	for _, e := range []*conntrack.Entry{&out, &in} {
 		e.Counted, e.Sent.Bytes, e.Received.Bytes = true, 1, 2
 	}
-	a.Hear([]conntrack.Event{{Kind: conntrack.Destroyed, Entry: out}, {Kind: conntrack.Destroyed, Entry: in}})
+	a.QueueEvents([]conntrack.Event{{Kind: conntrack.Destroyed, Entry: out}, {Kind: conntrack.Destroyed, Entry: in}})
 	got := a.queue.take(nil)
 	if len(got) != 2 {
 		t.Fatalf("sightings %+v, want 2", got)
@@ -46,11 +46,11 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 func TestAStreamThatBreaksWhileEventsAreReadStaysUnsettled(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
 	a := New(Config{}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
-	late := a.queue.settling(vip)
-	a.Unsettled(vip)
+	late := a.queue.prepareSynced(vip)
+	a.Unsynced(vip)
 	late()
-	a.queue.settling(vip)()
-	if got := a.queue.take(nil); len(got) != 2 || got[0].kind != outOfStep || got[1].kind != inStep {
+	a.queue.prepareSynced(vip)()
+	if got := a.queue.take(nil); len(got) != 2 || got[0].kind != kindUnsynced || got[1].kind != kindSynced {
 		t.Errorf("queued are %+v, want out of step and then in step", got)
 	}
 }

@@ -21,22 +21,22 @@ type item struct {
 type itemKind uint8
 
 const (
-	sighted   itemKind = iota // a conntrack event, in item.seen
-	holding                   // the VIP has a holder
-	inherited                 // this gateway has taken a VIP from a holder that failed
-	drifting                  // this gateway knows no holder
-	inStep                    // this gateway knows all of the holder's connections
-	outOfStep                 // it may lack some again
+	kindObservation   itemKind = iota // a conntrack event, in item.seen
+	kindHolder                        // the VIP has a holder
+	kindTookOver                      // this gateway has taken a VIP from a holder that failed
+	kindHolderUnknown                 // this gateway knows no holder
+	kindSynced                        // this gateway knows all of the holder's connections
+	kindUnsynced                      // it may lack some again
 )
 
 // queue buffers items for the goroutine that writes the audit log. Adding an item never waits for that goroutine.
 type queue struct {
 	limit int // the length at which observations are dropped; other items are few, and never dropped
 
-	mu        sync.Mutex
-	waiting   []item
-	gaps      gaps
-	unsettled map[netip.Addr]int // how often each VIP has lost sync
+	mu            sync.Mutex
+	waiting       []item
+	gaps          gaps
+	unsyncedCount map[netip.Addr]int // how often each VIP has lost sync
 }
 
 // gaps are the reasons to compare the tracked connections with a dump of the conntrack table.
@@ -53,7 +53,7 @@ func (g gaps) merge(o gaps) gaps {
 
 // put appends an item, or drops an observation if the queue is full. The caller must have locked q.mu.
 func (q *queue) put(t *item) {
-	if len(q.waiting) < q.limit || t.kind != sighted {
+	if len(q.waiting) < q.limit || t.kind != kindObservation {
 		q.waiting = append(q.waiting, *t)
 		return
 	}
@@ -71,25 +71,25 @@ func (q *queue) add(t item) {
 }
 
 // prepareSynced returns a function that adds a kindSynced item, unless the VIP has lost sync again by then.
-func (q *queue) settling(vip netip.Addr) (settle func()) {
+func (q *queue) prepareSynced(vip netip.Addr) (settle func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	before := q.unsettled[vip]
+	before := q.unsyncedCount[vip]
 	return func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if q.unsettled[vip] == before {
-			q.put(&item{at: time.Now(), kind: inStep, vip: vip})
+		if q.unsyncedCount[vip] == before {
+			q.put(&item{at: time.Now(), kind: kindSynced, vip: vip})
 		}
 	}
 }
 
 // addUnsynced adds a kindUnsynced item.
-func (q *queue) unsettle(vip netip.Addr) {
+func (q *queue) addUnsynced(vip netip.Addr) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.unsettled[vip]++
-	q.put(&item{at: time.Now(), kind: outOfStep, vip: vip})
+	q.unsyncedCount[vip]++
+	q.put(&item{at: time.Now(), kind: kindUnsynced, vip: vip})
 }
 
 // addGaps records reasons for a comparison.

@@ -45,7 +45,7 @@ func (m *Mover) describe() *status.Cloud {
 	}
 	if r.Contested > 0 {
 		add(cluster.Contested, "node %s had to move it back %d times in %.0f minutes: stop the other program or Sallyport installation that assigns this address in the cloud",
-			m.cfg.Node, r.Contested, m.times.Memory.Minutes())
+			m.cfg.Node, r.Contested, m.times.ReportFor.Minutes())
 	}
 	return c
 }

@@ -17,26 +17,26 @@ import (
 // savedCheck is a file in --state-dir that records that the mover program's check of a VIP has passed. With it, a gateway that
 // restarts while the cloud's API is down stays eligible for the VIP. It counts only for the same program, node, source address
 // and interface.
-type memory struct {
+type savedCheck struct {
 	file string // "": nothing is remembered
 	text []byte // the file's expected content, with a hash of those four
 }
 
-func newMemory(cfg Config, v vip.VIP) memory {
+func newSavedCheck(cfg Config, v vip.VIP) savedCheck {
 	if cfg.StateDir == "" {
-		return memory{}
+		return savedCheck{}
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s %s", cfg.Command, cfg.Node, v.Source(), v.Outside()))
 	// savedview.Clear removes files of this name.
-	return memory{file: filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json"), text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
+	return savedCheck{file: filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json"), text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
 }
 
-func (m memory) passed() bool {
+func (m savedCheck) passed() bool {
 	text, err := safefile.Read(m.file, int64(len(m.text)))
 	return err == nil && bytes.Equal(text, m.text)
 }
 
-func (m memory) set(passed bool) error {
+func (m savedCheck) set(passed bool) error {
 	if m.file == "" {
 		return nil
 	}

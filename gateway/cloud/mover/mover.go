@@ -17,14 +17,14 @@ type runner func(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, str
 // vip.Delivery, a state machine, asks for that. Its exported methods do not block, and on a nil Mover they behave as for a VIP
 // that needs no moving.
 type Mover struct {
-	cfg     Config
-	vip     vip.VIP
-	times   vip.CloudTimes
-	call    runner
-	memory  memory
-	log     *slog.Logger
-	started time.Time
-	wake    chan struct{}
+	cfg       Config
+	vip       vip.VIP
+	times     vip.CloudTimes
+	call      runner
+	lastCheck savedCheck
+	log       *slog.Logger
+	started   time.Time
+	wake      chan struct{}
 
 	mu       sync.Mutex
 	delivery *vip.Delivery
@@ -39,14 +39,14 @@ type Mover struct {
 
 func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner, log *slog.Logger) *Mover {
 	m := &Mover{
-		cfg: cfg, vip: v, times: times, call: call, memory: newMemory(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
+		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
 		kill: func() {}, state: vip.CloudUnknown, since: time.Now(), logged: map[vip.Verb]string{},
 		calls: map[string]map[string]uint64{
 			string(vip.Check): {string(vip.Yes): 0, string(vip.Elsewhere): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
 			string(vip.Move):  {string(vip.Yes): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
 		},
 	}
-	m.delivery = vip.NewDelivery(0, times, vips, m.memory.passed())
+	m.delivery = vip.NewDelivery(0, times, vips, m.lastCheck.passed())
 	return m
 }
 
@@ -90,7 +90,7 @@ func (m *Mover) Settled() bool {
 }
 
 // WhyIneligible returns why this gateway must neither hold the VIP nor send packets for its holder, or "".
-func (m *Mover) Barred() string {
+func (m *Mover) WhyIneligible() string {
 	if m == nil {
 		return ""
 	}
@@ -179,8 +179,8 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	} else if fresh {
 		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
 	}
-	if passes != passed || atomicfile.Failed(m.memory.file) {
-		if err := m.memory.set(passes); err != nil {
+	if passes != passed || atomicfile.Failed(m.lastCheck.file) {
+		if err := m.lastCheck.set(passes); err != nil {
 			m.log.Warn("cannot save the result of the mover's check", "error", err)
 		}
 	}
@@ -188,7 +188,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 
 // awaitDrained waits until the cloud has stopped delivering the VIP to this gateway, for at most times.Patience.
 func (m *Mover) awaitDrained(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, m.times.Patience)
+	ctx, cancel := context.WithTimeout(ctx, m.times.GiveUpAfter)
 	defer cancel()
 	m.step(m.delivery.Stop)
 	for {
@@ -204,7 +204,7 @@ func (m *Mover) awaitDrained(ctx context.Context) {
 				m.log.Warn("stopping although the cloud may still deliver the VIP to this node")
 			}
 			return
-		case <-time.After(m.times.Soonest / 4):
+		case <-time.After(m.times.FirstPause / 4):
 		}
 	}
 }

@@ -69,8 +69,8 @@ func TestAPassedCheckIsRememberedForTheSameAnchor(t *testing.T) {
 			barred bool
 		}{{anchored, vip.Failed, true}, {anchored, vip.Elsewhere, false}, {anchored, vip.Failed, false}, {other, vip.Failed, true}, {anchored, vip.Unsafe, true}, {anchored, vip.Failed, true}} {
 			b := newBench(t, dir, start.vip, start.check, vip.Yes)
-			if (b.Barred() != "") != start.barred || (len(b.set.Problems()) > 0) != start.barred {
-				t.Errorf("start %d: barred %q, problems %v", i, b.Barred(), b.set.Problems())
+			if (b.WhyIneligible() != "") != start.barred || (len(b.set.Problems()) > 0) != start.barred {
+				t.Errorf("start %d: barred %q, problems %v", i, b.WhyIneligible(), b.set.Problems())
 			}
 		}
 	})
@@ -82,8 +82,8 @@ func TestACallEndsWithTheLeaseAndItsAnswerIsIgnored(t *testing.T) {
 		for i, term := range []uint64{1, 2, 0} {
 			b.Hold(term)
 			b.Hold(term)
-			if synctest.Wait(); b.killed != i+1 || b.Barred() == "" {
-				t.Errorf("term %d: %d calls were killed; barred %q", term, b.killed, b.Barred())
+			if synctest.Wait(); b.killed != i+1 || b.WhyIneligible() == "" {
+				t.Errorf("term %d: %d calls were killed; barred %q", term, b.killed, b.WhyIneligible())
 			}
 		}
 	})

@@ -16,37 +16,37 @@ import (
 
 const (
 	// maxOutput is how much of the program's output is read for credentials. The rest is discarded.
-	mostOutput = 64 << 10
+	maxOutput = 64 << 10
 	// maxShown is how much of it goes into the log and the status.
-	mostShown = 600
+	maxShown = 600
 	// shortestSecret keeps values such as "true" from being replaced wherever they occur.
 	shortestSecret = 8
 )
 
 // output keeps the beginning of what is written to it.
 type output struct {
-	kept []byte
-	cut  bool
+	kept      []byte
+	truncated bool
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	n := min(len(p), mostOutput-len(o.kept))
-	o.kept, o.cut = append(o.kept, p[:n]...), o.cut || n < len(p)
+	n := min(len(p), maxOutput-len(o.kept))
+	o.kept, o.truncated = append(o.kept, p[:n]...), o.truncated || n < len(p)
 	return len(p), nil
 }
 
 // line returns the output as one short line. It redacts before it shortens, because half of a secret matches nothing.
 func (o *output) line(redact func(string) string) string {
 	words := strings.Fields(redact(string(o.kept)))
-	if o.cut && len(words) > 0 {
+	if o.truncated && len(words) > 0 {
 		words[len(words)-1] = "..."
 	}
-	return escape.Brief(strings.Join(words, " "), mostShown)
+	return escape.Brief(strings.Join(words, " "), maxShown)
 }
 
 // warnings is like line, but has only the lines that begin with vip.WarningPrefix.
 func (o *output) warnings(redact func(string) string) string {
-	only := output{cut: o.cut}
+	only := output{truncated: o.truncated}
 	for line := range strings.Lines(redact(string(o.kept))) {
 		if text, is := strings.CutPrefix(line, vip.WarningPrefix); is {
 			only.kept = append(only.kept, text...)

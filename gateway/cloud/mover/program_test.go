@@ -41,7 +41,7 @@ func TestTheContract(t *testing.T) {
 		{"echo NAT gateway >&2; exit 78", vip.Check, vip.Unsafe, "NAT gateway (exit status 78)"},
 		{"echo $1 $VIP $VIP_SOURCE $VIP_INTERFACE $VIP_NODE $SALLYPORT_VIP; exit 1", vip.Move, vip.Failed, "move 198.51.100.10 10.0.255.7 eth1 n1 (exit status 1)"},
 		{`printf 'a\n\033[2Jb'; kill -9 $$`, vip.Check, vip.Failed, `a \x1b[2Jb (signal: killed)`},
-		{"yes | head -c 5000000; exit 1", vip.Check, vip.Failed, strings.Repeat("y ", mostShown)[:mostShown-3] + "... (exit status 1)"},
+		{"yes | head -c 5000000; exit 1", vip.Check, vip.Failed, strings.Repeat("y ", maxShown)[:maxShown-3] + "... (exit status 1)"},
 	} {
 		if answer, text := script(c.script, "SALLYPORT_VIP=x").run(t.Context(), anchored, c.verb); answer != c.answer || text != c.text {
 			t.Errorf("%s: %s, %q; want %s, %q", c.script, answer, text, c.answer, c.text)

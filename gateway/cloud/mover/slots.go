@@ -10,24 +10,24 @@ import (
 const (
 	// maxConcurrent is how many normal runs of the mover program may be in progress, and also how many slow ones. It limits the
 	// memory that a failover of many VIPs takes.
-	mostAtOnce = 4
+	maxConcurrent = 4
 	// slowAfter is when a run counts as slow.
 	slowAfter = 2 * time.Second
 )
 
 // slots limits the runs for all VIPs. Slow runs have slots of their own, so that movers that hang do not hold up the others.
 type slots struct {
-	prompt, slow chan struct{}
+	normal, slow chan struct{}
 	hung         sync.Map // the VIPs whose last run timed out
 }
 
 func newSlots() *slots {
-	return &slots{prompt: make(chan struct{}, mostAtOnce), slow: make(chan struct{}, mostAtOnce)}
+	return &slots{normal: make(chan struct{}, maxConcurrent), slow: make(chan struct{}, maxConcurrent)}
 }
 
 // take waits for a slot. The caller calls free when the run has ended.
 func (s *slots) take(ctx context.Context, addr netip.Addr) (free func(timedOut bool), err error) {
-	slot := s.prompt
+	slot := s.normal
 	if _, hung := s.hung.Load(addr); hung {
 		slot = s.slow
 	}
@@ -54,11 +54,11 @@ func (s *slots) hold(slot, ended chan struct{}) {
 	case <-ended:
 	case <-time.After(slowAfter):
 	}
-	if slot == s.prompt {
+	if slot == s.normal {
 		select {
 		case <-ended:
 		case s.slow <- struct{}{}:
-			<-s.prompt
+			<-s.normal
 			slot = s.slow
 		}
 	}

@@ -16,8 +16,8 @@ func TestMoversThatHangDoNotHoldUpAnother(t *testing.T) {
 		after   time.Duration // since they began to hang
 		waits   time.Duration // at most
 	}{
-		{mostAtOnce, time.Second, slowAfter},
-		{3 * mostAtOnce, 5 * runTimeout, 0},
+		{maxConcurrent, time.Second, slowAfter},
+		{3 * maxConcurrent, 5 * runTimeout, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSlots()
@@ -33,7 +33,7 @@ func TestMoversThatHangDoNotHoldUpAnother(t *testing.T) {
 						if err != nil {
 							return
 						}
-						if n := running.Add(1); n > 2*mostAtOnce {
+						if n := running.Add(1); n > 2*maxConcurrent {
 							t.Errorf("%d movers run at once", n)
 						}
 						time.Sleep(runTimeout)

@@ -93,7 +93,7 @@ func TestWhatIsTakenOverIsToldToAll(t *testing.T) {
 func TestAStandbyWithAnotherBlockEndsNoFlowOfTheBlock(t *testing.T) {
 	h := hold(t, credentials(t, "a"), 3)
 	f := flow(1)
-	f.As = f.Src.Next()
+	f.BlockAddr = f.Src.Next()
 	h.table.has[f.Key] = f
 	a := follower(h, "a", 3, h.credentials)
 	a.Have = flows.Position{Term: 2, Seq: 5}

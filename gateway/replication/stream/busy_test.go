@@ -32,7 +32,7 @@ func numbered(n int) flows.Flow {
 
 func (w *following) caughtUp(h *holder) func() error {
 	return func() error {
-		if b := h.feed.Feedback(); len(b.Standbys) != 1 || !b.Standbys[0].CaughtUp {
+		if b := h.feed.Stats(); len(b.Standbys) != 1 || !b.Standbys[0].CaughtUp {
 			return fmt.Errorf("the standby has not caught up after %d snapshots and %d streams", b.Snapshots, len(w.errs))
 		}
 		return w.equals(h)()
@@ -64,14 +64,14 @@ func TestTheChangesDuringALargeSnapshotDoNotCauseTheNext(t *testing.T) {
 	}
 	w := follower(h, "a", 1, h.credentials)
 	w.Table = busyTable{w.table, sync.OnceFunc(func() {
-		for kept := -1; kept < h.feed.Feedback().Kept && h.feed.Feedback().Kept <= 8<<20; {
-			kept = h.feed.Feedback().Kept
+		for kept := -1; kept < h.feed.Stats().Kept && h.feed.Stats().Kept <= 8<<20; {
+			kept = h.feed.Stats().Kept
 			h.feed.Add(all...)
 		}
 	})}
 	w.run(t)
 	await.Until(t, w.caughtUp(h))
-	if n := h.feed.Feedback().Snapshots; n != 1 {
+	if n := h.feed.Stats().Snapshots; n != 1 {
 		t.Errorf("the standby has needed %d snapshots", n)
 	}
 }

@@ -12,9 +12,9 @@ import (
 func TestOnlyTheEndsOfConnectionsWait(t *testing.T) {
 	f := newFeed("192.0.2.10", 1, nil, func() time.Duration { return 0 }, nil)
 	defer f.end()
-	f.endsWait = time.Hour
-	cursor := f.log.Follow()
-	cursor.Rewind()
+	f.deletionBatchDelay = time.Hour
+	cursor := f.log.AddStandby()
+	cursor.BeginSnapshot()
 	const established, finWait = 3, 4
 	add := func(op flows.Op, port uint16, state uint8) {
 		f.Add(flows.Change{Op: op, Flow: flows.Flow{Key: flows.Key{Src: netip.IPv6Loopback(), Dst: netip.IPv6Loopback(), SrcPort: port}, State: state}})
@@ -22,7 +22,7 @@ func TestOnlyTheEndsOfConnectionsWait(t *testing.T) {
 	kept := 0
 	sends := func(when string, want ...int) {
 		t.Helper()
-		for deadline := time.Now().Add(20 * time.Second); len(want) > 0 && f.Feedback().Kept == kept && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(20 * time.Second); len(want) > 0 && f.Stats().Kept == kept && time.Now().Before(deadline); {
 			time.Sleep(time.Millisecond)
 		}
 		f.mu.Lock()
@@ -41,10 +41,10 @@ func TestOnlyTheEndsOfConnectionsWait(t *testing.T) {
 	sends("after two ends")
 	add(flows.Put, 3, established)
 	sends("after a new connection", 3)
-	f.endsWait = time.Millisecond
+	f.deletionBatchDelay = time.Millisecond
 	add(flows.Delete, 3, 0)
 	sends("after the wait", 1)
-	f.endsWait = time.Hour
+	f.deletionBatchDelay = time.Hour
 	add(flows.Delete, 1, 0)
 	go func() { _ = f.Await(t.Context(), "heir") }() // it ends with the test
 	sends("in a handover", 1)

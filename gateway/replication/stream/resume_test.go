@@ -49,13 +49,13 @@ func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
 				t.Errorf("%s: snapshot %t", name, snapshot)
 			}
 		}
-		before := next.feed.Feedback().Snapshots
+		before := next.feed.Stats().Snapshots
 		w.run(t)
 		await.Until(t, w.equals(next))
 		next.change(flows.Put, 4)
 		next.change(flows.Delete, 2)
 		await.Until(t, w.equals(next))
-		if got := next.feed.Feedback().Snapshots - before; (got == 0) != exact {
+		if got := next.feed.Stats().Snapshots - before; (got == 0) != exact {
 			t.Errorf("%s: %d snapshots", name, got)
 		}
 	}

@@ -255,7 +255,7 @@ func (w *following) equals(h *holder) func() error {
 		if got, want := w.table.copy(), h.table.copy(); !maps.Equal(got, want) {
 			return fmt.Errorf("%s has %d flows, the holder %d", w.Name, len(got), len(want))
 		}
-		for _, s := range h.feed.Feedback().Standbys {
+		for _, s := range h.feed.Stats().Standbys {
 			if s.Name == w.Name && s.CaughtUp {
 				return nil
 			}
@@ -300,9 +300,9 @@ func TestAStoppedStandbyHurtsNobody(t *testing.T) {
 	await.Until(t, slow.equals(h))
 	await.Until(t, fast.equals(h))
 	goOn := slow.table.stop(t)
-	before := h.feed.Feedback().Snapshots
+	before := h.feed.Stats().Snapshots
 	cut := func() bool { // it lacks more than it lags by, or its stream ended
-		return !slices.ContainsFunc(h.feed.Feedback().Standbys, func(s stream.Standby) bool { return s.Name == "slow" && s.Complete })
+		return !slices.ContainsFunc(h.feed.Stats().Standbys, func(s stream.Standby) bool { return s.Name == "slow" && s.Complete })
 	}
 	for round := 0; !cut(); round++ {
 		if round == 200 {
@@ -316,14 +316,14 @@ func TestAStoppedStandbyHurtsNobody(t *testing.T) {
 			h.feed.Add(c)
 		}
 		await.Until(t, fast.equals(h))
-		if kept := h.feed.Feedback().Kept; kept > 8<<20 {
+		if kept := h.feed.Stats().Kept; kept > 8<<20 {
 			t.Fatalf("%d bytes are kept for one that does not read", kept)
 		}
 	}
 	goOn()
 	await.Until(t, slow.equals(h))
 	await.Until(t, fast.equals(h))
-	if h.feed.Feedback().Snapshots == before {
+	if h.feed.Stats().Snapshots == before {
 		t.Error("the slow standby got no snapshot: nothing was cut")
 	}
 }
@@ -440,11 +440,11 @@ func TestNobodyFollowsAHolderOfAnEarlierTerm(t *testing.T) {
 	h.feed = h.server.Lead(vip, 5, flows.Position{Seq: 1}, false, h.table)
 	await.Until(t, w.equals(h))
 	// Elected again with nobody between: the stream goes on.
-	before := h.feed.Feedback().Snapshots
-	h.feed.Raise(6)
+	before := h.feed.Stats().Snapshots
+	h.feed.RaiseTerm(6)
 	h.change(flows.Put, 2)
 	await.Until(t, w.equals(h))
-	if n := h.feed.Feedback().Snapshots; n != before {
+	if n := h.feed.Stats().Snapshots; n != before {
 		t.Errorf("%d snapshots more after another term of the same holder", n-before)
 	}
 	h.server.Retire(vip)

@@ -22,7 +22,7 @@ import (
 
 // ResolvConf is the file that lists this host's name servers. In a pod with dnsPolicy ClusterFirstWithHostNet they are the
 // servers that other pods ask.
-const System = "/etc/resolv.conf"
+const ResolvConf = "/etc/resolv.conf"
 
 const (
 	// nextTryAfter is how long a query may be unanswered before the next server is asked, or the same one again. The
@@ -73,7 +73,7 @@ type result struct {
 func (r Resolver) records(ctx context.Context, name string, kind uint16) (out result) {
 	query := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
 	query.SetEdns0(udpSize, false)
-	answer, server, err := r.first(ctx, query)
+	answer, server, err := r.firstAnswer(ctx, query)
 	if err != nil {
 		out.err, out.unanswered = err, true
 		return out
@@ -112,7 +112,7 @@ func AddressOf(rr dns.RR) (netip.Addr, bool) {
 func Canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
 // firstAnswer asks the servers in turn, and returns the first answer with the server that gave it.
-func (r Resolver) first(ctx context.Context, query *dns.Msg) (*dns.Msg, netip.Addr, error) {
+func (r Resolver) firstAnswer(ctx context.Context, query *dns.Msg) (*dns.Msg, netip.Addr, error) {
 	servers, err := r.Addrs()
 	if err != nil {
 		return nil, netip.Addr{}, err
@@ -194,7 +194,7 @@ func (r Resolver) Addrs() ([]netip.AddrPort, error) {
 	if len(r.Servers) > 0 {
 		return r.Servers, nil
 	}
-	config, err := dns.ClientConfigFromFile(System)
+	config, err := dns.ClientConfigFromFile(ResolvConf)
 	if err != nil {
 		return nil, fmt.Errorf("find the DNS servers: %w", err)
 	}
@@ -205,7 +205,7 @@ func (r Resolver) Addrs() ([]netip.AddrPort, error) {
 		}
 	}
 	if len(servers) == 0 {
-		return nil, fmt.Errorf("%s names no server: give --names-server", System)
+		return nil, fmt.Errorf("%s names no server: give --names-server", ResolvConf)
 	}
 	return servers, nil
 }

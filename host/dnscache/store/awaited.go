@@ -36,14 +36,14 @@ func (s *Store) Await(routes []cluster.Route) {
 // which is never looked up.
 func hasResult(cache dnscache.Cache, host string) bool {
 	n := cache.Names[host]
-	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Trouble != ""))
+	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Failure != ""))
 }
 
 // endWaits unmarks the awaited hostnames that the holder's cache has a result for. It reports whether there were any.
 // The caller holds s.mu.
-func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
+func (s *Store) endWaits(vip netip.Addr, ofHolder dnscache.Cache) (changed bool) {
 	for host := range s.awaited {
-		if _, ofVIP := slices.BinarySearch(s.hosts[vip], host); ofVIP && hasResult(told, host) {
+		if _, ofVIP := slices.BinarySearch(s.hosts[vip], host); ofVIP && hasResult(ofHolder, host) {
 			delete(s.awaited, host)
 			changed = true
 		}
@@ -55,5 +55,5 @@ func (s *Store) endWaits(vip netip.Addr, told dnscache.Cache) (changed bool) {
 func (s *Store) Missing() cluster.MissingAddrs {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cluster.MissingAddrs{Awaited: s.takenAwaited, Evicted: s.evicted.Addresses()}
+	return cluster.MissingAddrs{Awaited: s.applyingAwaited, Evicted: s.evicted.Addresses()}
 }

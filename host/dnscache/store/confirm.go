@@ -29,7 +29,7 @@ const (
 // confirm the claim, and returns the cache entry once it is in nftables. The entry's Trouble says why the lookup failed.
 func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim, resolver lookup.Resolver) (dnscache.Name, error) {
 	hosts := s.Hosts(vip)
-	host := slices.IndexFunc(hosts, func(h string) bool { return cluster.HostTakes(h, claim.Name) })
+	host := slices.IndexFunc(hosts, func(h string) bool { return cluster.HostMatches(h, claim.Name) })
 	if host < 0 {
 		return dnscache.Name{}, fmt.Errorf("no EgressRoute with VIP %s has %s", vip, claim.Name)
 	}
@@ -39,7 +39,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		var needed bool
 		s.Change(vip, func(b *dnscache.Cache) bool {
 			needed = b.NeedsLookup(claim, time.Now())
-			return b.Ask(claim.Name, time.Now())
+			return b.RecordQuery(claim.Name, time.Now())
 		})
 		if !needed {
 			break
@@ -67,7 +67,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		return false
 	})
 	if failed != nil {
-		record.Trouble = failed.Error()
+		record.Failure = failed.Error()
 	}
 	return record, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, &record, claim) })
 }
@@ -83,13 +83,13 @@ func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 	s.Change(vip, func(b *dnscache.Cache) (changed bool) {
 		switch {
 		case err != nil:
-			changed = name == claim.Name && b.LeadsTo(name, answer.Targets, time.Now())
+			changed = name == claim.Name && b.RecordTargets(name, answer.Targets, time.Now())
 		case name == claim.Name:
 			changed = b.Add(name, host, answer, time.Now())
 		default:
-			changed = b.FoundAtFormerTarget(claim.Name, answer, time.Now())
+			changed = b.RecordFormerTarget(claim.Name, answer, time.Now())
 		}
-		b.LookedUp(claim, err == nil, time.Now())
+		b.RecordClaimLookup(claim, err == nil, time.Now())
 		return changed
 	})
 	return err
@@ -100,7 +100,7 @@ func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 // lookup failed.
 func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim, holder *holderapi.Client) error {
 	for {
-		if err := s.longSilent(vip); err != nil {
+		if err := s.checkHolderResponds(vip); err != nil {
 			return err
 		}
 		record, err := s.claim(ctx, vip, claim, holder)
@@ -128,7 +128,7 @@ func (s *Store) claim(ctx context.Context, vip netip.Addr, claim dnscache.Claim,
 }
 
 // checkHolderResponds returns an error if the VIP's holder has not answered for silenceGrace.
-func (s *Store) longSilent(vip netip.Addr) error {
+func (s *Store) checkHolderResponds(vip netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d, is := s.silent[vip]; is && time.Since(d.since) > silenceGrace {
@@ -142,21 +142,21 @@ func (s *Store) longSilent(vip netip.Addr) error {
 func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
 	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) })
-	addrs := slices.DeleteFunc(slices.Concat(record.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.Offers(a, now) })
+	addrs := slices.DeleteFunc(slices.Concat(record.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.MayOffer(a, now) })
 	return n.HasTargets(targets) && (len(record.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }
 
 // await waits until the name's record, as Steered returns it, is as wanted.
 func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted func(*dnscache.Name) bool) error {
 	for {
-		_, _, news := s.InForce(vip)
+		_, _, updated := s.AppliedCache(vip)
 		if wanted(s.Steered(vip, name)) {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the addresses of %s are not in nftables yet: %w", name, ctx.Err())
-		case <-news:
+		case <-updated:
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 // A node continues to steer to addresses that the holder has dropped, but the holder would reject them.
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
-	own := s.inForce[vip].Names[name]
+	own := s.appliedCaches[vip].Names[name]
 	holders, follows := s.holderCaches[vip]
 	s.mu.Unlock()
 	theirs := holders.Names[name]

@@ -39,7 +39,7 @@ func TestNamesAreSavedWithoutWaitingForTheDisk(t *testing.T) {
 	go func() {
 		runtime.LockOSThread() // the thread ends with the goroutine
 		err := forbidSync()
-		s.Want([]cluster.Route{route(vip, host)})
+		s.SetRoutes([]cluster.Route{route(vip, host)})
 		s.Changed()
 		done <- err
 	}()

@@ -33,9 +33,9 @@ type silence struct {
 }
 
 // Refresh runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
-func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
+func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
 	s.noteAnswer(vip, nil)
-	answered, room := make(chan struct{}, 1), make(chan struct{}, mostLookups)
+	answered, slots := make(chan struct{}, 1), make(chan struct{}, mostLookups)
 	var all sync.WaitGroup
 	defer all.Wait()
 	for {
@@ -49,18 +49,18 @@ func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolve
 		s.mu.Unlock()
 		for _, name := range due {
 			all.Go(func() {
-				room <- struct{}{}
-				defer func() { <-room }()
+				slots <- struct{}{}
+				defer func() { <-slots }()
 				answer, err := resolver.Resolve(ctx, name, dnscache.BothFamilies)
 				if ctx.Err() != nil {
 					return
 				}
 				s.Change(vip, func(b *dnscache.Cache) bool {
 					if err != nil {
-						changed := b.LeadsTo(name, answer.Targets, time.Now())
-						return b.Failed(name, err.Error(), time.Now()) || changed
+						changed := b.RecordTargets(name, answer.Targets, time.Now())
+						return b.RecordFailure(name, err.Error(), time.Now()) || changed
 					}
-					return b.Found(name, answer, time.Now())
+					return b.RecordAnswer(name, answer, time.Now())
 				})
 				select {
 				case answered <- struct{}{}:
@@ -86,7 +86,7 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 		delete(s.holderCaches, vip)
 	}()
 	for pause := time.Duration(0); ctx.Err() == nil; {
-		told, err := holder.Next(ctx)
+		ofHolder, err := holder.Next(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -99,13 +99,13 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			pause = retryAfter
 			continue
 		}
-		if pause = 0; told != nil {
+		if pause = 0; ofHolder != nil {
 			s.Change(vip, func(b *dnscache.Cache) bool {
-				s.holderCaches[vip] = *told
-				s.announce() // the holder may have confirmed an address that is already in effect
-				changed := b.Follow(*told, time.Now())
-				changed = s.endWaits(vip, *told) || changed
-				return b.Want(s.hosts[vip]) || changed
+				s.holderCaches[vip] = *ofHolder
+				s.wakeWaiters() // the holder may have confirmed an address that is already in effect
+				changed := b.Merge(*ofHolder, time.Now())
+				changed = s.endWaits(vip, *ofHolder) || changed
+				return b.SetHosts(s.hosts[vip]) || changed
 			})
 		}
 	}

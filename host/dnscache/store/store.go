@@ -45,7 +45,7 @@ type stored struct {
 type Config struct {
 	File string // where the names are kept over a restart
 	// OnGateway is true on a gateway, which keeps addresses longer than the nodes that steer to them.
-	Admits bool
+	OnGateway bool
 	// Changed is called when the names need to be applied to the kernel.
 	Changed func()
 	// Routes are those of the saved view. SetRoutes compares with them, because a route may have been edited while the process
@@ -65,18 +65,18 @@ type Store struct {
 	standIns       map[netip.Addr][]netip.Addr // see StandIns
 	retired        dnscache.Retired
 	holderCaches   map[netip.Addr]dnscache.Cache // the holder's last cache, with names that no route here has yet
-	taken          map[netip.Addr]dnscache.Cache // what BeginApply returned last
-	inForce        map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
+	applying       map[netip.Addr]dnscache.Cache // what BeginApply returned last
+	appliedCaches  map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
 	version        uint64                        // of appliedCaches
-	inForceChanged chan struct{}                 // closed when appliedCaches changes
+	appliedChanged chan struct{}                 // closed when appliedCaches changes
 	hostsChanged   chan struct{}                 // closed when hosts changes
 	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
 	targets        map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
 	// Only an agent has these.
-	evicted                    dnscache.Evicted
-	awaited                    map[string]bool // see Await
-	takenAwaited, savedAwaited []string
+	evicted                       dnscache.Evicted
+	awaited                       map[string]bool // see Await
+	applyingAwaited, savedAwaited []string
 
 	transitions, savedTransitions dnscache.Transitions
 	transitionEnds                *time.Timer
@@ -87,8 +87,8 @@ type Store struct {
 func New(cfg Config) *Store {
 	s := &Store{
 		Config: cfg, caches: map[netip.Addr]*dnscache.Cache{}, hosts: map[netip.Addr][]string{},
-		holderCaches: map[netip.Addr]dnscache.Cache{}, inForce: map[netip.Addr]dnscache.Cache{},
-		version: uint64(time.Now().UnixNano()), inForceChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
+		holderCaches: map[netip.Addr]dnscache.Cache{}, appliedCaches: map[netip.Addr]dnscache.Cache{},
+		version: uint64(time.Now().UnixNano()), appliedChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
 	}
 	before, err := restore(cfg.File)
 	if err != nil {
@@ -128,14 +128,14 @@ func restore(file string) (s stored, err error) {
 
 // SetRoutes sets the hostnames to track to those of the routes. It groups them by VIP, whose holder resolves them. It returns the
 // routes to apply. These still include removed destinations while new hostnames take over (see dnscache.Transitions).
-func (s *Store) Want(routes []cluster.Route) []cluster.Route {
-	s.track(s.transit(routes))
-	return s.transit(routes) // track may have restored retired addresses, and no lookup would then cause an apply
+func (s *Store) SetRoutes(routes []cluster.Route) []cluster.Route {
+	s.track(s.advanceTransitions(routes))
+	return s.advanceTransitions(routes) // track may have restored retired addresses, and no lookup would then cause an apply
 }
 
 // advanceTransitions advances the transitions, and returns the routes with their replaced destinations. It schedules a call of
 // Changed for when the next transition ends.
-func (s *Store) transit(routes []cluster.Route) []cluster.Route {
+func (s *Store) advanceTransitions(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resolved := func(r cluster.Route, host string) bool {
@@ -155,7 +155,7 @@ func (s *Store) transit(routes []cluster.Route) []cluster.Route {
 	if !first.IsZero() {
 		s.transitionEnds = time.AfterFunc(time.Until(first), s.Changed)
 	}
-	return s.transitions.Into(routes)
+	return s.transitions.AddTo(routes)
 }
 
 // Notes tell which removed destinations are still in effect.
@@ -198,18 +198,18 @@ func (s *Store) track(routes []cluster.Route) {
 		if s.caches[vip] != nil {
 			*cache = s.caches[vip].Clone()
 		}
-		cache.Recall(s.retired, time.Now(), s.Admits)
+		cache.RestoreRetired(s.retired, time.Now(), s.OnGateway)
 		for other, theirs := range s.caches {
 			// A route that moves to another VIP keeps the addresses that its pods were given.
 			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
-				cache.Follow(theirs.Clone(), time.Now())
+				cache.Merge(theirs.Clone(), time.Now())
 			}
 		}
-		cache.Follow(s.holderCaches[vip], time.Now())
-		cache.Want(all)
+		cache.Merge(s.holderCaches[vip], time.Now())
+		cache.SetHosts(all)
 		caches[vip] = cache
 	}
-	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.Admits)
+	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.OnGateway)
 	s.hosts, s.caches = hosts, caches
 	for vip, told := range s.holderCaches {
 		s.endWaits(vip, told)
@@ -219,19 +219,19 @@ func (s *Store) track(routes []cluster.Route) {
 }
 
 // BeginApply returns the addresses to apply to the kernel. Call Applied once they are there.
-func (s *Store) Take() cluster.Names {
+func (s *Store) BeginApply() cluster.Names {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := s.taken
-	s.taken = make(map[netip.Addr]dnscache.Cache, len(s.caches))
+	before := s.applying
+	s.applying = make(map[netip.Addr]dnscache.Cache, len(s.caches))
 	all := make(cluster.Names, len(s.caches))
 	for vip, cache := range s.caches {
-		s.taken[vip], all[vip] = cache.Clone(), cache.Addresses()
+		s.applying[vip], all[vip] = cache.Clone(), cache.Addresses()
 	}
-	if !s.Admits {
+	if !s.OnGateway {
 		hosts := slices.Concat(slices.Collect(maps.Values(s.hosts))...)
-		s.evicted = s.evicted.Next(before, s.taken, hosts, time.Now())
-		s.takenAwaited = slices.Sorted(maps.Keys(s.awaited))
+		s.evicted = s.evicted.Next(before, s.applying, hosts, time.Now())
+		s.applyingAwaited = slices.Sorted(maps.Keys(s.awaited))
 	}
 	return all
 }
@@ -239,22 +239,22 @@ func (s *Store) Take() cluster.Names {
 // Applied records that the result of the last BeginApply is in the kernel. It saves those caches, and then publishes them.
 func (s *Store) Applied() {
 	s.mu.Lock()
-	taken, transitions := s.taken, s.transitions
-	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.takenAwaited}
-	same := maps.EqualFunc(taken, s.inForce, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
+	applying, transitions := s.applying, s.transitions
+	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
+	same := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
 	if same {
 		if atomicfile.Failed(s.File) {
-			_ = save(s.File, taken, rest) // the status reports a failure
+			_ = save(s.File, applying, rest) // the status reports a failure
 		}
 		return
 	}
-	if err := save(s.File, taken, rest); err != nil {
+	if err := save(s.File, applying, rest); err != nil {
 		s.Log.Error("cannot save the addresses of FQDN destinations: a restart would use older ones", "error", err)
 	}
 	targets := map[string][]string{}
-	for _, cache := range taken {
+	for _, cache := range applying {
 		for name, n := range cache.Names {
 			for _, target := range n.Targets {
 				targets[target.Name] = append(targets[target.Name], name)
@@ -263,16 +263,16 @@ func (s *Store) Applied() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inForce, s.targets, s.savedTransitions = taken, targets, transitions
+	s.appliedCaches, s.targets, s.savedTransitions = applying, targets, transitions
 	s.savedAwaited = rest.Awaited
 	s.version++
-	s.announce()
+	s.wakeWaiters()
 }
 
 // wakeWaiters wakes the goroutines that wait on the channel from AppliedCache. The caller holds s.mu.
-func (s *Store) announce() {
-	close(s.inForceChanged)
-	s.inForceChanged = make(chan struct{})
+func (s *Store) wakeWaiters() {
+	close(s.appliedChanged)
+	s.appliedChanged = make(chan struct{})
 }
 
 // save writes the caches with the other fields of s.
@@ -291,10 +291,10 @@ func save(file string, caches map[netip.Addr]dnscache.Cache, s stored) error {
 
 // AppliedCache returns the VIP's cache as the kernel has it, its version, and a channel that is closed when the version
 // changes.
-func (s *Store) InForce(vip netip.Addr) (cache dnscache.Cache, version uint64, news <-chan struct{}) {
+func (s *Store) AppliedCache(vip netip.Addr) (cache dnscache.Cache, version uint64, updated <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inForce[vip], s.version, s.inForceChanged
+	return s.appliedCaches[vip], s.version, s.appliedChanged
 }
 
 // Hosts returns the hostnames and wildcards of the routes with this VIP.
@@ -324,8 +324,8 @@ func (s *Store) Change(vip netip.Addr, change func(*dnscache.Cache) bool) {
 }
 
 // Run runs maintain in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
-func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip netip.Addr)) error {
-	tended := map[netip.Addr]context.CancelFunc{}
+func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip netip.Addr)) error {
+	running := map[netip.Addr]context.CancelFunc{}
 	var all sync.WaitGroup
 	defer all.Wait()
 	ticker := time.NewTicker(forgetEvery)
@@ -334,18 +334,18 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 		s.mu.Lock()
 		hostsChanged, vips := s.hostsChanged, slices.Collect(maps.Keys(s.hosts))
 		s.mu.Unlock()
-		for vip, end := range tended {
+		for vip, end := range running {
 			if !slices.Contains(vips, vip) {
 				end()
-				delete(tended, vip)
+				delete(running, vip)
 			}
 		}
 		for _, vip := range vips {
-			if tended[vip] == nil {
+			if running[vip] == nil {
 				one, end := context.WithCancel(ctx)
 				defer end()
-				tended[vip] = end
-				all.Go(func() { tend(one, vip) })
+				running[vip] = end
+				all.Go(func() { maintain(one, vip) })
 			}
 		}
 		select {
@@ -354,11 +354,11 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 		case <-hostsChanged:
 		case now := <-ticker.C:
 			s.mu.Lock()
-			s.retired = s.retired.Next(nil, nil, now, s.Admits)
+			s.retired = s.retired.Next(nil, nil, now, s.OnGateway)
 			expired := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
 			s.mu.Unlock()
 			for _, vip := range vips {
-				s.Change(vip, func(b *dnscache.Cache) bool { return b.Forget(now, s.Admits) || expired })
+				s.Change(vip, func(b *dnscache.Cache) bool { return b.Expire(now, s.OnGateway) || expired })
 			}
 		}
 	}
@@ -382,6 +382,8 @@ func (s *Store) Used(used map[netip.Addr]bool) {
 	vips := slices.Collect(maps.Keys(s.caches))
 	s.mu.Unlock()
 	for _, vip := range vips {
-		s.Change(vip, func(b *dnscache.Cache) bool { return b.Used(func(a netip.Addr) bool { return used[a] }, time.Now()) })
+		s.Change(vip, func(b *dnscache.Cache) bool {
+			return b.RecordUse(func(a netip.Addr) bool { return used[a] }, time.Now())
+		})
 	}
 }

@@ -44,39 +44,41 @@ func open(t *testing.T, file string) *Store {
 	t.Helper()
 	var s *Store
 	s = New(Config{File: file, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Changed: func() {
-		s.Take()
+		s.BeginApply()
 		s.Applied()
 	}})
 	return s
 }
 
 func found(s *Store, vip netip.Addr, addrs ...netip.Addr) {
-	s.Change(vip, func(b *dnscache.Cache) bool { return b.Found(host, dnscache.Answer{Addrs: addrs, TTL: 5}, time.Now()) })
+	s.Change(vip, func(b *dnscache.Cache) bool {
+		return b.RecordAnswer(host, dnscache.Answer{Addrs: addrs, TTL: 5}, time.Now())
+	})
 }
 
 func TestNoRestartAndNoOtherVIPForgetsWhatPodsWereTold(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "names.json")
 	s := open(t, file)
-	s.Want([]cluster.Route{route(vip, host)})
+	s.SetRoutes([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
 	again := open(t, file)
-	again.Want([]cluster.Route{route(vip, host)})
-	if got := fmt.Sprint(again.Take()); got != "map[192.0.2.10:map[api.partner.example:[203.0.113.5]]]" {
+	again.SetRoutes([]cluster.Route{route(vip, host)})
+	if got := fmt.Sprint(again.BeginApply()); got != "map[192.0.2.10:map[api.partner.example:[203.0.113.5]]]" {
 		t.Errorf("after a restart: %s", got)
 	}
-	again.Want([]cluster.Route{route(other, host)})
-	if got := fmt.Sprint(again.Take()); got != "map[192.0.2.11:map[api.partner.example:[203.0.113.5]]]" {
+	again.SetRoutes([]cluster.Route{route(other, host)})
+	if got := fmt.Sprint(again.BeginApply()); got != "map[192.0.2.11:map[api.partner.example:[203.0.113.5]]]" {
 		t.Errorf("with another VIP: %s", got)
 	}
-	again.Want(nil)
-	if got := again.Take(); len(got) > 0 {
+	again.SetRoutes(nil)
+	if got := again.BeginApply(); len(got) > 0 {
 		t.Errorf("without the route: %v", got)
 	}
 	for _, text := range []string{"", "{", `{"format":2}`, `{"format":1,"vips":{"192.0.2.10":null}}`, `{"format":1,"vips":{"192.0.2.10":{"names":null}}}`} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := open(t, file).Take()[vip]; len(got) > 0 {
+		if got := open(t, file).BeginApply()[vip]; len(got) > 0 {
 			t.Errorf("of %q: %v", text, got)
 		}
 	}
@@ -84,17 +86,17 @@ func TestNoRestartAndNoOtherVIPForgetsWhatPodsWereTold(t *testing.T) {
 	if err := os.WriteFile(file, []byte(odd), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(open(t, file).Take()); got != "map[192.0.2.10:map[b.example:[203.0.113.5]]]" {
+	if got := fmt.Sprint(open(t, file).BeginApply()); got != "map[192.0.2.10:map[b.example:[203.0.113.5]]]" {
 		t.Errorf("of what no gateway writes: %s", got)
 	}
 }
 
 func TestNobodyIsToldBeforeItIsInForce(t *testing.T) {
 	s := New(Config{File: filepath.Join(t.TempDir(), "names.json"), Log: slog.New(slog.DiscardHandler), Changed: func() {}})
-	s.Want([]cluster.Route{route(vip, host)})
+	s.SetRoutes([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
 	told := func() int {
-		cache, _, _ := s.InForce(vip)
+		cache, _, _ := s.AppliedCache(vip)
 		if cache.Names[host] == nil {
 			return 0
 		}
@@ -103,7 +105,7 @@ func TestNobodyIsToldBeforeItIsInForce(t *testing.T) {
 	if told() != 0 {
 		t.Error("it is told before anybody took it")
 	}
-	s.Take()
+	s.BeginApply()
 	found(s, vip, partner, netip.MustParseAddr("203.0.113.6"))
 	if told() != 0 {
 		t.Error("it is told before it was applied")
@@ -145,7 +147,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	at := netip.MustParseAddrPort(free.Addr().String())
 	free.Close()
 	heard := make(chan netip.Addr, 100)
-	serving := holderapi.Server{InForce: holder.InForce, Heard: func(_, agent netip.Addr, _ holderapi.Report) { heard <- agent }, Log: slog.New(slog.DiscardHandler),
+	serving := holderapi.Server{AppliedCache: holder.AppliedCache, OnProblems: func(_, agent netip.Addr, _ holderapi.ProblemReport) { heard <- agent }, Log: slog.New(slog.DiscardHandler),
 		Confirm: func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error) {
 			return holder.LookUp(ctx, vip, claim, resolver)
 		}}
@@ -155,7 +157,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	for _, run := range []func() error{
 		func() error { return serving.Run(ctx, vip, at) },
 		func() error {
-			return holder.Run(ctx, func(ctx context.Context, vip netip.Addr) { holder.Ask(ctx, vip, resolver) })
+			return holder.Run(ctx, func(ctx context.Context, vip netip.Addr) { holder.Refresh(ctx, vip, resolver) })
 		},
 		func() error {
 			return follower.Run(ctx, func(ctx context.Context, vip netip.Addr) { follower.Follow(ctx, vip, client) })
@@ -163,8 +165,8 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	} {
 		go func() { ended <- run() }()
 	}
-	holder.Want(routes)
-	follower.Want([]cluster.Route{route(vip, "*.pay.example")})
+	holder.SetRoutes(routes)
+	follower.SetRoutes([]cluster.Route{route(vip, "*.pay.example")})
 	resolved := func(n *dnscache.Name) bool { return n != nil && len(n.Addresses) > 0 }
 	if err := holder.await(ctx, vip, host, resolved); err != nil {
 		t.Error(err)
@@ -186,7 +188,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 		}
 	}
 	asks()
-	follower.Want(routes) // later than the holder
+	follower.SetRoutes(routes) // later than the holder
 	follower.Changed()
 	hears(host)
 	// A day after the last question the follower has forgotten the name, and the holder has not yet.
@@ -207,7 +209,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	if err := follower.await(ctx, vip, "eu1.pay.example", func(n *dnscache.Name) bool { return n == nil }); err != nil {
 		t.Error(err)
 	}
-	if cache, _, _ := follower.InForce(vip); cache.Names["eu1.pay.example"] == nil {
+	if cache, _, _ := follower.AppliedCache(vip); cache.Names["eu1.pay.example"] == nil {
 		t.Error("the follower no longer steers an address that pods may have cached")
 	}
 	asks()
@@ -238,20 +240,20 @@ func TestReplacedDestinationsOutliveARestart(t *testing.T) {
 	byHost := []cluster.Route{route(vip, host)}
 	for i, saved := range [][]cluster.Route{byCIDR, byHost} { // the edit happens while the program is down, and then it restarts
 		s := New(Config{File: file, Routes: saved, Changed: func() {}, Log: slog.New(slog.DiscardHandler)})
-		if got := s.Want(byHost)[0].Destinations; len(got) != 2 || got[1].CIDR.Addr() != partner {
+		if got := s.SetRoutes(byHost)[0].Destinations; len(got) != 2 || got[1].CIDR.Addr() != partner {
 			t.Errorf("start %d: the destinations are %v", i+1, got)
 		}
-		s.Take()
+		s.BeginApply()
 		s.Applied()
 	}
 }
 
 func TestAFollowerOffersItsOwnAddressesUntilItHasTheHoldersNewerOnes(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "names.json"))
-	s.Want([]cluster.Route{route(vip, host)})
+	s.SetRoutes([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
 	holders := s.caches[vip].Clone()
-	holders.Found(host, dnscache.Answer{Addrs: []netip.Addr{partner.Next()}}, time.Now())
+	holders.RecordAnswer(host, dnscache.Answer{Addrs: []netip.Addr{partner.Next()}}, time.Now())
 	s.holderCaches[vip] = holders
 	if got := s.Steered(vip, host).Current(dnscache.IPv4); len(got) != 1 || got[0] != partner {
 		t.Errorf("the current addresses are %v", got)
@@ -262,7 +264,7 @@ func TestAFollowerAsksAStandInUntilTheHolderIsBack(t *testing.T) {
 	follower := open(t, filepath.Join(t.TempDir(), "follower"))
 	pool := route(vip, "*.pay.example")
 	pool.VIPs = append(pool.VIPs, other)
-	follower.Want([]cluster.Route{pool})
+	follower.SetRoutes([]cluster.Route{pool})
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -278,14 +280,16 @@ func TestAFollowerAsksAStandInUntilTheHolderIsBack(t *testing.T) {
 		at := netip.MustParseAddrPort(free.Addr().String())
 		free.Close()
 		holders[v] = open(t, filepath.Join(t.TempDir(), "holder"))
-		holders[v].Want([]cluster.Route{pool})
+		holders[v].SetRoutes([]cluster.Route{pool})
 		clients[v] = func() *holderapi.Client { return holderapi.NewClient(holderapi.Agent, at.Addr(), at) }
-		server := holderapi.Server{InForce: holders[v].InForce, Log: slog.New(slog.DiscardHandler), HasNames: func(netip.Addr) bool { return resolver.Load() == v }}
+		server := holderapi.Server{AppliedCache: holders[v].AppliedCache, Log: slog.New(slog.DiscardHandler), ServesCache: func(netip.Addr) bool { return resolver.Load() == v }}
 		all.Go(func() { _ = server.Run(ctx, v, at) })
 	}
 	client := clients[vip]()
 	defer client.Close()
-	client.StandIns = func() []*holderapi.Client { return []*holderapi.Client{clients[follower.StandIns(vip)[0]]().For(vip)} }
+	client.StandIns = func() []*holderapi.Client {
+		return []*holderapi.Client{clients[follower.StandIns(vip)[0]]().ForVIP(vip)}
+	}
 	all.Go(func() { follower.Follow(ctx, vip, client) })
 	finds := func(holder netip.Addr, name string) {
 		holders[holder].Change(vip, func(b *dnscache.Cache) bool {
@@ -305,23 +309,23 @@ func TestARouteThatIsCreatedAgainHasItsAddresses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "names.json")
 	pay := []cluster.Route{route(vip, host, "*.pay.example")}
 	s := open(t, file)
-	s.Want(pay)
+	s.SetRoutes(pay)
 	found(s, vip, partner)
 	found(s, vip, partner.Next())
 	s.Change(vip, func(b *dnscache.Cache) bool {
 		return b.Add("eu.pay.example", "*.pay.example", dnscache.Answer{Addrs: []netip.Addr{partner.Prev()}}, time.Now())
 	})
-	want := fmt.Sprint(s.Take())
+	want := fmt.Sprint(s.BeginApply())
 	for _, restarts := range []bool{false, true} {
-		s.Want(nil)
-		if got := s.Take(); len(got) > 0 {
+		s.SetRoutes(nil)
+		if got := s.BeginApply(); len(got) > 0 {
 			t.Errorf("without the route, the names in effect are %v", got)
 		}
 		if s.Applied(); restarts {
 			s = open(t, file)
 		}
-		s.Want(pay)
-		if got := fmt.Sprint(s.Take()); got != want {
+		s.SetRoutes(pay)
+		if got := fmt.Sprint(s.BeginApply()); got != want {
 			t.Errorf("the addresses are %s, want %s (restart: %t)", got, want, restarts)
 		}
 		s.Applied()
@@ -330,10 +334,10 @@ func TestARouteThatIsCreatedAgainHasItsAddresses(t *testing.T) {
 
 func TestATransitionToARememberedHostEndsWithoutAnotherApply(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "names.json"))
-	s.Want([]cluster.Route{route(vip, host)})
+	s.SetRoutes([]cluster.Route{route(vip, host)})
 	found(s, vip, partner)
-	s.Want([]cluster.Route{{Name: route(vip, host).Name, VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}})
-	if got := s.Want([]cluster.Route{route(vip, host)})[0].Destinations; len(got) != 2 || s.transitionEnds == nil {
+	s.SetRoutes([]cluster.Route{{Name: route(vip, host).Name, VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}})
+	if got := s.SetRoutes([]cluster.Route{route(vip, host)})[0].Destinations; len(got) != 2 || s.transitionEnds == nil {
 		t.Errorf("the destinations are %v, and the timer that ends the replaced one is %v", got, s.transitionEnds)
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // blockAddrs maps each address of a VIP's block to that VIP. A block is a CIDR of further egress IPs that moves with the VIP.
-func (g Front) blockAddrs() map[netip.Addr]netip.Addr {
+func (g GatewayConfig) blockAddrs() map[netip.Addr]netip.Addr {
 	addrs := map[netip.Addr]netip.Addr{}
 	for _, v := range g.VIPs {
 		for a := v.Block.Addr(); v.Block.Contains(a); a = a.Next() {
@@ -19,8 +19,8 @@ func (g Front) blockAddrs() map[netip.Addr]netip.Addr {
 // addBlocks adds those addresses to the BPF map of VIPs, so that the programs also report connections that are SNATed to
 // them.
 func (p *Gateway) addBlocks() error {
-	for a, vip := range p.front.blockAddrs() {
-		if err := p.kernel.SallyVips.Put(a.As16(), p.front.Marks[vip]); err != nil {
+	for a, vip := range p.config.blockAddrs() {
+		if err := p.kernel.SallyVips.Put(a.As16(), p.config.Marks[vip]); err != nil {
 			return fmt.Errorf("write the blocks to a BPF map: %w", err)
 		}
 	}

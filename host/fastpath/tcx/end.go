@@ -19,28 +19,28 @@ const (
 	mostKeys = 1 << 16
 )
 
-// Known describes a connection on the fast path, for the caller of End to decide on.
-type Known struct {
+// OffloadedFlow describes a connection on the fast path, for the caller of End to decide on.
+type OffloadedFlow struct {
 	Pod, Node netip.Addr
 	Counter   int
 }
 
-// known describes the connection whose half for replies is h.
-func (h half) known() Known {
-	return Known{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
+// describe returns the connection whose half for replies is h.
+func (h half) describe() OffloadedFlow {
+	return OffloadedFlow{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
 }
 
-// End immediately removes the connections for which over returns true. A connection that is added meanwhile is harmless: the
+// End immediately removes the connections for which isOver returns true. A connection that is added meanwhile is harmless: the
 // slow path no longer passes its packets, so it never gets permission to bypass netfilter.
-func (p *Gateway) End(over func(Known) bool) error {
+func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
 	see := func(outside key, h half) {
-		if h.Open != 0 && over(h.known()) {
+		if h.Open != 0 && isOver(h.describe()) {
 			gone = append(gone, pair{h.other(outside), outside})
 		}
 	}
-	ended, keys, complete := p.added.take(over)
+	ended, keys, complete := p.added.take(isOver)
 	var errs []error
 	if !complete {
 		keys, errs = nil, append(errs, each(p.kernel.SallyHome, see))
@@ -67,19 +67,19 @@ func (p *Gateway) End(over func(Known) bool) error {
 // another pod.
 type addedFlows struct {
 	mu    sync.Mutex
-	lists map[Known][]key // a nil list has grown too long, and only a walk finds its keys
-	size  int             // of all lists
+	lists map[OffloadedFlow][]key // a nil list has grown too long, and only a walk finds its keys
+	size  int                     // of all lists
 }
 
-func (a *addedFlows) add(to Known, outside key) {
+func (a *addedFlows) add(to OffloadedFlow, outside key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.lists == nil {
-		a.lists = map[Known][]key{}
+		a.lists = map[OffloadedFlow][]key{}
 	}
 	if a.size == mostKeys { // old pods make room for those to come
-		for known := range a.lists {
-			a.unlist(known)
+		for pod := range a.lists {
+			a.unlist(pod)
 		}
 	}
 	if list, has := a.lists[to]; has && list == nil || len(list) == mostKeysPerPod {
@@ -90,31 +90,31 @@ func (a *addedFlows) add(to Known, outside key) {
 	}
 }
 
-func (a *addedFlows) unlist(known Known) {
-	a.size -= len(a.lists[known])
-	a.lists[known] = nil
+func (a *addedFlows) unlist(pod OffloadedFlow) {
+	a.size -= len(a.lists[pod])
+	a.lists[pod] = nil
 }
 
-// take removes the lists for which over returns true. complete is false if keys may lack some of their connections.
-func (a *addedFlows) take(over func(Known) bool) (ended []Known, keys []key, complete bool) {
+// take removes the lists for which isOver returns true. complete is false if keys may lack some of their connections.
+func (a *addedFlows) take(isOver func(OffloadedFlow) bool) (ended []OffloadedFlow, keys []key, complete bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	complete = true
-	for known, list := range a.lists {
-		if over(known) {
-			ended, keys, complete = append(ended, known), append(keys, list...), complete && list != nil
+	for pod, list := range a.lists {
+		if isOver(pod) {
+			ended, keys, complete = append(ended, pod), append(keys, list...), complete && list != nil
 			a.size -= len(list)
-			delete(a.lists, known)
+			delete(a.lists, pod)
 		}
 	}
 	return ended, keys, complete
 }
 
 // needWalk undoes take after a failure, so that a retry finds the connections.
-func (a *addedFlows) needWalk(ended []Known) {
+func (a *addedFlows) needWalk(ended []OffloadedFlow) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, known := range ended {
-		a.unlist(known)
+	for _, pod := range ended {
+		a.unlist(pod)
 	}
 }

@@ -29,18 +29,18 @@ sysctl -qw net.ipv4.ip_forward=1`
 var podsNode, nodeIP6 = netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("2001:db8::1")
 
 // passFor are VIPs that are closed.
-func passFor(t *testing.T, vips ...netip.Addr) *Pass {
+func passFor(t *testing.T, vips ...netip.Addr) *LeaseMap {
 	t.Helper()
-	pass, err := OpenPass(vips)
+	pass, err := OpenLeaseMap(vips)
 	opened(t, err)
 	t.Cleanup(func() { _ = pass.Close() })
 	return pass
 }
 
-func openGateway(t *testing.T) (*Gateway, Pair) {
+func openGateway(t *testing.T) (*Gateway, Translation) {
 	t.Helper()
 	become(t, gatewayHost)
-	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
+	g, err := ReadGatewayConfig(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,18 +48,18 @@ func openGateway(t *testing.T) (*Gateway, Pair) {
 	opened(t, err)
 	t.Cleanup(func() { _ = p.Close() })
 	f := aFlow.flow()
-	return p, Pair{
+	return p, Translation{
 		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].Outer.All()[0], Counter: 5,
 	}
 }
 
-func openGateway6(t *testing.T) (*Gateway, Pair) {
+func openGateway6(t *testing.T) (*Gateway, Translation) {
 	t.Helper()
 	become(t, gatewayHost+`; sysctl -qw net.ipv6.conf.all.forwarding=1; ip addr add 2001:db8::1/64 dev eth0 nodad
 		ip neigh add 2001:db8::c8 lladdr 02:00:00:00:01:c8 dev eth0 nud permanent; ip route add 2001:db8:5::/64 via 2001:db8::c8`)
 	at := netip.MustParseAddrPort
-	c := Pair{Protocol: 17, Pod: at("[2001:db8:244::2]:4660"), VIP: at("[2001:db8::10]:17185"), Partner: at("[2001:db8:5::5]:443"), Node: netip.MustParseAddr("2001:db8::2")}
-	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, nodeIP6, []vip.VIP{{Addr: c.VIP.Addr(), Interface: "eth0"}})
+	c := Translation{Protocol: 17, Pod: at("[2001:db8:244::2]:4660"), VIP: at("[2001:db8::10]:17185"), Partner: at("[2001:db8:5::5]:443"), Node: netip.MustParseAddr("2001:db8::2")}
+	g, err := ReadGatewayConfig(tunnel.DefaultConfig(), nodeIP, nodeIP6, []vip.VIP{{Addr: c.VIP.Addr(), Interface: "eth0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +71,9 @@ func openGateway6(t *testing.T) (*Gateway, Pair) {
 }
 
 // lend gives both halves of a connection a lease for ever, or as changed, and opens the VIP.
-func (p *Gateway) lend(t *testing.T, c Pair, out func(*half), home func(*half)) {
+func (p *Gateway) lend(t *testing.T, c Translation, out func(*half), home func(*half)) {
 	t.Helper()
-	if err := errors.Join(p.Let(c), p.pass.Until(c.VIP.Addr(), 1<<62)); err != nil {
+	if err := errors.Join(p.Offload(c), p.leases.Until(c.VIP.Addr(), 1<<62)); err != nil {
 		t.Fatal(err)
 	}
 	inside, outside := keyOf(c.Protocol, c.Pod, c.Partner), keyOf(c.Protocol, c.VIP, c.Partner)
@@ -187,7 +187,7 @@ func same[T any](T) {}
 func TestAVIPOfTwoNetworksHasTwoInterfaces(t *testing.T) {
 	become(t, gatewayHost+"; ip link add eth1 type veth peer name inside; ip link set eth1 up")
 	two := vip.VIP{Addr: theVIP, Interface: "eth0", Via: netip.MustParseAddr("10.0.0.10"), ViaInterface: "eth1"}
-	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{two})
+	g, err := ReadGatewayConfig(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{two})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestAVIPOfTwoNetworksHasTwoInterfaces(t *testing.T) {
 
 func TestAsManyVIPsAndRoutesAsThereIsRoomFor(t *testing.T) {
 	become(t, gatewayHost)
-	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
+	g, err := ReadGatewayConfig(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,11 +278,11 @@ func TestWhatAGatewayTranslatesBesideNetfilter(t *testing.T) {
 		if c2.out == nil {
 			c2.out, c2.home = same[*half], same[*half]
 		}
-		for _, each := range []Pair{c, overTCP} {
+		for _, each := range []Translation{c, overTCP} {
 			p.lend(t, each, c2.out, c2.home)
 		}
 		if c2.fence != 0 {
-			if err := p.pass.Until(theVIP, max(0, c2.fence)); err != nil {
+			if err := p.leases.Until(theVIP, max(0, c2.fence)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -290,11 +290,11 @@ func TestWhatAGatewayTranslatesBesideNetfilter(t *testing.T) {
 		if verdict, _ := ran(t, out, wrap(frame, c2.outer)); (verdict == taken) != c2.taken || !c2.taken && verdict != goOn {
 			t.Errorf("%s, out: verdict %d, want taken %t", c2.what, verdict, c2.taken)
 		}
-		for _, each := range []Pair{c, overTCP} { // the first may have ended it
+		for _, each := range []Translation{c, overTCP} { // the first may have ended it
 			p.lend(t, each, c2.out, c2.home)
 		}
 		if c2.fence != 0 {
-			if err := p.pass.Until(theVIP, max(0, c2.fence)); err != nil {
+			if err := p.leases.Until(theVIP, max(0, c2.fence)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -378,12 +378,12 @@ func TestWhatAGatewayIsToEndIsGoneAtOnce(t *testing.T) {
 		}
 		return there == taken
 	}
-	seen := func(k Known) bool { return k == Known{Pod: podAddr, Node: podsNode, Counter: 5} }
+	seen := func(k OffloadedFlow) bool { return k == OffloadedFlow{Pod: podAddr, Node: podsNode, Counter: 5} }
 	for _, s := range []struct {
 		what  string
-		over  func(Known) bool
+		over  func(OffloadedFlow) bool
 		stays bool
-	}{{"others", func(k Known) bool { return !seen(k) }, true}, {"the connection", seen, false}} {
+	}{{"others", func(k OffloadedFlow) bool { return !seen(k) }, true}, {"the connection", seen, false}} {
 		p.lend(t, c, same[*half], same[*half])
 		if n, err := p.Flows(); n != 1 || err != nil || !goes() {
 			t.Errorf("%d flows, %v", n, err)
@@ -399,7 +399,7 @@ func TestWhatAGatewayIsToEndIsGoneAtOnce(t *testing.T) {
 	p.lend(t, c, same[*half], same[*half])
 	next := c
 	next.Pod = netip.AddrPortFrom(netip.MustParseAddr("10.9.0.3"), c.Pod.Port())
-	if err := p.Let(next); err != nil {
+	if err := p.Offload(next); err != nil {
 		t.Fatal(err)
 	}
 	if goes() {
@@ -426,7 +426,7 @@ func TestWhatAGatewayMakesOfAnIPv6Reply(t *testing.T) {
 	vip6, from, own, node := c.VIP.Addr(), c.Partner.Addr(), nodeIP6, c.Node
 	for protocol, sumAt := range map[uint8]int{unix.IPPROTO_TCP: 16, unix.IPPROTO_UDP: 6} {
 		c.Protocol = protocol
-		if err := p.Let(c); err != nil {
+		if err := p.Offload(c); err != nil {
 			t.Fatal(err)
 		}
 		outside := keyOf(protocol, c.VIP, c.Partner)
@@ -435,7 +435,7 @@ func TestWhatAGatewayMakesOfAnIPv6Reply(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.Until, h.Largest = 1<<62, 1<<16
-		if err := errors.Join(p.kernel.SallyHome.Put(outside, h), p.pass.Until(vip6, 1<<62)); err != nil {
+		if err := errors.Join(p.kernel.SallyHome.Put(outside, h), p.leases.Until(vip6, 1<<62)); err != nil {
 			t.Fatal(err)
 		}
 		frame := func(to netip.AddrPort, hops byte) []byte {

@@ -32,7 +32,7 @@ func (is Interfaces) All() (indexes []int) {
 // findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two uplinks,
 // it returns the interfaces of the default route. If none can have the programs, why gives the reason.
 func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, err error) {
-	owners, err := listwatch.Whole(func() ([]int, error) { return interfacesWith(local) })
+	owners, err := listwatch.RetryDump(func() ([]int, error) { return interfacesWith(local) })
 	if err != nil {
 		return found, "", fmt.Errorf("list addresses: %w", err)
 	}
@@ -51,11 +51,11 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 			indexes = append(indexes, index)
 		}
 	}
-	aside := map[string]string{}
-	if found, err = usableOf(indexes, aside); err != nil || found[0] != 0 {
+	rejected := map[string]string{}
+	if found, err = usableOf(indexes, rejected); err != nil || found[0] != 0 {
 		return found, "", err
 	}
-	for name, why := range aside {
+	for name, why := range rejected {
 		if why == whyFiltered {
 			return found, name + ": " + why, nil
 		}
@@ -63,7 +63,7 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
 }
 
-// eachAddress calls each for the host's addresses of a family. Call it through listwatch.Whole.
+// eachAddress calls each for the host's addresses of a family. Call it through listwatch.RetryDump.
 func eachAddress(family int, each func(rtnetlink.Address)) error {
 	socket, err := rtnetlink.Open(rtnetlink.Config{Protocol: unix.NETLINK_ROUTE})
 	if err != nil {
@@ -85,26 +85,26 @@ func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
 
 // defaultInterfaces returns the interfaces of the next hops of a family's default route.
 func defaultInterfaces(v6 bool) (indexes []int) {
-	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
 		indexes = append(indexes, hop.Index)
 	}
 	return indexes
 }
 
 // usable is usableOf for a named interface, or for those of a family's default route if the name is "".
-func usable(name string, v6 bool, aside map[string]string) (Interfaces, error) {
+func usable(name string, v6 bool, rejected map[string]string) (Interfaces, error) {
 	if name == "" {
-		return usableOf(defaultInterfaces(v6), aside)
+		return usableOf(defaultInterfaces(v6), rejected)
 	}
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return Interfaces{}, fmt.Errorf("find %s: %w", name, err)
 	}
-	return usableOf([]int{l.Attrs().Index}, aside)
+	return usableOf([]int{l.Attrs().Index}, rejected)
 }
 
 // usableOf returns those of the interfaces that can have the programs. It adds the others to rejected, with the reason.
-func usableOf(indexes []int, aside map[string]string) (found Interfaces, err error) {
+func usableOf(indexes []int, rejected map[string]string) (found Interfaces, err error) {
 	n := 0
 	for _, index := range slices.Compact(slices.Sorted(slices.Values(indexes))) {
 		l, err := netlink.LinkByIndex(index)
@@ -112,7 +112,7 @@ func usableOf(indexes []int, aside map[string]string) (found Interfaces, err err
 			return found, fmt.Errorf("read interface %d: %w", index, err)
 		}
 		if !isEthernet(l.Attrs()) {
-			aside[l.Attrs().Name] = whyNoEthernet
+			rejected[l.Attrs().Name] = whyNoEthernet
 			continue
 		}
 		others, err := hasForeignFilters(index)
@@ -120,7 +120,7 @@ func usableOf(indexes []int, aside map[string]string) (found Interfaces, err err
 		case err != nil:
 			return found, err
 		case others:
-			aside[l.Attrs().Name] = whyFiltered
+			rejected[l.Attrs().Name] = whyFiltered
 		case n < len(found):
 			found[n] = uint32(index)
 			n++

@@ -14,9 +14,9 @@ type Flow struct{ Src, Dst netip.AddrPort }
 // NextLongLived waits until the node's BPF programs report a long-lived TCP connection: one of which netfilter has seen
 // several packets. Unless the connection is passed to Offload, it is reported again later. NextLongLived returns os.ErrClosed
 // after Close.
-func (p *Path) Long() (Flow, error) {
+func (p *NodePath) NextLongLived() (Flow, error) {
 	var k key
-	if err := read(p.long, &k); err != nil {
+	if err := read(p.longLived, &k); err != nil {
 		return Flow{}, err
 	}
 	return k.flow(), nil
@@ -24,7 +24,7 @@ func (p *Path) Long() (Flow, error) {
 
 // Offload moves a connection to the fast path, where its packets bypass netfilter. The caller must have turned off conntrack's
 // window checks for it. A connection that the programs have forgotten is not added again.
-func (p *Path) Let(f Flow) error {
+func (p *NodePath) Offload(f Flow) error {
 	k := keyOf(tcpProtocol, f.Src, f.Dst)
 	var v flow
 	err := p.kernel.SallyFlows.Lookup(k, &v)

@@ -47,7 +47,7 @@ func wrap6(frame []byte, from, to netip.Addr) []byte {
 func TestAReplyReachesItsPodWithTheCardsSumRight(t *testing.T) {
 	become(t, node)
 	own6, vip6 := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::10")
-	d, err := Find(tunnel.DefaultConfig(), theVIP, own6)
+	d, err := ReadDevice(tunnel.DefaultConfig(), theVIP, own6)
 	if err != nil {
 		t.Fatal(err)
 	}

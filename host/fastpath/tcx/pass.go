@@ -17,31 +17,31 @@ import (
 
 // LeaseMap is a BPF map that holds the expiry time of each VIP's lease. A gateway's programs forward a VIP's packets only until
 // then. They need the map because their packets bypass the fence, the nftables rules that silence a VIP without a lease.
-type Pass struct {
+type LeaseMap struct {
 	until   *ebpf.Map             // an array of expiry times, in nanoseconds of CLOCK_BOOTTIME
-	numbers map[netip.Addr]uint32 // each VIP's index in the array
+	indexOf map[netip.Addr]uint32 // each VIP's index in the array
 
 	mu     sync.Mutex
 	mapped []byte // the map's values, so that a renewal needs no system call; nil after Close
 }
 
 // neverExpires is the index of the entry that never expires, for addresses that need no lease.
-const alwaysOpen = 0
+const neverExpires = 0
 
 // OpenLeaseMap returns a LeaseMap in which no VIP has a lease yet.
-func OpenPass(vips []netip.Addr) (*Pass, error) {
-	p := &Pass{numbers: make(map[netip.Addr]uint32, len(vips))}
+func OpenLeaseMap(vips []netip.Addr) (*LeaseMap, error) {
+	p := &LeaseMap{indexOf: make(map[netip.Addr]uint32, len(vips))}
 	for i, v := range vips {
-		p.numbers[v] = uint32(i + 1)
+		p.indexOf[v] = uint32(i + 1)
 	}
 	spec, err := loadTurn()
 	if err == nil {
-		spec.Maps[passMap].MaxEntries = uint32(len(vips) + 1)
-		spec.Maps[passMap].Flags |= unix.BPF_F_MMAPABLE
-		p.until, err = ebpf.NewMap(spec.Maps[passMap])
+		spec.Maps[leaseMapName].MaxEntries = uint32(len(vips) + 1)
+		spec.Maps[leaseMapName].Flags |= unix.BPF_F_MMAPABLE
+		p.until, err = ebpf.NewMap(spec.Maps[leaseMapName])
 	}
 	if err == nil {
-		err = p.until.Put(uint32(alwaysOpen), uint64(math.MaxUint64))
+		err = p.until.Put(uint32(neverExpires), uint64(math.MaxUint64))
 	}
 	if err == nil {
 		p.mapped, err = unix.Mmap(p.until.FD(), 0, 8*(len(vips)+1), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
@@ -53,8 +53,8 @@ func OpenPass(vips []netip.Addr) (*Pass, error) {
 }
 
 // Until lets the programs forward a VIP's packets until a time on CLOCK_BOOTTIME. 0 stops them immediately.
-func (p *Pass) Until(vip netip.Addr, until time.Duration) error {
-	number, has := p.numbers[vip]
+func (p *LeaseMap) Until(vip netip.Addr, until time.Duration) error {
+	number, has := p.indexOf[vip]
 	if !has {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (p *Pass) Until(vip netip.Addr, until time.Duration) error {
 }
 
 // Close releases the map. Programs that use it keep its last values.
-func (p *Pass) Close() error {
+func (p *LeaseMap) Close() error {
 	if p.until == nil {
 		return nil
 	}
@@ -79,11 +79,11 @@ func (p *Pass) Close() error {
 	return p.until.Close()
 }
 
-const passMap = "sally_pass"
+const leaseMapName = "sally_pass"
 
 // loadOptions makes the programs of spec use this LeaseMap instead of a map of their own.
-func (p *Pass) loadOptions(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
-	spec.Maps[passMap].MaxEntries = p.until.MaxEntries()
-	spec.Maps[passMap].Flags = p.until.Flags()
-	return &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{passMap: p.until}}
+func (p *LeaseMap) loadOptions(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
+	spec.Maps[leaseMapName].MaxEntries = p.until.MaxEntries()
+	spec.Maps[leaseMapName].Flags = p.until.Flags()
+	return &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{leaseMapName: p.until}}
 }

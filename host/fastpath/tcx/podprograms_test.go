@@ -51,19 +51,19 @@ func TestAPodWithOthersProgramsTakesTheSlowPath(t *testing.T) {
 // A host's agent and gateway have programs at one underlay, and do not take each other for somebody else.
 func TestOnlyOthersProgramsKeepTheUnderlayFree(t *testing.T) {
 	p, _ := openGateway(t)
-	agents, err := Open(p.Front().Device)
+	agents, err := Open(p.GatewayConfig().Device)
 	opened(t, err)
 	defer agents.Close()
-	look := func() (Device, Front, error) {
+	look := func() (Device, GatewayConfig, error) {
 		t.Helper()
-		d, err := Find(tunnel.DefaultConfig(), nodeIP, netip.Addr{})
+		d, err := ReadDevice(tunnel.DefaultConfig(), nodeIP, netip.Addr{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		front, err := FindFront(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
+		front, err := ReadGatewayConfig(tunnel.DefaultConfig(), nodeIP, netip.Addr{}, []vip.VIP{{Addr: theVIP, Interface: "eth0"}})
 		return d, front, err
 	}
-	if d, front, err := look(); err != nil || d != p.Front().Device || !front.Equal(p.Front()) {
+	if d, front, err := look(); err != nil || d != p.GatewayConfig().Device || !front.Equal(p.GatewayConfig()) {
 		t.Errorf("among themselves: %+v, %+v, %v", d, front, err)
 	}
 	policy, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, goOn), asm.Return()}})
@@ -71,7 +71,7 @@ func TestOnlyOthersProgramsKeepTheUnderlayFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer policy.Close()
-	other, err := attach(policy, ebpf.AttachTCXIngress, p.Front().Underlays.All()[0], nil)
+	other, err := attach(policy, ebpf.AttachTCXIngress, p.GatewayConfig().Underlays.All()[0], nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,8 +90,8 @@ func TestALookFindsANewQdisc(t *testing.T) {
 		{"true", ""}, {"tc qdisc add dev pod root pfifo", whyShaped}, {"tc qdisc del dev pod root", ""}, {"tc qdisc add dev pod clsact", whyFiltered},
 	} {
 		reroute(t, c.command)
-		if err := p.Look(); err != nil || p.Aside()["pod"] != c.why {
-			t.Errorf("after %s: %q, %v, want %q", c.command, p.Aside()["pod"], err, c.why)
+		if err := p.CheckForeignFilters(); err != nil || p.SlowInterfaces()["pod"] != c.why {
+			t.Errorf("after %s: %q, %v, want %q", c.command, p.SlowInterfaces()["pod"], err, c.why)
 		}
 	}
 }

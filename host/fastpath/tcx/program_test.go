@@ -28,13 +28,13 @@ func TestMain(m *testing.M) {
 	if os.Getenv(attachEnv) != "" {
 		lo := Device{Index: 1, Underlays: Interfaces{1}, MTU: 1464, Local: theVIP}
 		_, err := Open(lo)
-		pass, passErr := OpenPass([]netip.Addr{theVIP})
+		pass, passErr := OpenLeaseMap([]netip.Addr{theVIP})
 		if passErr != nil {
 			fmt.Println(err, passErr)
 			return
 		}
-		_, gatewayErr := OpenGateway(Front{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: Interfaces{1}, Inner: Interfaces{1}}}}, pass)
-		_, turnErr := OpenTurn(1, 0, nil, pass)
+		_, gatewayErr := OpenGateway(GatewayConfig{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: Interfaces{1}, Inner: Interfaces{1}}}}, pass)
+		_, turnErr := OpenLocalRedirect(1, 0, nil, pass)
 		fmt.Println(err, gatewayErr, turnErr, Check())
 		return
 	}
@@ -92,11 +92,11 @@ func opened(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T) (*Path, int) {
+func open(t *testing.T) (*NodePath, int) {
 	t.Helper()
 	become(t, node)
 	cfg := tunnel.DefaultConfig()
-	d, err := Find(cfg, nodeIP, netip.Addr{})
+	d, err := ReadDevice(cfg, nodeIP, netip.Addr{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,11 +111,11 @@ func open(t *testing.T) (*Path, int) {
 }
 
 func state(pod int) State {
-	return State{Homes: map[netip.Addr]int{podAddr: pod}, Remotes: []netip.Addr{theVIP}, Peers: []netip.Addr{theVIP}}
+	return State{PodInterfaces: map[netip.Addr]int{podAddr: pod}, Remotes: []netip.Addr{theVIP}, Peers: []netip.Addr{theVIP}}
 }
 
 // put makes a flow fresh for ever, or not.
-func (p *Path) put(t *testing.T, k key, pod int, change func(*flow)) {
+func (p *NodePath) put(t *testing.T, k key, pod int, change func(*flow)) {
 	t.Helper()
 	f := flow{Until: 1 << 62, Far: theVIP.As16(), Near: nodeIP.As16(), Interface: uint32(pod), Open: 1, HomeUntil: 1 << 62, WireUntil: 1 << 62, Largest: 1 << 16, WireLargest: 1 << 16}
 	f.Ethernet = [14]byte(append(append(slices.Clone(podMAC), hostMAC...), 8, 0))
@@ -172,7 +172,7 @@ const (
 )
 
 // through runs the pod's program over a packet that came by an interface.
-func (p *Path) through(t *testing.T, frame []byte, from int) (verdict int32, out []byte) {
+func (p *NodePath) through(t *testing.T, frame []byte, from int) (verdict int32, out []byte) {
 	t.Helper()
 	ctx := make([]byte, 192)                              // struct __sk_buff
 	binary.NativeEndian.PutUint32(ctx[40:], uint32(from)) // ifindex
@@ -305,13 +305,13 @@ func TestWhatIsTakenAwayEndsAtOnce(t *testing.T) {
 		stays bool
 	}{
 		{"nothing", func(*State) {}, true},
-		{"a pod more", func(s *State) { s.Homes[netip.MustParseAddr("10.9.0.3")] = pod }, true},
+		{"a pod more", func(s *State) { s.PodInterfaces[netip.MustParseAddr("10.9.0.3")] = pod }, true},
 		{"IPv6, which takes the slow path", func(s *State) {
 			six := netip.MustParseAddr("2001:db8::1")
-			s.Homes[six], s.Remotes, s.Peers = pod, append(s.Remotes, six), append(s.Peers, six)
+			s.PodInterfaces[six], s.Remotes, s.Peers = pod, append(s.Remotes, six), append(s.Peers, six)
 		}, true},
-		{"the pod", func(s *State) { clear(s.Homes) }, false},
-		{"its interface", func(s *State) { s.Homes[podAddr] = 1 }, false},
+		{"the pod", func(s *State) { clear(s.PodInterfaces) }, false},
+		{"its interface", func(s *State) { s.PodInterfaces[podAddr] = 1 }, false},
 		{"the VIP", func(s *State) { s.Remotes = nil }, false},
 		{"another VIP", func(s *State) { s.Remotes = []netip.Addr{nodeIP} }, false},
 	} {
@@ -338,7 +338,7 @@ func TestIPsecKeepsToTheDevice(t *testing.T) {
 	if out, err := exec.Command("ip", "xfrm", "policy", "add", "dst", "192.0.2.0/24", "dir", "out", "tmpl", "dst", "192.0.2.10", "proto", "esp", "mode", "tunnel").CombinedOutput(); err != nil {
 		t.Skipf("no IPsec here: %s", out)
 	}
-	if d, err := Find(tunnel.DefaultConfig(), nodeIP, netip.Addr{}); err != nil || d.Underlays[0] != 0 {
+	if d, err := ReadDevice(tunnel.DefaultConfig(), nodeIP, netip.Addr{}); err != nil || d.Underlays[0] != 0 {
 		t.Errorf("%+v, %v: packets would go past IPsec", d, err)
 	}
 }

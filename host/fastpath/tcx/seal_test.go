@@ -79,7 +79,7 @@ func TestAnElementThatIsGivenAwayWhileItIsRead(t *testing.T) {
 	b := c
 	b.Pod, b.VIP = netip.AddrPortFrom(netip.MustParseAddr("10.9.0.3"), 4711), netip.AddrPortFrom(theVIP, 0x7777)
 	keys, values := []key{keyOf(17, c.Pod, c.Partner), keyOf(17, b.Pod, b.Partner)}, make([]half, 2)
-	for i, each := range []Pair{c, b} {
+	for i, each := range []Translation{c, b} {
 		p.lend(t, each, same[*half], same[*half])
 		if err := p.kernel.SallyOut.Lookup(keys[i], &values[i]); err != nil {
 			t.Fatal(err)
@@ -178,13 +178,13 @@ func (s seal) way(k key, f flow) uint64  { return s.of(k, binaryOf(f)[8:40]) }
 // With the agent's tc_index, a gateway would take that agent's packets for its own, and count none of their connections.
 func TestAgentsAndGatewaysNeverShareATCIndex(t *testing.T) {
 	gateway, _ := openGateway(t)
-	front := gateway.Front()
+	front := gateway.GatewayConfig()
 	for seed := range uint64(4) {
 		cryptotest.SetGlobalRandom(t, seed)
 		agent, err := Open(front.Device)
 		opened(t, err)
 		cryptotest.SetGlobalRandom(t, seed)
-		twin, err := OpenGateway(front, gateway.pass)
+		twin, err := OpenGateway(front, gateway.leases)
 		opened(t, errors.Join(err, agent.Close()))
 		opened(t, twin.Close())
 		if agent.seal>>16 != twin.seal>>16 {

@@ -19,7 +19,7 @@ type Stale struct {
 }
 
 // Stale waits for the next report. It returns os.ErrClosed after Close.
-func (p *Path) Stale() (Stale, error) { return readStale(p.stale) }
+func (p *NodePath) Stale() (Stale, error) { return readStale(p.stale) }
 
 // Stale waits for the next report. It returns os.ErrClosed after Close.
 func (p *Gateway) Stale() (Stale, error) { return readStale(p.stale) }

@@ -16,11 +16,11 @@ import (
 // LocalRedirect is a BPF program that short-circuits the tunnel between a gateway and the pods of its own node. It redirects
 // their packets from the tunnel device's egress straight to its ingress. Through lo the kernel would segment GSO packets. All
 // netfilter rules see the packets as if they had come through the tunnel.
-type Turn struct {
+type LocalRedirect struct {
 	device int // ifindex of the tunnel device
 	kernel turnObjects
 	link   *attachment
-	pass   *Pass
+	leases *LeaseMap
 	vips   map[netip.Addr]End
 }
 
@@ -41,8 +41,8 @@ type end struct {
 const mostHostAddrs = 1 << 14
 
 // OpenLocalRedirect loads the program and attaches it to the tunnel device.
-func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *Turn, err error) {
-	t := &Turn{device: device, pass: pass, vips: vips}
+func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases *LeaseMap) (_ *LocalRedirect, err error) {
+	t := &LocalRedirect{device: device, leases: leases, vips: vips}
 	defer func() {
 		if err != nil {
 			err = explain(errors.Join(err, t.Close()))
@@ -55,7 +55,7 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + mostHostAddrs)
 	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask), spec.Variables["preemptible"].Set(preemptible))
 	if err == nil {
-		err = spec.LoadAndAssign(&t.kernel, pass.loadOptions(spec))
+		err = spec.LoadAndAssign(&t.kernel, leases.loadOptions(spec))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("load BPF programs: %w", err)
@@ -68,12 +68,12 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 
 // Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses. It also
 // restores a detached program.
-func (t *Turn) Apply() error {
-	ends, err := listwatch.Whole(func() (map[[16]byte]end, error) {
+func (t *LocalRedirect) Apply() error {
+	ends, err := listwatch.RetryDump(func() (map[[16]byte]end, error) {
 		ends := map[[16]byte]end{}
 		return ends, eachAddress(unix.AF_UNSPEC, func(a rtnetlink.Address) {
 			if a.Addr.Unmap().IsGlobalUnicast() {
-				ends[a.Addr.As16()] = end{VIP: alwaysOpen}
+				ends[a.Addr.As16()] = end{VIP: neverExpires}
 			}
 		})
 	})
@@ -81,17 +81,17 @@ func (t *Turn) Apply() error {
 		return fmt.Errorf("list addresses: %w", err)
 	}
 	for vip, v := range t.vips {
-		ends[v.Inside.As16()] = end{VIP: t.pass.numbers[vip], Mark: v.Mark}
+		ends[v.Inside.As16()] = end{VIP: t.leases.indexOf[vip], Mark: v.Mark}
 	}
-	_, err = bpf.Equal(t.kernel.SallyEnds, ends, "tunnel ends")
+	_, err = bpf.SyncMap(t.kernel.SallyEnds, ends, "tunnel ends")
 	return errors.Join(err, restoreAll(t.link))
 }
 
 // Device returns the index of the tunnel device that the program is attached to.
-func (t *Turn) Device() int { return t.device }
+func (t *LocalRedirect) Device() int { return t.device }
 
 // Close detaches the program; packets take the tunnel.
-func (t *Turn) Close() error {
+func (t *LocalRedirect) Close() error {
 	errs := []error{t.kernel.Close()}
 	if t.link != nil {
 		errs = append(errs, t.link.Close())

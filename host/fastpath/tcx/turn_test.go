@@ -39,7 +39,7 @@ func TestWhatAHostWouldTunnelToItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	pass := passFor(t, podsNode, theVIP)
-	turn, err := OpenTurn(device.Index, 0x1f00, map[netip.Addr]End{theVIP: {Inside: theVIP, Mark: 0x300}, podsNode: {Inside: podsNode, Mark: 0x400}}, pass)
+	turn, err := OpenLocalRedirect(device.Index, 0x1f00, map[netip.Addr]End{theVIP: {Inside: theVIP, Mark: 0x300}, podsNode: {Inside: podsNode, Mark: 0x400}}, pass)
 	opened(t, err)
 	t.Cleanup(func() { _ = turn.Close() })
 	far := tapped(t, "far")
@@ -59,7 +59,7 @@ func TestWhatAHostWouldTunnelToItself(t *testing.T) {
 		until           uint64
 		way, notThatWay string
 	}{{0, "tunnelled", "turned"}, {1 << 62, "turned", "tunnelled"}, {1, "tunnelled", "turned"}} {
-		if err := pass.until.Put(pass.numbers[theVIP], c.until); err != nil {
+		if err := pass.until.Put(pass.indexOf[theVIP], c.until); err != nil {
 			t.Fatal(err)
 		}
 		before, others := counted(c.way), counted(c.notThatWay)

@@ -16,7 +16,7 @@ const forever = 1 << 62
 
 // sender is a node that routes its pod's packets into the tunnel, and counts the tunnel packets in OUTPUT.
 type sender struct {
-	*Path
+	*NodePath
 	t         *testing.T
 	far, wire tap
 }
@@ -24,7 +24,7 @@ type sender struct {
 func newSender(t *testing.T, rules string) sender {
 	t.Helper()
 	p, pod := open(t)
-	if err := p.Apply(State{Homes: map[netip.Addr]int{podAddr: pod}, Remotes: []netip.Addr{theVIP}}); err != nil {
+	if err := p.Apply(State{PodInterfaces: map[netip.Addr]int{podAddr: pod}, Remotes: []netip.Addr{theVIP}}); err != nil {
 		t.Fatal(err)
 	}
 	reroute(t, `ip link set pod address 02:00:00:00:02:01; ip route add 10.9.0.2 dev pod
@@ -100,11 +100,11 @@ func TestTunnelPacketsOfShortFlowsSkipOutput(t *testing.T) {
 	s.prolong(forever)
 	overTCP := aFlow
 	overTCP.Protocol = tcpProtocol
-	s.put(t, overTCP, s.state.Homes[podAddr], func(f *flow) { f.Until = 1 })
+	s.put(t, overTCP, s.state.PodInterfaces[podAddr], func(f *flow) { f.Until = 1 })
 	if _, passed := s.send(change{flags: ack}); !passed {
 		t.Error("the packet that renews an open flow's lease skipped OUTPUT")
 	}
-	if err := s.Apply(State{Homes: s.state.Homes}); err != nil || s.prolong(forever) {
+	if err := s.Apply(State{PodInterfaces: s.state.PodInterfaces}); err != nil || s.prolong(forever) {
 		t.Errorf("a removed VIP keeps its lease: %v", err)
 	}
 }
@@ -151,10 +151,10 @@ func TestAShortConnectionIsNotReported(t *testing.T) {
 			s.wire.next()
 		}
 	}
-	if send(20); s.long.AvailableBytes() > 0 {
+	if send(20); s.longLived.AvailableBytes() > 0 {
 		t.Error("a connection of 20 packets was reported")
 	}
-	if send(20); s.long.AvailableBytes() == 0 {
+	if send(20); s.longLived.AvailableBytes() == 0 {
 		t.Error("a connection of 40 packets was not reported")
 	}
 }
@@ -182,12 +182,12 @@ func TestWhichTunnelPacketsSkipAGatewaysInput(t *testing.T) {
 		{"an expired lease", change{flags: syn}, c.Interface, func() error { return lease(1) }, false},
 		{"another pod from that node", change{flags: syn, ip: func(ip []byte) { ip[15]++ }}, c.Interface, nothing, false},
 		{"an expired lease of the pod", change{flags: syn}, c.Interface, func() error { return leaseSender(1) }, false},
-		{"a closed fence", change{flags: syn}, c.Interface, func() error { return p.pass.Until(theVIP, 0) }, false},
+		{"a closed fence", change{flags: syn}, c.Interface, func() error { return p.leases.Until(theVIP, 0) }, false},
 		{"a node that stays", change{flags: syn}, c.Interface, func() error { return p.KeepNodes([]netip.Addr{podsNode}) }, true},
 		{"a node that has left", change{flags: syn}, c.Interface, func() error { return p.KeepNodes([]netip.Addr{nodeIP}) }, false},
-		{"an open flow without a lease", change{flags: ack}, c.Interface, func() error { c.Protocol = tcpProtocol; return p.Let(c) }, false},
+		{"an open flow without a lease", change{flags: ack}, c.Interface, func() error { c.Protocol = tcpProtocol; return p.Offload(c) }, false},
 	} {
-		if err := errors.Join(lease(forever), leaseSender(forever), p.pass.Until(theVIP, forever), test.prepare()); err != nil {
+		if err := errors.Join(lease(forever), leaseSender(forever), p.leases.Until(theVIP, forever), test.prepare()); err != nil {
 			t.Fatal(err)
 		}
 		inner := packet(test.in)

@@ -22,20 +22,20 @@ type podStore interface {
 
 // KeepPodsIn makes the source write pods to the roster, a compact store for all pods of a cluster, and leave them out of its
 // views. A pod's event then causes a new view only if the roster reports a relevant change. Call it before Run.
-func (s *Source) KeepPodsIn(pods *podstore.Roster) {
+func (s *Source) KeepPodsIn(pods *podstore.Store) {
 	s.pods = &allPods{roster: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
 }
 
-// allPods adapts a podstore.Roster to client-go's Reflector. As in a table, an invalid update of a pod leaves its last valid
+// allPods adapts a podstore.Store to client-go's Reflector. As in a table, an invalid update of a pod leaves its last valid
 // version in place.
 type allPods struct {
-	roster  *podstore.Roster
+	roster  *podstore.Store
 	changed func()
 
 	mu       sync.Mutex
 	shared   objects.Intern
 	problems map[string][]cluster.Problem // of the invalid pods, by podstore.Key
-	read     bool                         // the first complete list has arrived
+	synced   bool                         // the first complete list has arrived
 }
 
 // packedPod is a converted pod, which has either an entry or problems.
@@ -91,11 +91,11 @@ func (a *allPods) Replace(all []any, _ string) error {
 	changed := a.roster.Replace(entries)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if changed || !a.read || !maps.EqualFunc(problems, a.problems, slices.Equal) {
+	if changed || !a.synced || !maps.EqualFunc(problems, a.problems, slices.Equal) {
 		a.changed()
 	}
 	a.problems = problems
-	a.read = true
+	a.synced = true
 	return nil
 }
 
@@ -105,7 +105,7 @@ func (a *allPods) Add(obj any) error { return a.Update(obj) }
 // Update implements cache.ReflectorStore.
 func (a *allPods) Update(obj any) error {
 	p := a.pack(obj)
-	a.note(p.key, p.problems, p.entry != nil && a.roster.Put(p.entry))
+	a.recordProblems(p.key, p.problems, p.entry != nil && a.roster.Put(p.entry))
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (a *allPods) Delete(obj any) error {
 		return fmt.Errorf("read which Pod is deleted: %w", err)
 	}
 	key := podstore.Key(name.Namespace, name.Name)
-	a.note(key, nil, a.roster.Delete(key))
+	a.recordProblems(key, nil, a.roster.Delete(key))
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (a *allPods) Delete(obj any) error {
 func (a *allPods) Resync() error { return nil }
 
 // recordProblems records a pod's problems, and asks for a view if they or the roster's view have changed.
-func (a *allPods) note(key string, problems []cluster.Problem, changed bool) {
+func (a *allPods) recordProblems(key string, problems []cluster.Problem, changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if changed || !slices.Equal(problems, a.problems[key]) {
@@ -138,5 +138,5 @@ func (a *allPods) note(key string, problems []cluster.Problem, changed bool) {
 func (a *allPods) values() ([]cluster.Pod, []cluster.Problem, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return nil, slices.Concat(slices.Collect(maps.Values(a.problems))...), a.read
+	return nil, slices.Concat(slices.Collect(maps.Values(a.problems))...), a.synced
 }

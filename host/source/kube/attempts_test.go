@@ -31,11 +31,11 @@ func TestALoadBalancerWithoutBackendsIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go follow(t.Context(), resource{client: c.core, plural: "pods", example: &corev1.Pod{}}, cache.NewStore(cache.MetaNamespaceKeyFunc), c.troubles)
+	go follow(t.Context(), resource{client: c.core, plural: "pods", example: &corev1.Pod{}}, cache.NewStore(cache.MetaNamespaceKeyFunc), c.watchErrors)
 	await.True(t, "the problem", func() bool {
-		p := c.troubles.problems()
+		p := c.watchErrors.problems()
 		return len(p) == 1 && strings.Contains(p[0].Message, "the connection to it broke")
 	})
 	repaired.Store(true)
-	await.True(t, "the problem's end", func() bool { return len(c.troubles.problems()) == 0 })
+	await.True(t, "the problem's end", func() bool { return len(c.watchErrors.problems()) == 0 })
 }

@@ -20,7 +20,7 @@ const BootIDKey = "sallyport.dev/boot-id"
 
 // WaitsForAgent reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
 // boot ID.
-func Waits(n *corev1.Node) bool {
+func WaitsForAgent(n *corev1.Node) bool {
 	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})
@@ -46,5 +46,5 @@ func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *s
 func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
 	var nodes corev1.NodeList
 	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes)
-	return slices.DeleteFunc(nodes.Items, func(n corev1.Node) bool { return !Waits(&n) })
+	return slices.DeleteFunc(nodes.Items, func(n corev1.Node) bool { return !WaitsForAgent(&n) })
 }

@@ -63,8 +63,8 @@ func (c *callbackServices) run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-c.needed:
 			follow(ctx, resource{
-				client: c.client.slices, plural: "endpointslices", example: &discoveryv1.EndpointSlice{}, onForbidden: c.slices.markRead,
-			}, c.slices, c.client.troubles)
+				client: c.client.slices, plural: "endpointslices", example: &discoveryv1.EndpointSlice{}, onForbidden: c.slices.markSynced,
+			}, c.slices, c.client.watchErrors)
 		}
 	})
 	followLoadBalancers(ctx, c.client, c.services, c.needed)
@@ -86,12 +86,12 @@ func followLoadBalancers[T any](ctx context.Context, client *Client, services *t
 		case <-needed:
 		}
 	}()
-	follow(quiet, r, services, newTroubles(client.troubles.server, slog.New(slog.DiscardHandler)))
+	follow(quiet, r, services, newWatchErrors(client.watchErrors.server, slog.New(slog.DiscardHandler)))
 	select {
 	case <-ctx.Done():
 	case <-needed:
-		r.onForbidden = services.markRead
-		follow(ctx, r, services, client.troubles)
+		r.onForbidden = services.markSynced
+		follow(ctx, r, services, client.watchErrors)
 	}
 }
 
@@ -114,7 +114,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 	select {
 	case <-c.needed:
 	default:
-		return nil, unanswered(ours), true
+		return nil, unservedProblems(ours), true
 	}
 	endpoints, _, readSlices := c.slices.values()
 	all, problems := objects.Services(ours, endpoints)
@@ -125,7 +125,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 }
 
 // unservedProblems returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.
-func unanswered(services []objects.CallbackService) (problems []cluster.Problem) {
+func unservedProblems(services []objects.CallbackService) (problems []cluster.Problem) {
 	for _, s := range services {
 		problems = append(problems, cluster.Problem{
 			Object: cluster.KindService.Named(s.Namespace + "/" + s.Name), Field: "spec.loadBalancerClass", Reason: cluster.NotAllowed,

@@ -30,7 +30,7 @@ type Client struct {
 	slices  *rest.RESTClient // EndpointSlices
 	routes  *rest.RESTClient // EgressRoutes
 	// watchErrors is shared by all watches, so that each failure is logged once.
-	troubles *troubles
+	watchErrors *watchErrors
 
 	namespace string // set by ConnectLikeKubectl
 }
@@ -64,7 +64,7 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 	// client-go logs every attempt of every watch. That goes to debug level; watchErrors logs each failure once.
 	redirectKlog.Do(func() { klog.SetSlogLogger(slog.New(debugLog{log.Handler()})) })
 
-	c := &Client{config: config, troubles: newTroubles(config.Host, log)}
+	c := &Client{config: config, watchErrors: newWatchErrors(config.Host, log)}
 	var err error
 	if c.http, err = httpClient(c.Config()); err != nil {
 		return nil, fmt.Errorf("create a client for the API server: %w", err)

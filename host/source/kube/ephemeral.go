@@ -21,7 +21,7 @@ const ephemeralTimeout = 2 * time.Minute
 
 // RunEphemeral runs the image with the arguments in the pod's network namespace, as an unprivileged ephemeral container,
 // and returns what it wrote to ReportFile.
-func (c *Client) RunBeside(ctx context.Context, namespace, pod, image string, args []string) (string, error) {
+func (c *Client) RunEphemeral(ctx context.Context, namespace, pod, image string, args []string) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, ephemeralTimeout, fmt.Errorf("timed out after %v", ephemeralTimeout))
 	defer cancel()
 	no, yes, nobody := false, true, int64(65534)

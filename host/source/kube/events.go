@@ -52,7 +52,7 @@ func NewEvents(c *Client, program, node string, log *slog.Logger) *Events {
 		budget: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventsBurst),
 	}
 	e.loop = reconcile.New("events", log, e.postAll)
-	e.loop.Settle = 0
+	e.loop.Debounce = 0
 	e.loop.Retry = eventBackoff
 	e.loop.MaxRetry = maxEventBackoff
 	e.loop.Failure = "cannot create events, will retry"
@@ -68,10 +68,10 @@ func (e *Events) Tell(events []conditions.Event) {
 
 // enqueue queues events that another gateway may post too. Each name is a hash of the content and of dedupKey, a string that
 // all gateways compute alike. So the API server keeps only the first copy.
-func (e *Events) enqueue(events []conditions.Event, occasion string) {
+func (e *Events) enqueue(events []conditions.Event, dedupKey string) {
 	e.add(events, func(event conditions.Event, _ time.Time) uint64 {
 		h := fnv.New64a()
-		for _, part := range []string{event.Object.Kind, event.Object.UID, event.Reason, event.Note, occasion} {
+		for _, part := range []string{event.Object.Kind, event.Object.UID, event.Reason, event.Note, dedupKey} {
 			fmt.Fprintf(h, "%q", part)
 		}
 		return h.Sum64()

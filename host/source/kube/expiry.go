@@ -23,7 +23,7 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 		token = string(text)
 		fix = "write a new token to " + file
 	}
-	issued, expires := lifeOf(token)
+	issued, expires := tokenLifetime(token)
 	if expires.IsZero() || time.Until(expires) > expires.Sub(issued)/10 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 }
 
 // tokenLifetime returns the iat and exp claims of a JSON Web Token (RFC 7519). It returns zero times for a token without them.
-func lifeOf(token string) (issued, expires time.Time) {
+func tokenLifetime(token string) (issued, expires time.Time) {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
 	text, err := base64.RawURLEncoding.DecodeString(payload)

@@ -24,8 +24,8 @@ type fewNodes struct {
 	internal      []netip.Prefix
 	own, gateways *table[cluster.Node]
 
-	tooFew chan struct{}          // closed by switchToAll
-	fault  atomic.Pointer[string] // set before needAll is closed; "": nothing is wrong
+	needAll chan struct{}          // closed by switchToAll
+	fault   atomic.Pointer[string] // set before needAll is closed; "": nothing is wrong
 }
 
 // WatchFewNodes makes an agent's source follow only its own Node and those with the labels. The internal CIDRs stand in
@@ -35,7 +35,7 @@ func (s *Source) WatchFewNodes(selector string, internal []netip.Prefix) error {
 		return fmt.Errorf("%w: give a label selector such as role=egress", err)
 	}
 	s.few = &fewNodes{
-		selector: selector, mayMatchNone: s.WithOutsideGateways, internal: internal, tooFew: make(chan struct{}),
+		selector: selector, mayMatchNone: s.WithOutsideGateways, internal: internal, needAll: make(chan struct{}),
 		own: newTable(s.nodes.kind, s.changed, s.nodes.convert), gateways: newTable(s.nodes.kind, s.changed, s.nodes.convert),
 	}
 	return nil
@@ -46,16 +46,16 @@ func (s *Source) AlwaysWatchesAllNodes() bool { return s.few == nil }
 
 // SawUnknownSender tells the source that its node has dropped tunnel packets from an unknown sender. That may be a gateway on an
 // unwatched Node, so the source starts to watch all Nodes.
-func (s *Source) HeardStranger() {
+func (s *Source) SawUnknownSender() {
 	if s.few != nil {
-		s.few.giveUp("tunnel packets came from an unknown address: check that the selector matches every gateway's Node")
+		s.few.switchToAll("tunnel packets came from an unknown address: check that the selector matches every gateway's Node")
 	}
 }
 
 // switchToAll switches to watching all Nodes. fault is the misconfiguration to report, or "".
-func (f *fewNodes) giveUp(fault string) {
+func (f *fewNodes) switchToAll(fault string) {
 	if f.fault.CompareAndSwap(nil, &fault) {
-		close(f.tooFew)
+		close(f.needAll)
 	}
 }
 
@@ -67,15 +67,15 @@ func (s *Source) followNodes(ctx context.Context, all resource) {
 		gateways.labels = f.selector
 		var reflectors sync.WaitGroup
 		defer reflectors.Wait()
-		reflectors.Go(func() { follow(ctx, own, f.own, s.client.troubles) })
-		reflectors.Go(func() { follow(ctx, gateways, f.gateways, s.client.troubles) })
+		reflectors.Go(func() { follow(ctx, own, f.own, s.client.watchErrors) })
+		reflectors.Go(func() { follow(ctx, gateways, f.gateways, s.client.watchErrors) })
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.tooFew:
+		case <-f.needAll:
 		}
 	}
-	follow(ctx, all, s.nodes, s.client.troubles)
+	follow(ctx, all, s.nodes, s.client.watchErrors)
 }
 
 // nodeValues is table.values for the Nodes that the source follows.
@@ -101,13 +101,13 @@ func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 	switch outside := f.uncovered(nodes); {
 	case !ownRead || !gatewaysRead:
 	case len(own) == 0 && len(ownProblems) == 0:
-		f.giveUp("") // the view has a Problem about that
+		f.switchToAll("") // the view has a Problem about that
 	case len(own) > 0 && slices.ContainsFunc(gateways, func(n cluster.Node) bool { return n.Name == own[0].Name }):
-		f.giveUp("") // a gateway's node exchanges packets with all nodes
+		f.switchToAll("") // a gateway's node exchanges packets with all nodes
 	case len(gateways) == 0 && !f.mayMatchNone:
-		f.giveUp("no Node matched " + f.selector + ": label the gateways' Nodes")
+		f.switchToAll("no Node matched " + f.selector + ": label the gateways' Nodes")
 	case len(outside) > 0:
-		f.giveUp(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", outside[0]))
+		f.switchToAll(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", outside[0]))
 	default:
 		return nodes, slices.Concat(ownProblems, problems), true
 	}

@@ -30,7 +30,7 @@ type resource struct {
 
 // follow lists and watches the resource, and keeps the store in sync with it until the context ends. It records failures in
 // errs.
-func follow(ctx context.Context, r resource, store cache.ReflectorStore, troubles *troubles) {
+func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *watchErrors) {
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels
 	})
@@ -42,7 +42,7 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			list, err := inner.ListWithContext(ctx, o)
 			if err != nil && ctx.Err() == nil && !watchExpired(err) {
-				troubles.addError(key, r.plural, err)
+				errs.addError(key, r.plural, err)
 			}
 			if r.onForbidden != nil && apierrors.IsForbidden(err) {
 				r.onForbidden()
@@ -54,14 +54,14 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 			w, err := inner.WatchWithContext(observeAttempts(ctx, func(err error) {
 				// One broken connection is normal when one of several API servers stops.
 				if err != nil && ctx.Err() == nil && (last != nil || utilnet.IsTimeout(err)) {
-					troubles.addError(key, r.plural, err)
+					errs.addError(key, r.plural, err)
 				}
 				last = err
 			}), o)
 			switch {
 			case err == nil && last != nil: // the watch is empty, and the reflector asks again
 			case err == nil:
-				troubles.clear(key)
+				errs.clear(key)
 			case o.SendInitialEvents != nil:
 				// After any other error the reflector falls back to a plain list. So hide a refused connection and a
 				// 429 from it: it would wait for those to pass without noticing that the context ended (watchList in
@@ -70,7 +70,7 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 					err = errors.New(err.Error())
 				}
 			case ctx.Err() == nil && !watchExpired(err):
-				troubles.addError(key, r.plural, err)
+				errs.addError(key, r.plural, err)
 			}
 			return w, err
 		},

@@ -52,7 +52,7 @@ func TestARestartedAPIServerIsListedSoon(t *testing.T) {
 			t.Fatal(err)
 		}
 		pods := resource{client: core, plural: "pods", example: &corev1.Pod{}}
-		go follow(t.Context(), pods, cache.NewStore(cache.MetaNamespaceKeyFunc), newTroubles(c.config.Host, slog.New(slog.DiscardHandler)))
+		go follow(t.Context(), pods, cache.NewStore(cache.MetaNamespaceKeyFunc), newWatchErrors(c.config.Host, slog.New(slog.DiscardHandler)))
 		// This server lets every watch expire, so further lists must still back off.
 		for _, least := range []time.Duration{time.Second / 2, time.Second, 2 * time.Second} {
 			if waited := <-server.relists; waited < least || waited > 2*least {

@@ -54,7 +54,7 @@ func (n *Nodes) entry(node *corev1.Node) (allowlist.Entry, field.ErrorList) {
 		addr, err := netip.ParseAddr(a.Address)
 		addr = addr.Unmap()
 		if err == nil {
-			err = allowlist.Admissible(addr)
+			err = allowlist.CheckHostAddr(addr)
 		}
 		if err != nil {
 			errs = append(errs, field.Invalid(path.Index(i).Child("address"), a.Address, err.Error()))
@@ -69,7 +69,7 @@ func (n *Nodes) entry(node *corev1.Node) (allowlist.Entry, field.ErrorList) {
 func (n *Nodes) Fetch(ctx context.Context) (allowlist.List, error) {
 	var nodes corev1.NodeList
 	if err := get(n.client.core, "nodes", "").Do(ctx).Into(&nodes); err != nil {
-		object, message := n.client.troubles.explain("nodes", err)
+		object, message := n.client.watchErrors.explain("nodes", err)
 		return allowlist.List{}, fmt.Errorf("list nodes: %s: %s", object, message)
 	}
 	list := allowlist.List{Kind: allowlist.Nodes}
@@ -85,7 +85,7 @@ func (n *Nodes) Fetch(ctx context.Context) (allowlist.List, error) {
 func (n *Nodes) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	nodes := resource{client: n.client.core, plural: "nodes", example: &corev1.Node{}}
 	var reflector sync.WaitGroup
-	reflector.Go(func() { follow(ctx, nodes, n.table, n.client.troubles) })
+	reflector.Go(func() { follow(ctx, nodes, n.table, n.client.watchErrors) })
 	defer reflector.Wait()
 	said := ""
 	for {

@@ -20,7 +20,7 @@ import (
 
 // ConnectLikeKubectl returns a client for a command that runs outside the cluster. It finds the API server as kubectl does: in
 // the given kubeconfig file, else in KUBECONFIG, else in ~/.kube/config. An empty context means the current one.
-func Outside(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, error) {
+func ConnectLikeKubectl(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = kubeconfig
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: context})

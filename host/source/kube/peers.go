@@ -57,7 +57,7 @@ func NewPeers(client *Client, join, file string, log *slog.Logger) (*Peers, erro
 const Join = "kube:"
 
 // Problems returns why resources cannot be followed at present.
-func (p *Peers) Problems() []cluster.Problem { return p.client.troubles.problems() }
+func (p *Peers) Problems() []cluster.Problem { return p.client.watchErrors.problems() }
 
 // NextIsStopped reports whether the StatefulSet's rollout, once the pod named self is ready, would next replace a pod that is
 // not running.
@@ -90,7 +90,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	reflector.Go(func() {
 		follow(ctx, resource{
 			client: p.client.core, plural: "pods", namespace: p.namespace, labels: p.selector, example: &corev1.Pod{},
-		}, hosts, p.client.troubles)
+		}, hosts, p.client.watchErrors)
 	})
 	for {
 		var retry <-chan time.Time
@@ -116,13 +116,13 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		now = cluster.SortedAddrs(now)
 		if len(now) == 0 {
 			// An empty list cannot be right: this gateway's own pod belongs in it.
-			p.client.troubles.add(noPeers, cluster.Problem{
+			p.client.watchErrors.add(noPeers, cluster.Problem{
 				Object: cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, Field: "--join", Reason: cluster.Misconfigured,
 				Message: "no scheduled pod in this namespace has these labels: correct the selector, or check the gateway pods; the last known addresses stay in use",
 			})
 			continue
 		}
-		p.client.troubles.clear(noPeers)
+		p.client.watchErrors.clear(noPeers)
 		if slices.Equal(now, last) {
 			continue
 		}

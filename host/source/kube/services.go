@@ -51,7 +51,7 @@ func (s *Source) followAPIServers(ctx context.Context) {
 	follow(ctx, resource{
 		client: s.client.slices, plural: "endpointslices", namespace: metav1.NamespaceDefault, labels: discoveryv1.LabelServiceName + "=" + objects.APIServer,
 		example: &discoveryv1.EndpointSlice{}, onForbidden: stop,
-	}, s.apiServers, newTroubles(s.client.troubles.server, slog.New(slog.DiscardHandler)))
+	}, s.apiServers, newWatchErrors(s.client.watchErrors.server, slog.New(slog.DiscardHandler)))
 }
 
 // serviceRanges returns the ranges of the cluster's ServiceCIDRs, which the API serves since Kubernetes 1.33.

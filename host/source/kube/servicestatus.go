@@ -34,7 +34,7 @@ type serviceStatus struct {
 
 	services   *table[*service] // a Service of another class is nil
 	lastEvents []conditions.Event
-	occasion   string // the period of repeatEventsEvery that lastEvents were posted in; the same on all gateways
+	period     string // the period of repeatEventsEvery that lastEvents were posted in; the same on all gateways
 }
 
 // service is the part of a Service that its status is computed from.
@@ -71,7 +71,7 @@ func (a *serviceStatus) run(ctx context.Context) {
 }
 
 // writeAll writes the statuses that differ. It returns only an error that would hit every Service.
-func (a *serviceStatus) round(ctx context.Context, observe func() conditions.ReplicaState) error {
+func (a *serviceStatus) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := a.services.values()
 	if !read {
 		return nil
@@ -88,10 +88,10 @@ func (a *serviceStatus) round(ctx context.Context, observe func() conditions.Rep
 		return nil
 	}
 	changes, events := conditions.Services(observe(), services)
-	if now := time.Now().UTC().Truncate(repeatEventsEvery).String(); now != a.occasion {
-		a.lastEvents, a.occasion = nil, now
+	if now := time.Now().UTC().Truncate(repeatEventsEvery).String(); now != a.period {
+		a.lastEvents, a.period = nil, now
 	}
-	a.events.enqueue(conditions.Fresh(a.lastEvents, events), a.occasion)
+	a.events.enqueue(conditions.AddedEvents(a.lastEvents, events), a.period)
 	a.lastEvents = events
 	for _, change := range changes {
 		if err := a.write(ctx, change, versions[change.Service.UID]); err != nil {
@@ -101,7 +101,7 @@ func (a *serviceStatus) round(ctx context.Context, observe func() conditions.Rep
 	return nil
 }
 
-func (a *serviceStatus) write(ctx context.Context, change conditions.Answers, version string) error {
+func (a *serviceStatus) write(ctx context.Context, change conditions.ServiceChange, version string) error {
 	s := change.Service
 	// With ipMode VIP, the default, kube-proxy would treat the address as local on every node.
 	proxy := corev1.LoadBalancerIPModeProxy

@@ -45,7 +45,7 @@ func TestARefusalIsToldWithinEveryHour(t *testing.T) {
 		}
 		kept, told := map[string]time.Time{}, 0 // by name, as the API server does
 		for began := time.Now(); time.Since(began) < 6*time.Hour; time.Sleep(time.Minute) {
-			if err := a.round(t.Context(), observe); err != nil {
+			if err := a.writeAll(t.Context(), observe); err != nil {
 				t.Fatal(err)
 			}
 			maps.DeleteFunc(kept, func(_ string, at time.Time) bool { return time.Since(at) >= time.Hour })

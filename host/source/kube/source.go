@@ -26,7 +26,7 @@ const (
 	minViewInterval = 50 * time.Millisecond
 	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway is idle between
 	// two applies. A pod that the CNI plugin announces does not wait for it: the apply reads its pods straight from the
-	// podstore.Roster.
+	// podstore.Store.
 	viewIntervalPerNode = 200 * time.Microsecond
 	maxViewInterval     = time.Second
 )
@@ -42,7 +42,7 @@ type Source struct {
 	node   string
 	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
 	onlyNamespace *string
-	ofClients     bool          // set for a proxy that reads the pods of all nodes
+	readsAllPods  bool          // set for a proxy that reads the pods of all nodes
 	kick          chan struct{} // signals that a table has changed
 
 	routes           *table[cluster.Route]
@@ -91,7 +91,7 @@ func NewSource(client *Client, node string) *Source {
 // namespace, routes and nodes. With clients, it reads all namespaces and pods.
 func NewProxySource(client *Client, namespace string, clients bool) *Source {
 	s := NewSource(client, "none")
-	s.callbackServices, s.ofClients = nil, clients
+	s.callbackServices, s.readsAllPods = nil, clients
 	if !clients {
 		s.onlyNamespace = &namespace
 	}
@@ -100,7 +100,7 @@ func NewProxySource(client *Client, namespace string, clients bool) *Source {
 
 // Problems returns why resources cannot be followed at present. They are kept apart from the view's Problems, so that
 // an unreachable API server does not change the view.
-func (s *Source) Problems() []cluster.Problem { return s.client.troubles.problems() }
+func (s *Source) Problems() []cluster.Problem { return s.client.watchErrors.problems() }
 
 // Run delivers the whole view, first when all kinds have been read and then soon
 // after each change, until the context ends.
@@ -116,9 +116,9 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	switch {
 	case s.onlyNamespace != nil:
 		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.onlyNamespace).String()
-		namespaces.onForbidden = s.namespaces.markRead
+		namespaces.onForbidden = s.namespaces.markSynced
 		_ = s.pods.Replace(nil, "") // an empty list has no errors
-	case s.ofClients:
+	case s.readsAllPods:
 	case s.node != "":
 		pods.fields = fields.OneTermEqualSelector("spec.nodeName", s.node).String()
 	default:
@@ -126,11 +126,11 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	}
 	reflectors.Go(func() { s.followAPIServers(ctx) })
 	if s.onlyNamespace == nil {
-		reflectors.Go(func() { follow(ctx, pods, s.pods, s.client.troubles) })
+		reflectors.Go(func() { follow(ctx, pods, s.pods, s.client.watchErrors) })
 	}
-	reflectors.Go(func() { follow(ctx, namespaces, s.namespaces, s.client.troubles) })
+	reflectors.Go(func() { follow(ctx, namespaces, s.namespaces, s.client.watchErrors) })
 	reflectors.Go(func() { s.followNodes(ctx, nodes) })
-	reflectors.Go(func() { follow(ctx, routes, s.routes, s.client.troubles) })
+	reflectors.Go(func() { follow(ctx, routes, s.routes, s.client.watchErrors) })
 	if s.callbackServices != nil {
 		reflectors.Go(func() { s.callbackServices.run(ctx) })
 	}
@@ -207,13 +207,13 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	if len(nodes) == 0 && len(nodeProblems) == 0 {
 		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another
 		// cluster's; trusting it would let every pod out unsteered.
-		s.client.troubles.add(noNodes, cluster.Problem{
-			Object: cluster.Object{Name: "API server " + s.client.troubles.server}, Reason: cluster.Unreadable,
+		s.client.watchErrors.add(noNodes, cluster.Problem{
+			Object: cluster.Object{Name: "API server " + s.client.watchErrors.server}, Reason: cluster.Unreadable,
 			Message: "it lists no nodes, so its data is ignored: check that this is the right cluster, and whether etcd is being restored; the last good state stays in effect",
 		})
 		return cluster.Snapshot{}, false
 	}
-	s.client.troubles.clear(noNodes)
+	s.client.watchErrors.clear(noNodes)
 	services, serviceProblems, servicesRead := s.callbackServices.values(s.needsServices(routes, nodes, pods))
 	if !servicesRead {
 		return cluster.Snapshot{}, false

@@ -48,12 +48,12 @@ const (
 // server refuses a replica that is late or has lost the VIP meanwhile, and the replica decides again. (Server-side
 // apply would not refuse it: all replicas are one field manager.)
 type Status struct {
-	client   rest.Interface
-	routes   *table[*v1alpha1.EgressRoute]
-	troubles *troubles
-	events   *Events
-	services *serviceStatus
-	log      *slog.Logger
+	client      rest.Interface
+	routes      *table[*v1alpha1.EgressRoute]
+	watchErrors *watchErrors
+	events      *Events
+	services    *serviceStatus
+	log         *slog.Logger
 
 	changes   flowcontrol.RateLimiter
 	counts    countBudget
@@ -64,7 +64,7 @@ type Status struct {
 // NewStatus starts nothing; Run also runs the events.
 func NewStatus(c *Client, events *Events, log *slog.Logger) *Status {
 	return &Status{
-		client: c.Routes(), events: events, services: newServiceStatus(c, events, log), log: log, troubles: c.troubles,
+		client: c.Routes(), events: events, services: newServiceStatus(c, events, log), log: log, watchErrors: c.watchErrors,
 		routes: newTable(v1alpha1.Kind, func() {}, func(obj any) (*v1alpha1.EgressRoute, field.ErrorList) {
 			r := obj.(*v1alpha1.EgressRoute)
 			r.ManagedFields = nil // often the larger part
@@ -80,25 +80,25 @@ func (s *Status) Run(ctx context.Context, observe func() conditions.ReplicaState
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() {
-		follow(ctx, resource{client: s.client, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}, s.routes, s.troubles)
+		follow(ctx, resource{client: s.client, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}, s.routes, s.watchErrors)
 	})
 	others.Go(func() { s.events.Run(ctx) })
 	others.Go(func() { s.services.run(ctx) })
-	others.Go(func() { s.repeat(ctx, func() error { return s.services.round(ctx, observe) }) })
-	s.repeat(ctx, func() error { return s.round(ctx, observe) })
+	others.Go(func() { s.repeat(ctx, func() error { return s.services.writeAll(ctx, observe) }) })
+	s.repeat(ctx, func() error { return s.writeAll(ctx, observe) })
 	if len(observe().Abandoned) > 0 { // this gateway stops without a successor, so no other may be left to report it
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastRoundTimeout)
 		defer cancel()
-		if err := s.round(last, observe); err != nil {
+		if err := s.writeAll(last, observe); err != nil {
 			s.log.Warn("cannot record that the routes have no holder", "error", err)
 		}
 	}
 }
 
 // repeat calls round every statusEvery until the context ends, and backs off after a failure.
-func (s *Status) repeat(ctx context.Context, round func() error) {
-	loop := reconcile.New("status", s.log, func(context.Context) error { return round() })
-	loop.Settle = 0
+func (s *Status) repeat(ctx context.Context, writeAll func() error) {
+	loop := reconcile.New("status", s.log, func(context.Context) error { return writeAll() })
+	loop.Debounce = 0
 	loop.Resync = statusEvery
 	loop.Retry = statusBackoff
 	loop.MaxRetry = maxStatusBackoff
@@ -109,7 +109,7 @@ func (s *Status) repeat(ctx context.Context, round func() error) {
 
 // writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
 // only an error that would hit every route.
-func (s *Status) round(ctx context.Context, observe func() conditions.ReplicaState) error {
+func (s *Status) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := s.routes.values()
 	if !read {
 		return nil
@@ -139,16 +139,16 @@ func (s *Status) round(ctx context.Context, observe func() conditions.ReplicaSta
 	changes := conditions.Changes(state, routes, now.UTC().Truncate(time.Second))
 	slices.SortStableFunc(changes, func(a, b conditions.Change) int {
 		switch {
-		case b.Count && !a.Count:
+		case b.OnlyPodCount && !a.OnlyPodCount:
 			return -1
-		case a.Count && !b.Count:
+		case a.OnlyPodCount && !b.OnlyPodCount:
 			return 1
 		}
 		return s.written[types.UID(a.Route.UID)].Compare(s.written[types.UID(b.Route.UID)])
 	})
 	for _, change := range changes {
 		switch {
-		case !change.Count:
+		case !change.OnlyPodCount:
 			if err := s.changes.Wait(ctx); err != nil {
 				return err
 			}
@@ -156,7 +156,7 @@ func (s *Status) round(ctx context.Context, observe func() conditions.ReplicaSta
 			return nil // the next round has a newer count
 		}
 		// A round can take long, and another replica may have become the route's writer meanwhile.
-		if !observe().Writes(change.Route, time.Now()) {
+		if !observe().IsWriterOf(change.Route, time.Now()) {
 			continue
 		}
 		if err := s.write(ctx, objects[change.Route.Name], change); err != nil {

@@ -28,7 +28,7 @@ type table[T any] struct {
 	rows  []row[T]
 	index map[cache.ObjectName]int // in rows
 	// synced says that all objects have been read once.
-	read bool
+	synced bool
 	// listed and problems are the last result of values. listed is nil after a change. Views that share it are cheap to compare.
 	listed   []T
 	problems []cluster.Problem
@@ -67,7 +67,7 @@ func (t *table[T]) Replace(all []any, _ string) error {
 	transform := t.Transformer()
 	rows, index := make([]row[T], 0, len(all)), make(map[cache.ObjectName]int, len(all))
 	t.mu.Lock()
-	unchanged := t.read && len(all) == len(t.rows)
+	unchanged := t.synced && len(all) == len(t.rows)
 	for _, obj := range all {
 		r, err := transform(obj)
 		if err != nil {
@@ -79,7 +79,7 @@ func (t *table[T]) Replace(all []any, _ string) error {
 		index[now.key] = len(rows)
 		rows = append(rows, now)
 	}
-	t.rows, t.index, t.read = rows, index, true
+	t.rows, t.index, t.synced = rows, index, true
 	t.listed = nil
 	t.mu.Unlock()
 	if !unchanged {
@@ -163,10 +163,10 @@ func (t *table[T]) notify(values ...T) {
 }
 
 // markSynced treats the table as complete with the rows that it has, so that no view waits for it.
-func (t *table[T]) markRead() {
+func (t *table[T]) markSynced() {
 	t.mu.Lock()
-	was := t.read
-	t.read = true
+	was := t.synced
+	t.synced = true
 	t.mu.Unlock()
 	if !was {
 		t.changed()
@@ -192,7 +192,7 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.listed != nil {
-		return t.listed, t.problems, t.read
+		return t.listed, t.problems, t.synced
 	}
 	values := make([]T, 0, len(t.rows))
 	var problems []cluster.Problem
@@ -204,7 +204,7 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 		for _, err := range r.errors {
 			message := objects.Detail(err)
 			if r.valid {
-				message += objects.StillAllowed(&r.value)
+				message += objects.StillInEffectWarning(&r.value)
 			}
 			problems = append(problems, cluster.Problem{
 				Object: cluster.Object{Kind: cluster.Kind(t.kind), Name: r.key.String()}, Field: err.Field, Reason: cluster.Invalid, Message: message,
@@ -213,5 +213,5 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 	}
 	t.listed = values
 	t.problems = problems
-	return values, problems, t.read
+	return values, problems, t.synced
 }

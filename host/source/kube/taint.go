@@ -75,7 +75,7 @@ func (t *StartupTaint) Run(ctx context.Context) error {
 	defer reflector.Wait()
 	// The Source reports it if nodes cannot be read.
 	reflector.Go(func() {
-		follow(ctx, own, t.own, newTroubles(t.client.troubles.server, slog.New(slog.DiscardHandler)))
+		follow(ctx, own, t.own, newWatchErrors(t.client.watchErrors.server, slog.New(slog.DiscardHandler)))
 	})
 	return t.loop.Run(ctx)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // watchErrors records the current errors of the API watches. It logs each failure once when it begins and once when it ends.
-type troubles struct {
+type watchErrors struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
 
@@ -40,15 +40,15 @@ type failures struct {
 // VIP. An API server that is starting may reject a valid token.
 var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
-func newTroubles(server string, log *slog.Logger) *troubles {
-	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
+func newWatchErrors(server string, log *slog.Logger) *watchErrors {
+	return &watchErrors{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
 }
 
 // addError records that the watch named watchKey failed with err.
-func (t *troubles) addError(followed, resource string, err error) {
-	t.noteFailure(followed, faultOf(err))
+func (t *watchErrors) addError(watchKey, resource string, err error) {
+	t.noteFailure(watchKey, faultOf(err))
 	object, message := t.explain(resource, err)
-	t.add(followed, cluster.Problem{
+	t.add(watchKey, cluster.Problem{
 		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
 		Message: message + "; the last good state stays in effect",
 	})
@@ -65,38 +65,38 @@ func faultOf(err error) cluster.Faults {
 	return cluster.StaleView
 }
 
-func (t *troubles) noteFailure(followed string, fault cluster.Faults) {
+func (t *watchErrors) noteFailure(watchKey string, fault cluster.Faults) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	series := t.failing[followed]
+	series := t.failing[watchKey]
 	if series.fault != fault {
 		series = failures{fault: fault, first: time.Now()}
 	}
 	series.last = time.Now()
-	t.failing[followed] = series
+	t.failing[watchKey] = series
 }
 
 // add sets a watch's problem, and logs it unless a watch has the same one already.
-func (t *troubles) add(followed string, p cluster.Problem) {
+func (t *watchErrors) add(watchKey string, p cluster.Problem) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	logged := false
 	for _, other := range t.current {
 		logged = logged || other == p
 	}
-	t.current[followed] = p
+	t.current[watchKey] = p
 	if !logged {
 		t.log.Error("cannot read a resource from the API server", "object", p.Object, "message", p.Message)
 	}
 }
 
 // clear records that the watch named watchKey works again.
-func (t *troubles) clear(followed string) {
+func (t *watchErrors) clear(watchKey string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, was := t.current[followed]
-	delete(t.current, followed)
-	delete(t.failing, followed)
+	p, was := t.current[watchKey]
+	delete(t.current, watchKey)
+	delete(t.failing, watchKey)
 	if !was {
 		return
 	}
@@ -108,7 +108,7 @@ func (t *troubles) clear(followed string) {
 	t.log.Info("the resource can be read from the API server again", "object", p.Object)
 }
 
-func (t *troubles) problems() []cluster.Problem {
+func (t *watchErrors) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var lasting cluster.Faults // the same for all watches with a fault, so that they make one problem
@@ -118,8 +118,8 @@ func (t *troubles) problems() []cluster.Problem {
 		}
 	}
 	problems := make([]cluster.Problem, 0, len(t.current))
-	for followed, p := range t.current {
-		p.Harm = (t.failing[followed].fault & lasting).OfAll()
+	for watchKey, p := range t.current {
+		p.Harm = (t.failing[watchKey].fault & lasting).OfAll()
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)
@@ -127,7 +127,7 @@ func (t *troubles) problems() []cluster.Problem {
 
 // explain returns what an error means and what to do. The text must be the same for every attempt: with ports or
 // durations in it, each attempt would count as a new problem.
-func (t *troubles) explain(resource string, err error) (object, message string) {
+func (t *watchErrors) explain(resource string, err error) (object, message string) {
 	server, kind := "API server "+t.server, "API resource "+resource
 	var unknown x509.UnknownAuthorityError
 	var hostname x509.HostnameError

@@ -49,7 +49,7 @@ func TestErrorsAreExplained(t *testing.T) {
 		{"a broken connection", "pods", dial(1, syscall.ECONNRESET), "API server S", "broke"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			troubles := newTroubles("S", slog.New(slog.DiscardHandler))
+			troubles := newWatchErrors("S", slog.New(slog.DiscardHandler))
 			troubles.addError("one", c.resource, c.err)
 			p := troubles.problems()
 			if len(p) != 1 || p[0].Object.String() != c.object || !strings.Contains(p[0].Message, c.message) || !strings.Contains(p[0].Message, "stays in effect") {
@@ -61,7 +61,7 @@ func TestErrorsAreExplained(t *testing.T) {
 
 func TestATroubleIsSaidOnce(t *testing.T) {
 	var log bytes.Buffer
-	troubles := newTroubles("S", slog.New(slog.NewTextHandler(&log, nil)))
+	troubles := newWatchErrors("S", slog.New(slog.NewTextHandler(&log, nil)))
 	lines := func() string {
 		defer log.Reset()
 		var levels []string
@@ -96,7 +96,7 @@ func TestATroubleIsSaidOnce(t *testing.T) {
 
 func TestOnlyALastingFaultOfItsOwnImpairsAGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		troubles := newTroubles("S", slog.New(slog.DiscardHandler))
+		troubles := newWatchErrors("S", slog.New(slog.DiscardHandler))
 		rejected := apierrors.NewUnauthorized("")
 		down := dial(1, syscall.ECONNREFUSED)
 		forbidden := apierrors.NewForbidden(schema.GroupResource{Resource: "pods"}, "", errors.New("no role"))

@@ -18,12 +18,12 @@ func (d *document) aliasBytes() int {
 	size = func(n *yamlv3.Node) int {
 		if n.Kind == yamlv3.AliasNode {
 			stands := sizes[n.Alias] // 0 for an alias inside its own anchor, which the YAML decoder refuses later
-			repeated = min(repeated+stands, MostRepeated+1)
+			repeated = min(repeated+stands, MostAliasBytes+1)
 			return stands
 		}
 		all := len(n.Value) + 1
 		for _, c := range n.Content {
-			all = min(all+size(c), MostRepeated+1)
+			all = min(all+size(c), MostAliasBytes+1)
 		}
 		if n.Anchor != "" {
 			sizes[n] = all

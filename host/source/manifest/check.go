@@ -77,7 +77,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
 	r.locate(checked.Notes)
 	r.locate(causes)
-	for _, p := range slices.Concat(slicesLast(cluster.SortProblems(causes)), cluster.SortProblems(found)) {
+	for _, p := range slices.Concat(endpointSlicesLast(cluster.SortProblems(causes)), cluster.SortProblems(found)) {
 		if p.Note {
 			checked.Notes = append(checked.Notes, p)
 		} else {
@@ -88,7 +88,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 }
 
 // endpointSlicesLast puts the problems of EndpointSlices last, because a mistake in a Service's ports causes them too.
-func slicesLast(found []cluster.Problem) []cluster.Problem {
+func endpointSlicesLast(found []cluster.Problem) []cluster.Problem {
 	var first, last []cluster.Problem
 	for _, p := range found {
 		if p.Object.Kind == "EndpointSlice" {
@@ -131,7 +131,7 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 			found[i].Note = p.Note || !certain[p]
 		}
 	}
-	found = append(found, asNotes(plan.SparePorts(g.TunnelPort, g.NamesPort))...)
+	found = append(found, asNotes(plan.ReserveGatewayPorts(g.TunnelPort, g.NamesPort))...)
 	if g.Fit == nil {
 		return found
 	}

@@ -45,7 +45,7 @@ type fileState struct {
 var seed = maphash.MakeSeed()
 
 // pollFile reads a file if it has changed and its writer seems to be done.
-func (s *Source) examine(path string, now time.Time) {
+func (s *Source) pollFile(path string, now time.Time) {
 	at := stampOf(os.Stat(path))
 	if at.unknown {
 		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the directory was listed
@@ -118,5 +118,5 @@ func readWhole(path string, same, idle bool) ([]byte, error) {
 	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) {
 		return nil, errWriting
 	}
-	return safefile.All(f, path, MostFile)
+	return safefile.ReadAll(f, path, MostFile)
 }

@@ -154,7 +154,7 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
 	known, routes := map[string]bool{}, false
-	apart := len(r.sources) == 0
+	noSourceDir := len(r.sources) == 0
 	for _, f := range r.sorted {
 		for _, o := range f.objects {
 			switch o.value.(type) {
@@ -171,7 +171,7 @@ func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 	}
 	var out []cluster.Problem
 	for _, p := range found {
-		if apart && p.Object.Kind == cluster.KindService && p.Reason == cluster.UnknownNamespace {
+		if noSourceDir && p.Object.Kind == cluster.KindService && p.Reason == cluster.UnknownNamespace {
 			continue
 		}
 		if o, is := templates[p.Object]; is {
@@ -181,7 +181,7 @@ func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 			}
 			p.Object, p.Field = key{name[0], o.namespace, name[1]}.clusterObject(), o.path+p.Field
 		}
-		if apart && p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
+		if noSourceDir && p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
 			continue
 		}
 		out = append(out, p)

@@ -156,7 +156,7 @@ func TestSomeOfManyProblemsAreNamed(t *testing.T) {
 			t.Error(p)
 		}
 	}
-	if len(c.objects) != 60 || of["Pod"] != MostNamed || of["EgressRoute"] == 0 || of["a.yaml"] != 1 {
+	if len(c.objects) != 60 || of["Pod"] != MostProblems || of["EgressRoute"] == 0 || of["a.yaml"] != 1 {
 		t.Errorf("%d objects, problems %v", len(c.objects), of)
 	}
 }

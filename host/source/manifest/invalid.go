@@ -13,7 +13,7 @@ import (
 
 // salvageRoute returns the parts of an invalid route that can still be parsed, so that its pods can fail closed. Its
 // selectors must have no mistake, because a selector without its misspelt field matches every pod.
-func readableRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
+func salvageRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
 	var route v1alpha1.EgressRoute
 	var written struct {
 		Spec map[string]json.RawMessage `json:"spec"`
@@ -25,5 +25,5 @@ func readableRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
 			return cluster.InvalidRoute{}, false
 		}
 	}
-	return objects.Readable(name, route.Spec)
+	return objects.Salvage(name, route.Spec)
 }

@@ -28,7 +28,7 @@ func (d *document) largeList() (list metav1.TypeMeta, items iter.Seq[*document])
 		}
 	} else if start, end, indent := findItems(d.text); end > start && len(d.text)-(end-start) <= MostDocument {
 		rest := &document{text: slices.Concat(d.text[:start], d.text[end:])}
-		if rest.aliasBytes() <= MostRepeated && yaml.Unmarshal(rest.text, &head) == nil && head.Items == nil {
+		if rest.aliasBytes() <= MostAliasBytes && yaml.Unmarshal(rest.text, &head) == nil && head.Items == nil {
 			items = yamlItems(d.text[start:end], d.line+bytes.Count(d.text[:start], []byte("\n")), indent)
 		}
 	}

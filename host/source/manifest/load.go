@@ -41,7 +41,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	}
 	for _, path := range paths {
 		if path == Stdin && stdin != nil {
-			text, err := safefile.All(stdin, "standard input", MostFile)
+			text, err := safefile.ReadAll(stdin, "standard input", MostFile)
 			named("standard input", text, err)
 			continue
 		}
@@ -53,7 +53,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 		case info.IsDir():
 			errs = append(errs, r.readFolder(path))
 		default:
-			text, err := safefile.Named(path, MostFile)
+			text, err := safefile.ReadFileOrPipe(path, MostFile)
 			named(path, text, err)
 		}
 	}

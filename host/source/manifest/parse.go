@@ -74,14 +74,14 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 			MostDocument>>20)
 	case d.isJSON:
 		return d.text, true
-	case d.aliasBytes() > MostRepeated:
-		invalid = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated)
+	case d.aliasBytes() > MostAliasBytes:
+		invalid = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostAliasBytes)
 	default:
 		raw, err := yaml.YAMLToJSONStrict(d.text)
 		if err != nil && !p.skip(d) {
 			p.unreadable(d, err)
 		}
-		if err != nil || !d.hidesAnother() {
+		if err != nil || !d.hasTrailingText() {
 			return raw, err == nil
 		}
 		invalid = "more text follows this object: put a line with --- between two objects"

@@ -34,7 +34,7 @@ func patches(files []string) map[string]bool {
 }
 
 func (d *document) patches() (paths []string) {
-	if d.tooLarge() || d.aliasBytes() > MostRepeated {
+	if d.tooLarge() || d.aliasBytes() > MostAliasBytes {
 		return nil
 	}
 	type patch struct {

@@ -167,7 +167,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 	}
 	for _, path := range f.files {
 		if changed || s.waiting[path] {
-			s.examine(path, now)
+			s.pollFile(path, now)
 		}
 	}
 	return nil

@@ -73,13 +73,13 @@ func (p *parser) countProblem(kind string) bool {
 		kind = "other object"
 	}
 	p.problemCount[kind]++
-	return p.problemCount[kind] > MostNamed
+	return p.problemCount[kind] > MostProblems
 }
 
 // reportOmitted adds a Problem that says how many were omitted, for each kind.
 func (p *parser) reportOmitted() {
 	for kind, problems := range p.problemCount {
-		if left := problems - MostNamed; left > 0 {
+		if left := problems - MostProblems; left > 0 {
 			p.problems = append(p.problems, cluster.Problem{
 				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
 				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", left, kind),

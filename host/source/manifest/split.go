@@ -58,7 +58,7 @@ func hasContent(d []byte) bool {
 var unindented = regexp.MustCompile(`\A(?:(?:---)?[ \t]*(?:#.*)?\r?\n)*[a-z]`)
 
 // hasTrailingText reports whether text follows the document's first object. The parser would drop it without an error.
-func (d *document) hidesAnother() bool {
+func (d *document) hasTrailingText() bool {
 	if unindented.Match(d.text) {
 		return false
 	}

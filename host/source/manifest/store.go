@@ -56,7 +56,7 @@ func (s *store) put(path string, c contents) {
 	}
 	if len(c.refused) > 0 {
 		earlier := kept(before.objects, c)
-		c.objects, c.problems = append(c.objects, earlier...), warnOfCallers(c.problems, earlier)
+		c.objects, c.problems = append(c.objects, earlier...), warnStillInEffect(c.problems, earlier)
 	}
 	if c.invalid == nil && slices.Contains(c.refused, key{}) {
 		c.invalid = before.invalid
@@ -117,10 +117,10 @@ func kept(before []object, c contents) []object {
 
 // warnStillInEffect adds a warning to the problems of objects whose last valid version stays in effect, and may still allow
 // inbound connections.
-func warnOfCallers(problems []cluster.Problem, kept []object) []cluster.Problem {
+func warnStillInEffect(problems []cluster.Problem, kept []object) []cluster.Problem {
 	warnings := map[cluster.Object]string{}
 	for _, o := range kept {
-		warnings[o.clusterObject()] = objects.StillAllowed(o.value)
+		warnings[o.clusterObject()] = objects.StillInEffectWarning(o.value)
 	}
 	problems = slices.Clone(problems)
 	for i := range problems {

@@ -22,20 +22,20 @@ const (
 // MostDestinationRanges limits the address and port ranges that a route's destinations expand to. Each range is an nftables set
 // element on every node, where 16,000 take 2 s to load and ten times as many take a minute. The API's validation accepts larger
 // routes, so that it never rejects a route that is already stored.
-const MostPieces = 16 << 10
+const MostDestinationRanges = 16 << 10
 
 // tooManyRanges returns an error if the destinations expand to more than MostDestinationRanges.
-func tooManyPieces(all []cluster.Destination) field.ErrorList {
-	if pieces(all) <= MostPieces {
+func tooManyRanges(all []cluster.Destination) field.ErrorList {
+	if countRanges(all) <= MostDestinationRanges {
 		return nil
 	}
 	return field.ErrorList{field.Forbidden(field.NewPath("spec", "destinations"), fmt.Sprintf(
-		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostPieces))}
+		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostDestinationRanges))}
 }
 
 // countRanges counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
 // It returns the sum.
-func pieces(all []cluster.Destination) (n int) {
+func countRanges(all []cluster.Destination) (n int) {
 	for _, whole := range all {
 		ranges := 0
 		for _, d := range all {
@@ -51,7 +51,7 @@ func pieces(all []cluster.Destination) (n int) {
 }
 
 // clearOversized clears the labels or the annotation if they exceed a limit, and returns errors that do not quote them.
-func tooLarge(labels *map[string]string, annotation *string) (errs field.ErrorList) {
+func clearOversized(labels *map[string]string, annotation *string) (errs field.ErrorList) {
 	if n := labelBytes(*labels); n > MostLabelBytes {
 		*labels = nil
 		errs = append(errs, field.Forbidden(field.NewPath("metadata", "labels"),

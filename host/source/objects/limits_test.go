@@ -88,7 +88,7 @@ func TestARouteOfTooManyPiecesIsRefusedInAWord(t *testing.T) {
 				}
 				targets = append(targets, target)
 			}
-			if n := len(netfilter.Flatten(targets)); n > MostPieces {
+			if n := len(netfilter.Flatten(targets)); n > MostDestinationRanges {
 				t.Errorf("%+v is %d pieces", c, n)
 			}
 			continue

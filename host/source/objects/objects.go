@@ -22,7 +22,7 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	if errs := v1alpha1.Validate(r); len(errs) > 0 {
 		return cluster.Route{}, errs
 	}
-	if errs := tooWide(r.Spec.Destinations); len(errs) > 0 {
+	if errs := publicSuffixWildcards(r.Spec.Destinations); len(errs) > 0 {
 		return cluster.Route{}, errs
 	}
 	route := cluster.Route{
@@ -66,7 +66,7 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 		}
 		route.Callbacks = append(route.Callbacks, callback)
 	}
-	if errs := tooManyPieces(route.Destinations); len(errs) > 0 {
+	if errs := tooManyRanges(route.Destinations); len(errs) > 0 {
 		return cluster.Route{}, errs
 	}
 	return route, nil
@@ -127,7 +127,7 @@ func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	}
 	pod.Annotation, pod.Annotated = p.Annotations[v1alpha1.RoutesAnnotation]
 	pod.MisspeltKey = cluster.MisspeltKey(p.Annotations)
-	errs := tooLarge(&pod.Labels, &pod.Annotation)
+	errs := clearOversized(&pod.Labels, &pod.Annotation)
 	for i, ip := range p.Status.PodIPs {
 		errs = addPodIP(&pod, errs, podIPsPath.Index(i).Child("ip"), ip.IP)
 	}
@@ -152,7 +152,7 @@ func Namespace(n *corev1.Namespace) (cluster.Namespace, field.ErrorList) {
 	}
 	ns.Annotation, ns.Annotated = n.Annotations[v1alpha1.RoutesAnnotation]
 	ns.MisspeltKey = cluster.MisspeltKey(n.Annotations)
-	errs := tooLarge(&ns.Labels, &ns.Annotation)
+	errs := clearOversized(&ns.Labels, &ns.Annotation)
 	return ns, errs
 }
 

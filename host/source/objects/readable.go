@@ -12,7 +12,7 @@ import (
 )
 
 // mostSalvaged limits the destinations and exceptions of an invalid route, because countRanges takes quadratic time.
-const mostReadable = 1 << 10
+const mostSalvaged = 1 << 10
 
 // entries counts the destinations and their exceptions.
 func entries(all []v1alpha1.Destination) (n int) {
@@ -25,12 +25,12 @@ func entries(all []v1alpha1.Destination) (n int) {
 // Salvage returns the selectors and CIDRs that can still be parsed in an invalid route, so that its pods can fail closed
 // (cluster.Snapshot.Invalid). It returns false if the route would block nothing, or if its pods are uncertain. A route
 // without a podSelector blocks nothing: pods that name it are blocked anyway.
-func Readable(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {
+func Salvage(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {
 	invalid := func(s *metav1.LabelSelector) bool {
 		_, err := metav1.LabelSelectorAsSelector(s)
 		return s == nil || err != nil
 	}
-	if invalid(spec.NamespaceSelector) || invalid(spec.PodSelector) || !ptr.Deref(spec.FailClosed, true) || entries(spec.Destinations) > mostReadable {
+	if invalid(spec.NamespaceSelector) || invalid(spec.PodSelector) || !ptr.Deref(spec.FailClosed, true) || entries(spec.Destinations) > mostSalvaged {
 		return cluster.InvalidRoute{}, false
 	}
 	r := cluster.InvalidRoute{Name: name, NamespaceSelector: selector(spec.NamespaceSelector), PodSelector: selector(spec.PodSelector)}
@@ -50,7 +50,7 @@ func Readable(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute,
 			r.Destinations = append(r.Destinations, dest)
 		}
 	}
-	return r, len(r.Destinations) > 0 && pieces(r.Destinations) <= MostPieces
+	return r, len(r.Destinations) > 0 && countRanges(r.Destinations) <= MostDestinationRanges
 }
 
 // readablePrefix also takes a CIDR with host bits, and a single address. It returns the zero Prefix for anything else.

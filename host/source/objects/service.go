@@ -48,7 +48,7 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 		out.Created = s.CreationTimestamp.Time
 	}
 	labels := map[string]string(nil) // no selector looks at a Service's labels
-	out.Ignored = tooLarge(&labels, &out.Annotation)
+	out.Ignored = clearOversized(&labels, &out.Annotation)
 	spec := field.NewPath("spec")
 	out.readSources(spec.Child("loadBalancerSourceRanges"), s.Spec.LoadBalancerSourceRanges)
 	out.readPorts(spec.Child("ports"), s.Spec.Ports)
@@ -58,7 +58,7 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 
 // StillInEffectWarning returns a warning to append to the Problem of an invalid update, which may have been meant to withdraw a
 // permission. kept points to the version that stays in effect. The result is "" for an object that grants no permission.
-func StillAllowed(kept any) string {
+func StillInEffectWarning(kept any) string {
 	route, isRoute := kept.(*cluster.Route)
 	if _, isService := kept.(*CallbackService); isService || isRoute && len(route.Callbacks) > 0 {
 		return "; until then the last valid version stays in effect, and its callers are still allowed"
@@ -79,7 +79,7 @@ func (c *CallbackService) ignore(err *field.Error) {
 }
 
 // firstEntries returns at most the first most entries of a list, and records an error in c if there are more.
-func within[T any](c *CallbackService, path *field.Path, all []T, most int) []T {
+func firstEntries[T any](c *CallbackService, path *field.Path, all []T, most int) []T {
 	if len(all) > most {
 		c.ignore(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))
 	}
@@ -90,7 +90,7 @@ func (c *CallbackService) readSources(path *field.Path, all []string) {
 	if len(all) > 0 {
 		c.Sources = []netip.Prefix{} // not nil, which would allow everybody if no entry is valid
 	}
-	for i, text := range within(c, path, all, MostSourceRanges) {
+	for i, text := range firstEntries(c, path, all, MostSourceRanges) {
 		p, err := netip.ParsePrefix(strings.TrimSpace(text)) // the API server allows the spaces
 		if err != nil {
 			c.ignore(field.Invalid(path.Index(i), text, "not a CIDR, so it allows no caller: write one such as 198.51.100.0/24, or 198.51.100.7/32 for one address"))
@@ -105,7 +105,7 @@ func (c *CallbackService) readPorts(path *field.Path, all []corev1.ServicePort) 
 	if len(all) == 0 {
 		c.ignore(field.Required(path, "the Service has no ports: write one such as {port: 443, targetPort: 8443}"))
 	}
-	for i, p := range within(c, path, all, MostServicePorts) {
+	for i, p := range firstEntries(c, path, all, MostServicePorts) {
 		protocol, err := checkPort(path.Index(i), p.Protocol, p.Port)
 		same := func(q cluster.ServicePort) bool { return q.Protocol == protocol && int32(q.Port) == p.Port }
 		if err == nil && slices.ContainsFunc(c.Ports, same) {

@@ -12,7 +12,7 @@ import (
 
 // publicSuffixWildcards returns an error for each wildcard hostname directly under a public suffix, such as *.co.uk. The API
 // server cannot check this: it has no list of public suffixes.
-func tooWide(all []v1alpha1.Destination) (errs field.ErrorList) {
+func publicSuffixWildcards(all []v1alpha1.Destination) (errs field.ErrorList) {
 	for i, d := range all {
 		domain, depth := cluster.CutWildcard(d.Host)
 		if depth == cluster.NoWildcard {

@@ -18,8 +18,8 @@ type ReplicaState struct {
 	VIPs []status.VIP // all that the replica is configured with
 	// OnlyOnOthers are the VIPs that other gateways hold and this one is not configured with, and their blocks of egress IPs.
 	// NotOnAllGateways are this gateway's VIPs that another gateway is not configured with.
-	Foreign []netip.Prefix
-	Uneven  []string
+	OnlyOnOthers     []netip.Prefix
+	NotOnAllGateways []string
 	// Abandoned are the VIPs that this gateway leaves without a holder, because it has stopped.
 	Abandoned []netip.Addr
 	// Applied is false until the first attempt to apply a view has finished, successfully or not.

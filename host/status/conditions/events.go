@@ -49,7 +49,7 @@ func transitions(r Route, to Status) []Event {
 // PodEvents returns the events that describe the pods' current state. The event Steered lists a pod's routes, except those that
 // drop traffic. After it come the pod's warnings: its own problems, those of its namespace's annotation where that applies,
 // and the problems for which its routes drop traffic. ChangedEvents picks the events to record.
-func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
+func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
 	affected := make(map[cluster.Object][]Object, len(pods))
 	for _, p := range pods {
 		affected[cluster.KindPod.Named(p.Namespace+"/"+p.Name)] = []Object{podObject(p)}
@@ -71,24 +71,24 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 	}
 	for o, indexes := range routes {
 		slices.Sort(indexes)
-		var ways []string
+		var working []string
 		for _, i := range slices.Compact(indexes) {
 			r := plan.Routes[i]
 			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
-			way := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
+			routeText := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
 			causes := drops[cluster.KindRoute.Named(r.Name)]
 			for _, p := range causes {
-				events = append(events, warning(o, p, "EgressRoute "+way+": "+p.Message))
+				events = append(events, warning(o, p, "EgressRoute "+routeText+": "+p.Message))
 			}
 			if len(causes) == 0 {
-				ways = append(ways, way)
+				working = append(working, routeText)
 			}
 		}
-		if len(ways) > 0 {
+		if len(working) > 0 {
 			events = append(events, Event{
 				Object: o, Reason: Steered, Action: "Steer",
-				Note: brief("new connections use the EgressRoutes " + strings.Join(ways, ", ")),
+				Note: brief("new connections use the EgressRoutes " + strings.Join(working, ", ")),
 			})
 		}
 	}
@@ -107,7 +107,7 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 
 // PodEventsAfter is like PodEvents, but includes the problems that the gateways have written to the routes' status. While the
 // status of one of a pod's routes is not up to date, the pod keeps its events from before, and gains only warnings.
-func PodsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
+func PodEventsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
 	pending := map[string]bool{}
 	problems = slices.Clone(problems)
 	for _, r := range view.Routes {
@@ -120,7 +120,7 @@ func PodsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problem
 			waits[plannedObject(p)] = true
 		}
 	}
-	events := slices.DeleteFunc(Pods(view.Pods, plan, problems), func(e Event) bool { return waits[e.Object] && !e.Warning })
+	events := slices.DeleteFunc(PodEvents(view.Pods, plan, problems), func(e Event) bool { return waits[e.Object] && !e.Warning })
 	for _, e := range before {
 		if waits[e.Object] {
 			events = append(events, e)
@@ -144,7 +144,7 @@ func podObject(p cluster.Pod) Object {
 
 // ChangedEvents takes two results of PodEvents, and returns the events to record so that each pod's newest events are true. A pod
 // whose state has changed gets all of its events again, or NotSteered if it runs and has none left.
-func Changed(pods []cluster.Pod, before, now []Event) []Event {
+func ChangedEvents(pods []cluster.Pod, before, now []Event) []Event {
 	was := byObject(before)
 	is := byObject(now)
 	var events []Event
@@ -169,7 +169,7 @@ func byObject(events []Event) map[Object][]Event {
 }
 
 // AddedEvents returns the events in now that are not in before.
-func Fresh(before, now []Event) []Event {
+func AddedEvents(before, now []Event) []Event {
 	told := make(map[Event]bool, len(before))
 	for _, e := range before {
 		told[e] = true

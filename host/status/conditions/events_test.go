@@ -37,7 +37,7 @@ func TestPodsAreToldWhatConcernsThem(t *testing.T) {
 		Namespaces: []cluster.Namespace{{Name: "shop"}}, Nodes: []cluster.Node{node},
 	}
 	plan, problems := cluster.Build(snap, nil)
-	got := Pods(snap.Pods, plan, problems)
+	got := PodEvents(snap.Pods, plan, problems)
 	event := func(name, reason, note string) Event {
 		return Event{
 			Object: Object{Kind: "Pod", Namespace: "shop", Name: name, UID: "uid-" + name}, Warning: reason != Steered, Reason: reason, Action: "Steer", Note: note,
@@ -54,10 +54,10 @@ func TestPodsAreToldWhatConcernsThem(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if again := Fresh(got, Pods(snap.Pods, plan, problems)); len(again) > 0 {
+	if again := AddedEvents(got, PodEvents(snap.Pods, plan, problems)); len(again) > 0 {
 		t.Errorf("told again: %v", again)
 	}
-	if news := Fresh(got[1:], got); len(news) != 1 || news[0] != got[0] {
+	if news := AddedEvents(got[1:], got); len(news) != 1 || news[0] != got[0] {
 		t.Errorf("fresh: %v", news)
 	}
 }
@@ -109,10 +109,10 @@ func TestAPodsNewestEventIsTrue(t *testing.T) {
 	} {
 		step.change()
 		plan, problems := cluster.Build(snap, nil)
-		now := PodsAfter(before, snap, plan, problems)
+		now := PodEventsAfter(before, snap, plan, problems)
 		var reasons []string
 		var newest string
-		for _, e := range Changed(snap.Pods, before, now) {
+		for _, e := range ChangedEvents(snap.Pods, before, now) {
 			reasons = append(reasons, e.Reason)
 			newest = e.Note
 		}

@@ -16,12 +16,12 @@ import (
 const (
 	// outageGrace is how long an outage must last before it changes Ready. It gives an impaired holder the time to hand
 	// its VIP to a healthy gateway.
-	outagePatience = 4 * time.Second
+	outageGrace = 4 * time.Second
 	// newHolderGrace is how long a new holder's outages do not count as lasting, because it may have found them while it was a
 	// standby.
-	freshFor = 2 * time.Second
+	newHolderGrace = 2 * time.Second
 	// detectionTime is how long a new holder may need to detect an outage that the last holder had too.
-	probation = 12 * time.Second
+	detectionTime = 12 * time.Second
 )
 
 // Outages tracks how long each VIP's traffic has been failing, across changes of its holder. The zero value is ready for use.
@@ -42,14 +42,14 @@ type episode struct{ first, last time.Time }
 //
 // Another holder reports only the kinds of its faults, not the affected routes. But it keeps its VIP only while no gateway is
 // healthier. So this gateway's own outages of those kinds show which routes are affected.
-func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
+func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
-		theirs := told[v.Addr]
+		theirs := reported[v.Addr]
 		t.extend(v.Addr, theirs, now)
 		add := func(o cluster.Outage) {
 			lasted := t.extend(v.Addr, o.Fault, now)
-			o.Lasting = (o.Lasting || lasted >= outagePatience) && now.Sub(v.Since) >= freshFor
+			o.Lasting = (o.Lasting || lasted >= outageGrace) && now.Sub(v.Since) >= newHolderGrace
 			found[v.Addr] = append(found[v.Addr], o)
 		}
 		ofHolder := func(f cluster.Faults) string {
@@ -57,7 +57,7 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.A
 		}
 		for _, o := range own {
 			switch {
-			case !o.Hits(v.Addr), o.Stale && v.Held:
+			case !o.Affects(v.Addr), o.Stale && v.Held:
 				continue
 			case o.Fault == 0:
 			case v.Held:
@@ -69,7 +69,7 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.A
 			}
 			add(o)
 		}
-		if f := theirs & cluster.Stopping; f != 0 {
+		if f := theirs & cluster.StoppingFaults; f != 0 {
 			add(cluster.Outage{Harm: f.Of(v.Addr), Cause: ofHolder(f)})
 		}
 	}
@@ -84,7 +84,7 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 	for rest := faults; rest != 0; rest &= rest - 1 {
 		key := vipFault{vip, rest & -rest}
 		e := t.episodes[key]
-		if now.Sub(e.last) > probation {
+		if now.Sub(e.last) > detectionTime {
 			e.first = now
 		}
 		e.last = now
@@ -106,17 +106,17 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 			}
 		}
 	}
-	onProbation := func(v status.VIP) bool {
+	mayNotKnowYet := func(v status.VIP) bool {
 		age := now.Sub(v.Since)
 		if d := r.Status.Dropping; d.Status == Unknown {
 			age = max(age, now.Sub(d.Since))
 		}
 		if v.Held {
-			return age < probation
+			return age < detectionTime
 		}
-		return age < probation*3/2 // another holder reports a firewall fault some time after detecting it
+		return age < detectionTime*3/2 // another holder reports a firewall fault some time after detecting it
 	}
-	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, onProbation) {
+	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, mayNotKnowYet) {
 		return before.Message, Unknown
 	}
 	return "", False

@@ -9,7 +9,7 @@ import (
 )
 
 func TestReadyFollowsOutages(t *testing.T) {
-	noRoute := cluster.Routing.About("203.0.113.0/24")
+	noRoute := cluster.Routing.WithSubject("203.0.113.0/24")
 	stopped := cluster.Outage{Harm: cluster.Forwarding.OfFamily(false)}
 	// Each letter is a second. In faults, x has the outage and the other holder's faults, and m moves the first VIP here.
 	for name, c := range map[string]struct {

@@ -27,7 +27,7 @@ func TestProgrammedOfAPool(t *testing.T) {
 	} {
 		s := ReplicaState{Name: "gw-0", Node: "n1", Applied: true, Plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "crawler", VIPs: pool}}}}
 		for _, a := range pool {
-			s.VIPs = append(s.VIPs, status.VIP{Addr: a, Holder: "gw-1", Since: noon.Add(-2 * Patience)})
+			s.VIPs = append(s.VIPs, status.VIP{Addr: a, Holder: "gw-1", Since: noon.Add(-2 * NoHolderGrace)})
 		}
 		s.VIPs[0].Holder, s.VIPs[0].Held = "gw-0", true
 		c.change(&s)

@@ -80,7 +80,7 @@ func TestEqualSightWritesNothingAndTransitionsAreOneEventEach(t *testing.T) {
 				if fmt.Sprint(got) != fmt.Sprint(want) {
 					t.Fatalf("events %v, want %v", got, want)
 				}
-				if c.Count && (len(c.Events) > 0 || before.Pods == after.Pods) {
+				if c.OnlyPodCount && (len(c.Events) > 0 || before.Pods == after.Pods) {
 					t.Fatalf("called a mere count: %+v", c)
 				}
 				r := c.Route
@@ -110,8 +110,8 @@ func TestOneWriter(t *testing.T) {
 			b.VIPs = append(b.VIPs, v)
 		}
 		r := Route{Name: "payments", VIPs: rapid.SampledFrom([][]netip.Addr{{lowest}, {other}, {lowest, other}, nil, {netip.MustParseAddr("192.0.2.99")}}).Draw(t, "vips")}
-		if now := noon.Add(time.Hour); a.Writes(r, now) == b.Writes(r, now) {
-			t.Fatalf("both say %v", a.Writes(r, now))
+		if now := noon.Add(time.Hour); a.IsWriterOf(r, now) == b.IsWriterOf(r, now) {
+			t.Fatalf("both say %v", a.IsWriterOf(r, now))
 		}
 	})
 }

@@ -18,20 +18,20 @@ type Service struct {
 }
 
 // ServiceChange is a pending update of a Service's status: the VIPs to list in it.
-type Answers struct {
+type ServiceChange struct {
 	Service Service
 	VIPs    []netip.Addr
 }
 
 // Services returns the Service statuses that this replica has to write, and the current warning events of the Services that
 // it is the writer for. Each event is to be recorded once; see AddedEvents.
-func Services(s ReplicaState, services []Service) (changes []Answers, events []Event) {
+func Services(s ReplicaState, services []Service) (changes []ServiceChange, events []Event) {
 	if !s.Applied {
 		return nil, nil
 	}
-	answered := map[string][]netip.Addr{}
+	servedAt := map[string][]netip.Addr{}
 	for _, c := range s.Plan.Callbacks {
-		answered[c.Service] = append(answered[c.Service], c.VIP)
+		servedAt[c.Service] = append(servedAt[c.Service], c.VIP)
 	}
 	problems := map[cluster.Object][]cluster.Problem{}
 	for _, p := range s.Problems {
@@ -41,12 +41,12 @@ func Services(s ReplicaState, services []Service) (changes []Answers, events []E
 	}
 	for _, service := range services {
 		name := service.Namespace + "/" + service.Name
-		vips := cluster.SortedAddrs(answered[name])
+		vips := cluster.SortedAddrs(servedAt[name])
 		if !s.writesFor(slices.Concat(vips, service.VIPs)) {
 			continue
 		}
 		if !slices.Equal(vips, service.VIPs) {
-			changes = append(changes, Answers{Service: service, VIPs: vips})
+			changes = append(changes, ServiceChange{Service: service, VIPs: vips})
 		}
 		for _, p := range problems[cluster.KindService.Named(name)] {
 			events = append(events, Event{

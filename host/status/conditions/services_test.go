@@ -37,9 +37,9 @@ func TestOneReplicaWritesAServicesVIPs(t *testing.T) {
 				s.Plan.Callbacks = append(s.Plan.Callbacks, cluster.PlannedCallback{VIP: addr, Port: 443, Service: "shop/hooks"}, cluster.PlannedCallback{VIP: addr, Port: 444, Service: "shop/hooks"})
 			}
 			service := Service{Namespace: "shop", Name: "hooks", UID: "u", VIPs: test.has}
-			var want []Answers
+			var want []ServiceChange
 			if test.writes {
-				want = []Answers{{Service: service, VIPs: test.answers}}
+				want = []ServiceChange{{Service: service, VIPs: test.answers}}
 			}
 			got, _ := Services(s, []Service{service})
 			if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Addr{}), cmpopts.EquateEmpty()); diff != "" {

@@ -18,7 +18,7 @@ import (
 
 // NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
 // so causes one event instead of three.
-const Patience = 5 * time.Second
+const NoHolderGrace = 5 * time.Second
 
 // Change is a status to be written.
 type Change struct {
@@ -27,7 +27,7 @@ type Change struct {
 	Events []Event // to be recorded after the status is written
 	// OnlyPodCount is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
 	// admission policy protects only routes with pods from deletion.
-	Count bool
+	OnlyPodCount bool
 }
 
 // Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
@@ -47,7 +47,7 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		if r.Invalid == "" && (!ok || plan.Generation != r.Generation) {
 			continue // the applied view has an older or a newer generation of the route
 		}
-		if !s.Writes(r, now) {
+		if !s.IsWriterOf(r, now) {
 			continue
 		}
 		status := s.status(r, plan.Pods, problems[r.Name], now)
@@ -62,7 +62,7 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		}
 		counted := r.Status
 		counted.Pods = status.Pods
-		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), Count: counted == status && r.Status.Pods > 0})
+		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), OnlyPodCount: counted == status && r.Status.Pods > 0})
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Route.Name, b.Route.Name) })
 	return changes
@@ -84,7 +84,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 // That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
 // overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
 // says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
-func (s ReplicaState) Writes(r Route, now time.Time) bool {
+func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
 	if len(s.Abandoned) > 0 {
 		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
@@ -92,7 +92,7 @@ func (s ReplicaState) Writes(r Route, now time.Time) bool {
 	if s.isForeign(r) {
 		return false
 	}
-	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < Patience }) {
+	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace }) {
 		return false
 	}
 	known := len(vips) > 0
@@ -104,7 +104,7 @@ func (s ReplicaState) Writes(r Route, now time.Time) bool {
 		return vip.Held
 	}
 	if known {
-		if now.Sub(vip.Since) < Patience {
+		if now.Sub(vip.Since) < NoHolderGrace {
 			return false
 		}
 		if p := r.Status.Programmed; p.Status == True && p.Since.After(vip.Since) {
@@ -113,12 +113,12 @@ func (s ReplicaState) Writes(r Route, now time.Time) bool {
 	}
 	all := slices.SortedFunc(slices.Values(s.VIPs), func(a, b status.VIP) int { return a.Addr.Compare(b.Addr) })
 	for _, v := range all {
-		if v.Holder != "" && !slices.Contains(s.Uneven, v.Addr.String()) {
+		if v.Holder != "" && !slices.Contains(s.NotOnAllGateways, v.Addr.String()) {
 			return v.Held
 		}
 	}
 	p := r.Status.Programmed
-	if len(all) == 0 || now.Sub(all[0].Since) < Patience || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
+	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
 		return false
 	}
 	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name
@@ -126,7 +126,7 @@ func (s ReplicaState) Writes(r Route, now time.Time) bool {
 
 // isForeign reports whether the route has a VIP that only other gateways know, as during a rollout.
 func (s ReplicaState) isForeign(r Route) bool {
-	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.Foreign, addr) })
+	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.OnlyOnOthers, addr) })
 }
 
 // vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
@@ -263,10 +263,10 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 		return not(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, lost, s.Name)
 	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
-	case v.Excluded && len(v.Voters) >= v.Quorum():
+	case v.ExcludedByNode && len(v.Voters) >= v.Quorum():
 		return not(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, lost, v.Nodes)
-	case !v.Held && v.Barred != "" && !v.Excluded:
-		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.Barred)
+	case !v.Held && v.WhyIneligible != "" && !v.ExcludedByNode:
+		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.WhyIneligible)
 	case !v.Held && len(v.Voters) < v.Quorum():
 		return not(NoHolder, "no gateway holds %s, so %s: gateway %s reaches %d of the %d gateways needed for a quorum; check the other gateways and the network between them",
 			v.Addr, lost, s.Name, len(v.Voters), v.Quorum())
@@ -274,8 +274,8 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 		return not(NoHolder, "no gateway holds %s, so %s: check the gateways' interfaces and logs, or run kubectl sallyport status", v.Addr, lost)
 	case s.ApplyError != "" && !slices.Contains(s.Unharmed, v.Addr):
 		return not(ApplyFailed, "node %s: %s; will retry", s.Node, s.ApplyError)
-	case v.Unclaimed != "":
-		return not(ClaimFailed, "node %s: %s", s.Node, v.Unclaimed)
+	case v.WhyNotAssigned != "":
+		return not(ClaimFailed, "node %s: %s", s.Node, v.WhyNotAssigned)
 	case v.Conflict != "":
 		return not(VIPConflict, "%s: %s", v.Addr, v.Conflict)
 	case v.Cloud != nil && len(v.Cloud.Problems) > 0:

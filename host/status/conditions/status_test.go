@@ -95,31 +95,31 @@ func TestStatusSaysWhatIsWrongAndWhoSaysIt(t *testing.T) {
 			}
 		}, "True/Overlap True/Programmed n1 2", "spec.destinations[0].cidr: EgressRoute kyc wins"},
 		{"rules refused", func(s *ReplicaState, _ *Route) { s.ApplyError = "nft: no space left" }, "True/Accepted False/ApplyFailed n1 2", "node n1: nft: no space left"},
-		{"address not in place", func(s *ReplicaState, _ *Route) { s.VIPs[1].Unclaimed = "claim 192.0.2.10: no such interface" }, "True/Accepted False/ClaimFailed n1 2", "no such interface"},
+		{"address not in place", func(s *ReplicaState, _ *Route) { s.VIPs[1].WhyNotAssigned = "claim 192.0.2.10: no such interface" }, "True/Accepted False/ClaimFailed n1 2", "no such interface"},
 		{"another host claims it", func(s *ReplicaState, _ *Route) { s.VIPs[1].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" }, "True/Accepted False/VIPConflict n1 2", "02:00:00:00:00:66"},
-		{"a failover is under way", func(s *ReplicaState, _ *Route) { *s = unheld(*s, lowest, noon.Add(-Patience/2)) }, "", ""},
+		{"a failover is under way", func(s *ReplicaState, _ *Route) { *s = unheld(*s, lowest, noon.Add(-NoHolderGrace/2)) }, "", ""},
 		{"nobody holds it, the lowest held VIP's holder says so", func(s *ReplicaState, _ *Route) {
-			*s = unheld(*s, lowest, noon.Add(-Patience))
-			s.VIPs[1].Barred = "eth0: no carrier"
+			*s = unheld(*s, lowest, noon.Add(-NoHolderGrace))
+			s.VIPs[1].WhyIneligible = "eth0: no carrier"
 		}, "True/Accepted False/NoHolder - 2", "eth0: no carrier"},
 		{"nobody holds it, and others say so", func(s *ReplicaState, _ *Route) {
-			*s = taken(unheld(*s, lowest, noon.Add(-Patience)), other)
+			*s = taken(unheld(*s, lowest, noon.Add(-NoHolderGrace)), other)
 		}, "", ""},
 		{"no quorum: the first heard says so", func(s *ReplicaState, _ *Route) {
-			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
+			*s = unheld(unheld(*s, lowest, noon.Add(-NoHolderGrace)), other, early)
 			s.VIPs[0].Voters, s.VIPs[1].Voters = []string{"gw-0"}, []string{"gw-0"}
 		}, "True/Accepted False/NoHolder - 2", "reaches 1 of the 2 gateways"},
 		{"no quorum: the others are silent", func(s *ReplicaState, _ *Route) {
-			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
+			*s = unheld(unheld(*s, lowest, noon.Add(-NoHolderGrace)), other, early)
 			s.Name = "gw-1"
 		}, "", ""},
 		{"cut off from a holder that spoke since", func(s *ReplicaState, r *Route) {
-			*s = unheld(unheld(*s, lowest, noon.Add(-2*Patience)), other, early)
+			*s = unheld(unheld(*s, lowest, noon.Add(-2*NoHolderGrace)), other, early)
 			r.Status = settled
-			r.Status.Programmed.Since = noon.Add(-Patience)
+			r.Status.Programmed.Since = noon.Add(-NoHolderGrace)
 		}, "", ""},
 		{"another has said that there is no holder", func(s *ReplicaState, r *Route) {
-			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
+			*s = unheld(unheld(*s, lowest, noon.Add(-NoHolderGrace)), other, early)
 			r.Status = settled
 			r.Status.Programmed = Condition{Status: False, Reason: NoHolder, Message: "gateway gw-2 hears 1", ObservedGeneration: 3}
 		}, "", ""},
@@ -165,8 +165,8 @@ func TestARouteOfBothFamilies(t *testing.T) {
 	}{
 		{"both here", status.VIP{Holder: "gw-0", Held: true}, "True/Programmed", "node n1 holds 192.0.2.10 and has applied the SNAT rules; node n1 holds 2001:db8:2::10 and has applied the SNAT rules"},
 		{"the second elsewhere", status.VIP{Holder: "gw-1"}, "True/Programmed", "node n1 holds 192.0.2.10 and has applied the SNAT rules; gateway gw-1 holds 2001:db8:2::10"},
-		{"the second is on its way", status.VIP{Since: noon.Add(-Patience / 2)}, "", ""},
-		{"nobody has the second", status.VIP{Barred: "eth0: no carrier", Since: early}, "False/NoHolder",
+		{"the second is on its way", status.VIP{Since: noon.Add(-NoHolderGrace / 2)}, "", ""},
+		{"nobody has the second", status.VIP{WhyIneligible: "eth0: no carrier", Since: early}, "False/NoHolder",
 			"node n1 holds 192.0.2.10 and has applied the SNAT rules; no gateway holds 2001:db8:2::10, so the traffic for that VIP is dropped; gateway gw-0 reports: eth0: no carrier"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestCountAloneCanWaitAndChangesNoCondition(t *testing.T) {
 	got := Changes(s, []Route{r}, noon)
 	want := r.Status
 	want.Pods = 7
-	if diff := cmp.Diff([]Change{{Route: r, Status: want, Count: true}}, got, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
+	if diff := cmp.Diff([]Change{{Route: r, Status: want, OnlyPodCount: true}}, got, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -211,7 +211,7 @@ func TestFailoverIsOneEvent(t *testing.T) {
 		Object: Object{Kind: "EgressRoute", Name: "payments", UID: "u1"}, Reason: HolderMoved, Action: "Hold",
 		Note: "192.0.2.10 moved from node n2 to node n1",
 	}}
-	if len(got) != 1 || got[0].Count {
+	if len(got) != 1 || got[0].OnlyPodCount {
 		t.Fatalf("%+v", got)
 	}
 	if diff := cmp.Diff(want, got[0].Events); diff != "" {

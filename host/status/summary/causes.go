@@ -65,7 +65,7 @@ func Findings(programs ...status.Status) (faults []Fault) {
 
 // NotesHeadline returns the headline for a status that has no problems, but notes too serious for a plain "No problems".
 // Otherwise it returns "".
-func Doubt(notes []cluster.Problem) string {
+func NotesHeadline(notes []cluster.Problem) string {
 	if len(notes) == 0 {
 		return ""
 	}
@@ -100,7 +100,7 @@ func compareNotes(a, b cluster.Problem) int {
 // the first.
 type Cause struct {
 	Fault
-	Likewise string `json:"likewise,omitempty"` // counts the others, and names some
+	Similar string `json:"likewise,omitempty"` // counts the others, and names some
 }
 
 // Causes groups the faults, and keeps their order.
@@ -112,7 +112,7 @@ func Causes(faults []Fault) (causes []Cause) {
 			names = append(names, f.Name)
 		}
 		if len(names) > 0 {
-			c.Likewise = fmt.Sprintf("and %d like it: %s", len(names), elide(condense(names), 3))
+			c.Similar = fmt.Sprintf("and %d like it: %s", len(names), elide(condense(names), 3))
 		}
 		causes = append(causes, c)
 	}

@@ -14,7 +14,7 @@ func TestTheVerdictFollowsTheEffect(t *testing.T) {
 		if len(notes) == 0 {
 			t.Fatal("the case has no note")
 		}
-		cluster.StateEffects(notes)
+		cluster.FillEffects(notes)
 		return notes
 	}
 	zone := cluster.Snapshot{VIPZones: map[netip.Addr]string{vip: "west"}}
@@ -31,7 +31,7 @@ func TestTheVerdictFollowsTheEffect(t *testing.T) {
 		"a drop beside a bypass": {[]cluster.Problem{{Effect: cluster.Bypass}, {Effect: cluster.Drop}}, "gets no reply"},
 		"a later release":        {[]cluster.Problem{{Reason: cluster.Misconfigured, Effect: "delay"}}, ""},
 	} {
-		if got := Doubt(c.notes); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := NotesHeadline(c.notes); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: the verdict is %q, want %q", name, got, c.want)
 		}
 	}

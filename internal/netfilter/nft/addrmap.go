@@ -9,7 +9,7 @@ import (
 )
 
 // addAddrMaps adds the nftables maps from a ct mark to an SNAT address.
-func (w *wanted) addAddrMaps(all []netfilter.AddrMap) {
+func (w *wantedTable) addAddrMaps(all []netfilter.AddrMap) {
 	w.addrMaps = all
 	for _, m := range all {
 		list := make([]element, 0, len(m.To))
@@ -22,7 +22,7 @@ func (w *wanted) addAddrMaps(all []netfilter.AddrMap) {
 }
 
 // snat compiles an SNAT action. The address is a.To, or is looked up by the ct mark in the map that a.By names.
-func (w *wanted) snat(a netfilter.SNAT) (wire.Statement, error) {
+func (w *wantedTable) snat(a netfilter.SNAT) (wire.Statement, error) {
 	to := wire.Value(wire.Addr(a.To))
 	if a.By != "" {
 		i := slices.IndexFunc(w.addrMaps, func(m netfilter.AddrMap) bool { return m.Name == a.By })

@@ -24,10 +24,10 @@ const (
 
 // affinity adds the chains and sets for the load-balanced ports that have session affinity. Each endpoint has a set of its
 // clients' addresses, which is deleted with the endpoint. A client that is in no set gets its endpoint from a hash ring.
-func (w *wanted) affinity(s netfilter.Spread) {
+func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 	ports, client := map[string]string{}, w.family.Src()
 	for _, p := range s.Ports {
-		if !w.ours(p.Addr) || p.Affinity == 0 || len(p.By) == 0 {
+		if !w.inFamily(p.Addr) || p.Affinity == 0 || len(p.By) == 0 {
 			continue
 		}
 		port := wantedChain{name: digestName("affinity", s.Name, p.Addr, p.Protocol, p.Port)}
@@ -35,24 +35,24 @@ func (w *wanted) affinity(s netfilter.Spread) {
 		for i, to := range p.By {
 			set := w.set(digestName("clients", s.Name, p.Addr, p.Group, to.Addr()), clients)
 			w.sets[set.Name], chains[i] = wantedSet{kind: clients}, digestName("endpoint", port.name, to)
-			port.lines = append(port.lines, w.line("send known clients to "+to.String(), "", set.Has(client), wire.Goto(chains[i])))
-			w.chains = append(w.chains, wantedChain{name: chains[i], lines: []line{
+			port.rules = append(port.rules, w.kernelRule("send known clients to "+to.String(), "", set.Has(client), wire.Goto(chains[i])))
+			w.chains = append(w.chains, wantedChain{name: chains[i], rules: []kernelRule{
 				// A rule of its own: if the set is full, the update fails and ends its rule.
-				w.line("remember the client", p.Group, set.Update(client, p.Affinity)),
-				w.line("DNAT to "+to.String(), "", wire.Protocol.Is(wire.Byte(p.Protocol)), w.family.DNAT(to)),
+				w.kernelRule("remember the client", p.Group, set.Update(client, p.Affinity)),
+				w.kernelRule("DNAT to "+to.String(), "", wire.Protocol.Is(wire.Byte(p.Protocol)), w.family.DNAT(to)),
 			}})
 		}
 		arcs := map[uint32]string{}
 		for _, a := range ringOf(p.By) {
 			arcs[uint32(a.first)] = chains[a.endpoint]
 		}
-		port.lines = append(port.lines, w.line("", "a client without session affinity yet", wire.GotoByRange(arcs, shares, client.Hash(shares, ringSeed))))
+		port.rules = append(port.rules, w.kernelRule("", "a client without session affinity yet", wire.GotoByRange(arcs, bucketCount, client.Hash(bucketCount, ringSeed))))
 		w.chains = append(w.chains, port)
-		ports[rawPorts(p.Addr, p.Protocol, p.Port)] = port.name
+		ports[rawSocket(p.Addr, p.Protocol, p.Port)] = port.name
 	}
 	entry := wantedChain{name: affinityChain(s.Name)}
 	if len(ports) > 0 {
-		entry.lines = []line{w.line("choose a port with session affinity", "", wire.GotoBy(ports, w.family.Dst(), wire.Protocol, wire.DstPort))}
+		entry.rules = []kernelRule{w.kernelRule("choose a port with session affinity", "", wire.GotoBy(ports, w.family.Dst(), wire.Protocol, wire.DstPort))}
 	}
 	w.chains = append(w.chains, entry)
 }
@@ -79,7 +79,7 @@ func ringOf(endpoints []netip.AddrPort) []arc {
 	})
 	var arcs []arc
 	next := 0
-	for _, p := range append(points, arc{last: shares - 1, endpoint: points[0].endpoint}) { // the ring closes
+	for _, p := range append(points, arc{last: bucketCount - 1, endpoint: points[0].endpoint}) { // the ring closes
 		switch n := len(arcs); {
 		case p.last < next:
 		case n > 0 && arcs[n-1].endpoint == p.endpoint:

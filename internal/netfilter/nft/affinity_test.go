@@ -9,7 +9,7 @@ import (
 // A new holder has only the ring. On it, an endpoint that leaves or joins moves no client between two others.
 func TestTheRingIsConsistent(t *testing.T) {
 	var endpoints []netip.AddrPort
-	var before [shares]int
+	var before [bucketCount]int
 	for n := range 40 {
 		endpoints = append(endpoints, netip.MustParseAddrPort(fmt.Sprintf("10.244.%d.10:443", n)))
 		next, moved := 0, 0
@@ -25,7 +25,7 @@ func TestTheRingIsConsistent(t *testing.T) {
 				}
 			}
 		}
-		if fair := shares / (n + 1); next != shares || moved < fair/2 || moved > 2*fair {
+		if fair := bucketCount / (n + 1); next != bucketCount || moved < fair/2 || moved > 2*fair {
 			t.Errorf("endpoint %d gets %d of %d values", n, moved, next)
 		}
 	}

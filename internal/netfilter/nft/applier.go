@@ -40,11 +40,11 @@ func New(log *slog.Logger) (*Applier, error) {
 func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var want *wanted
+	var want *wantedTable
 	var invalid error
 	compiled := make(chan struct{})
 	go func() { // compiles while the table is read, which has to happen on the caller's thread
-		a.cache.next()
+		a.cache.startApply()
 		want, invalid = compileWith(t, a.cache)
 		close(compiled)
 	}()
@@ -62,7 +62,7 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 		have, err = m.read()
 	}
 	if err == nil {
-		a.own(m)
+		a.takeOwnership(m)
 		err = m.removeStandIn()
 	}
 	m.refused = err != nil
@@ -73,9 +73,9 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 }
 
 // write brings the table from have to want.
-func (a *Applier) write(m *mirror, want *wanted, have *kernelTable) (err error) {
-	want.number(have)
-	flags, fits := have.flags, want.fits(have)
+func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err error) {
+	want.numberClasses(have)
+	flags, fits := have.flags, want.canUpdateInPlace(have)
 	if have.flags&a.flags != a.flags { // as in a rule set that other software has saved and restored
 		fits = false
 	}
@@ -125,7 +125,7 @@ func (a *Applier) CountersOf(_ context.Context, table string, v6 bool) (map[stri
 }
 
 func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
-	return connected(func(c *wire.Conn) (map[string]netfilter.Counts, error) {
+	return withConn(func(c *wire.Conn) (map[string]netfilter.Counts, error) {
 		sum := map[string]netfilter.Counts{}
 		for _, t := range tables {
 			counters, err := c.Counters(t)
@@ -157,7 +157,7 @@ func (a *Applier) Cleanup(_ context.Context, except ...string) error {
 func (a *Applier) remove(which func(string) bool, families ...family) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, err := connected(func(c *wire.Conn) (none struct{}, err error) {
+	_, err := withConn(func(c *wire.Conn) (none struct{}, err error) {
 		var errs []error
 		for _, f := range families {
 			tables, err := c.Tables(f)

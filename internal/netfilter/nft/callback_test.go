@@ -12,7 +12,7 @@ import (
 )
 
 // called is a table that lets some of the pods connect to ports of an address, where the servers of the three ways answer.
-func called(v6 bool, at string, ports []nf.Answered, byTCP, byUDP []nf.Target) nf.Table {
+func called(v6 bool, at string, ports []nf.BalancedPort, byTCP, byUDP []nf.Target) nf.Table {
 	vip, none := netip.MustParseAddr(at), masked(0)
 	sources := []nf.Source{{Addr: vip, Protocol: 6, Port: 443}, {Addr: vip, Protocol: 17, Port: 443, Class: 1}, {Addr: vip, Protocol: 17, Port: 444, Class: 1}}
 	return nf.Table{
@@ -20,10 +20,10 @@ func called(v6 bool, at string, ports []nf.Answered, byTCP, byUDP []nf.Target) n
 		Classifiers: []nf.Classifier{{
 			Name: "callers", Inbound: true, Sources: sources, Classes: [][]nf.Target{byTCP, byUDP},
 		}},
-		Spreads: []nf.Spread{{Name: "called", Ports: ports}},
+		LoadBalancers: []nf.LoadBalancer{{Name: "called", Ports: ports}},
 		Chains: []nf.Chain{
 			{Name: "admit", Hook: nf.PreroutingMangle, Rules: []nf.Rule{
-				{Match: nf.Match{Dst: vip, State: nf.Midway}, Count: "midway", Action: nf.Drop{}},
+				{Match: nf.Match{Dst: vip, State: nf.MidStream}, Count: "midway", Action: nf.Drop{}},
 				{Match: nf.Match{Dst: vip, State: nf.New}, Action: nf.Classify{By: "callers"}},
 				{Match: nf.Match{Dst: vip, ConnMark: &none}, Count: "refused", Action: nf.Drop{}},
 			}},
@@ -39,15 +39,15 @@ func called(v6 bool, at string, ports []nf.Answered, byTCP, byUDP []nf.Target) n
 func TestCallers(t *testing.T) {
 	l := newLab(t)
 	at, other := netip.MustParseAddr(vip), "192.0.2.11"
-	answer := func(a netip.Addr, protocol uint8, port uint16, by ...string) nf.Answered {
-		out := nf.Answered{Addr: a, Protocol: protocol, Port: port}
+	answer := func(a netip.Addr, protocol uint8, port uint16, by ...string) nf.BalancedPort {
+		out := nf.BalancedPort{Addr: a, Protocol: protocol, Port: port}
 		for _, to := range by {
 			out.By = append(out.By, netip.MustParseAddrPort(to))
 		}
 		return out
 	}
 	table := called(false, vip,
-		[]nf.Answered{answer(at, 6, 443, servers[0]+":8080"), answer(at, 17, 443, servers[0]+":444"), answer(at, 17, 444)},
+		[]nf.BalancedPort{answer(at, 6, 443, servers[0]+":8080"), answer(at, 17, 443, servers[0]+":444"), answer(at, 17, 444)},
 		[]nf.Target{target(markB, pods[0]+"/31")}, []nf.Target{target(markB, pods[0]+"/31"), target(markB, pods[2]+"/32")})
 	l.apply(table)
 	for _, c := range []struct{ way, network, src, port string }{
@@ -86,7 +86,7 @@ func TestCallers(t *testing.T) {
 
 	t.Run("IPv6", func(t *testing.T) {
 		six := netip.MustParseAddr(vip6)
-		l.apply(called(true, vip6, []nf.Answered{answer(six, 6, 443, "["+server6+"]:8080"), answer(six, 17, 443, "["+server6+"]:8080")},
+		l.apply(called(true, vip6, []nf.BalancedPort{answer(six, 6, 443, "["+server6+"]:8080"), answer(six, 17, 443, "["+server6+"]:8080")},
 			[]nf.Target{target(markB, pods6[0]+"/128")}, []nf.Target{target(markB, pods6[0]+"/128")}))
 		for _, network := range []string{"tcp", "udp"} {
 			if seen := l.via("out", network, pods6[0], "["+vip6+"]:443").seen.Addr(); seen != netip.MustParseAddr(pods6[0]) {
@@ -101,7 +101,7 @@ func TestCallers(t *testing.T) {
 		// The servers of the other two ways answer at addresses of their own.
 		l.batch(l.router, "route add "+servers[1]+"/32 via 198.18.1.100", "route add "+servers[2]+"/32 via 198.18.2.100")
 		all := []string{servers[0] + ":443", servers[1] + ":443", servers[2] + ":443"}
-		table.Spreads[0].Ports = []nf.Answered{answer(at, 17, 443, all...), answer(netip.MustParseAddr(other), 17, 443, all[0])}
+		table.LoadBalancers[0].Ports = []nf.BalancedPort{answer(at, 17, 443, all...), answer(netip.MustParseAddr(other), 17, 443, all[0])}
 		l.apply(table)
 		const calls = 120
 		got := map[string]int{}
@@ -132,11 +132,11 @@ func TestAffinity(t *testing.T) {
 	anyone := []nf.Target{target(markB, "0.0.0.0/0")}
 	reached := func(affinity time.Duration, by ...int) (all []string) {
 		t.Helper()
-		port := nf.Answered{Addr: netip.MustParseAddr(vip), Protocol: 6, Port: 443, Affinity: affinity}
+		port := nf.BalancedPort{Addr: netip.MustParseAddr(vip), Protocol: 6, Port: 443, Affinity: affinity}
 		for _, i := range by {
 			port.By = append(port.By, netip.MustParseAddrPort(servers[i]+":443"))
 		}
-		l.apply(called(false, vip, []nf.Answered{port}, anyone, anyone))
+		l.apply(called(false, vip, []nf.BalancedPort{port}, anyone, anyone))
 		for _, pod := range pods {
 			talk, err := l.dial("tcp", pod, 0, vip+":443")
 			if err != nil {
@@ -170,7 +170,7 @@ func TestAffinity(t *testing.T) {
 func TestALargeSpreadChanges(t *testing.T) {
 	l := newLab(t)
 	at, anyone := netip.MustParseAddr(vip), []nf.Target{target(markB, "0.0.0.0/0")}
-	ports := []nf.Answered{{Addr: at, Protocol: 6, Port: 443}, {Addr: at, Protocol: 17, Port: 443, By: []netip.AddrPort{netip.MustParseAddrPort(servers[0] + ":443")}}}
+	ports := []nf.BalancedPort{{Addr: at, Protocol: 6, Port: 443}, {Addr: at, Protocol: 17, Port: 443, By: []netip.AddrPort{netip.MustParseAddrPort(servers[0] + ":443")}}}
 	for port := range uint16(600) {
 		ports[0].By = append(ports[0].By, netip.AddrPortFrom(netip.MustParseAddr(servers[0]), 10000+port))
 	}

@@ -31,15 +31,15 @@ type class struct {
 
 // A classifier has a map of targets for each protocol with ports, and a last one for the targets without ports. The
 // protocol is no part of a key, because nft 1.0.6 to 1.0.9 cannot load the listing of such a look-up.
-const targetMaps, byHost = len(withPorts) + 1, len(withPorts)
+const targetMaps, byHost = len(portProtocolNames) + 1, len(portProtocolNames)
 
-var withPorts = [...]string{"tcp", "udp", "sctp"}
+var portProtocolNames = [...]string{"tcp", "udp", "sctp"}
 
 func targetMap(classifier string, i int) string {
 	if i == byHost {
 		return hostsMap(classifier)
 	}
-	return classifier + "-" + withPorts[i]
+	return classifier + "-" + portProtocolNames[i]
 }
 
 // source is a raw address and the index of its class.
@@ -51,19 +51,19 @@ type source struct {
 // compiledClassifier is a flattened classifier whose classes have no numbers yet.
 type compiledClassifier struct {
 	name                     string
-	bySource, byPort, byHost kind // the types of the maps of sources, of targets with ports, and of those without
+	bySource, byPort, byHost setKind // the types of the maps of sources, of targets with ports, and of those without
 	classes                  []class
 	sources                  []source // sorted
-	seconds                  []source // sorted: the sources that have a second class to try, with that class
-	others                   class    // the class of all addresses that are not in sources
+	fallbacks                []source // sorted: the sources that have a second class to try, with that class
+	defaults                 class    // the class of all addresses that are not in sources
 }
 
-// othersClass is the class number of sources that have no class of their own. It is not the highest number, because nft
+// defaultClass is the class number of sources that have no class of their own. It is not the highest number, because nft
 // calls that one "root".
-const othersClass = 0xfffffffe
+const defaultClass = 0xfffffffe
 
 // classifier flattens a classifier's targets and groups its sources.
-func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (compiledClassifier, error) {
+func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify) (compiledClassifier, error) {
 	out := compiledClassifier{name: c.Name, bySource: sourceClass, byPort: portVerdict, byHost: hostVerdict}
 	if c.Inbound {
 		out.bySource = socketClass
@@ -84,22 +84,22 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 	if err != nil {
 		return out, err
 	}
-	others, _, err := w.classesOf(netfilter.Classifier{Name: c.Name, Classes: [][]netfilter.Target{c.Others}}, data)
+	defaults, _, err := w.classesOf(netfilter.Classifier{Name: c.Name, Classes: [][]netfilter.Target{c.DefaultTargets}}, data)
 	if err != nil {
 		return out, err
 	}
-	out.others = others[0]
+	out.defaults = defaults[0]
 	out.classes, out.sources = classes, make([]source, 0, len(c.Sources))
 	for i, a := range w.keys(len(c.Sources), func(i int) netip.Addr { return c.Sources[i].Addr }) {
 		s := c.Sources[i]
 		if c.Inbound {
-			a = rawPorts(s.Addr, s.Protocol, s.Port)
+			a = rawSocket(s.Addr, s.Protocol, s.Port)
 		}
 		out.sources = append(out.sources, source{a, at[s.Class]})
 		classes[at[s.Class]].size++
-		if s.Then > 0 {
-			out.seconds = append(out.seconds, source{a, at[s.Then-1]})
-			classes[at[s.Then-1]].size++
+		if s.Fallback > 0 {
+			out.fallbacks = append(out.fallbacks, source{a, at[s.Fallback-1]})
+			classes[at[s.Fallback-1]].size++
 		}
 	}
 	return out, nil
@@ -107,13 +107,13 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 
 // numberClasses assigns each class its number, and builds the maps of each classifier. A class keeps the number that it has
 // in the kernel, if it has one.
-func (w *wanted) number(have *kernelTable) {
+func (w *wantedTable) numberClasses(have *kernelTable) {
 	for _, c := range w.classifiers {
 		var before, targets [targetMaps]elements
 		for i := range targets {
 			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
 		}
-		ids := numbers(c, have.elements[sourcesMap(c.name)], have.elements[secondsMap(c.name)], before)
+		ids := classNumbers(c, have.elements[sourcesMap(c.name)], have.elements[fallbacksMap(c.name)], before)
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
 			if data[i] = wire.Native(id); id != 0 {
@@ -132,8 +132,8 @@ func (w *wanted) number(have *kernelTable) {
 		for _, i := range inOrder {
 			add(c.classes[i], ids[i])
 		}
-		add(c.others, othersClass) // last, because its number is the highest
-		keep := func(name string, k kind, list elements) {
+		add(c.defaults, defaultClass) // last, because its number is the highest
+		keep := func(name string, k setKind, list elements) {
 			w.sets[name], w.cache.buffers[name] = wantedSet{k, list}, list
 		}
 		keepSources := func(name string, sources []source) {
@@ -144,11 +144,11 @@ func (w *wanted) number(have *kernelTable) {
 			keep(name, c.bySource, list)
 		}
 		keepSources(sourcesMap(c.name), c.sources)
-		if len(c.seconds) > 0 {
-			keepSources(secondsMap(c.name), c.seconds)
+		if len(c.fallbacks) > 0 {
+			keepSources(fallbacksMap(c.name), c.fallbacks)
 		}
 		keep(hostsMap(c.name), c.byHost, targets[byHost])
-		for i := range withPorts {
+		for i := range portProtocolNames {
 			keep(targetMap(c.name, i), c.byPort, targets[i])
 		}
 	}
@@ -156,12 +156,12 @@ func (w *wanted) number(have *kernelTable) {
 
 // classesOf flattens the targets of each class and merges equal classes. at maps an index of c.Classes to
 // an index of classes.
-func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
+func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
 	known := map[string]int{}
 	for _, targets := range c.Classes {
 		var out class
 		for _, b := range w.cache.of(targets) {
-			if !w.ours(b.First) {
+			if !w.inFamily(b.First) {
 				continue
 			}
 			d, err := data(b.Value)
@@ -169,11 +169,11 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 				return nil, nil, err
 			}
 			// A box with several protocols has the value of the box with protocol 255, which IANA reserves.
-			i := slices.IndexFunc(withPorts[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
+			i := slices.IndexFunc(portProtocolNames[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
 			if b.LastProtocol == 255 {
 				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
 			} else if i >= 0 && b.LastProtocol == b.FirstProtocol && !c.Inbound && !c.BeforeDNAT {
-				out.entries[i] = append(out.entries[i], entry{rawPort(b.First, b.Ports.First), rawPort(b.Last, b.Ports.Last), d})
+				out.entries[i] = append(out.entries[i], entry{rawAddrPort(b.First, b.Ports.First), rawAddrPort(b.Last, b.Ports.Last), d})
 			}
 		}
 		fp := fingerprint(out)
@@ -206,39 +206,39 @@ func fingerprint(c class) string {
 	return string(out)
 }
 
-// numbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
+// classNumbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
 // gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
 // entries, else a free one. A class without sources gets 0.
-func numbers(c compiledClassifier, sources, seconds elements, targets [targetMaps]elements) []uint32 {
-	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true, exceptedClass: true}, 0
+func classNumbers(c compiledClassifier, sources, fallbacks elements, targets [targetMaps]elements) []uint32 {
+	ids, taken, unnumbered := make([]uint32, len(c.classes)), map[uint32]bool{0: true, defaultClass: true, exceptedClass: true}, 0
 	for _, class := range c.classes {
-		open += min(1, class.size)
+		unnumbered += min(1, class.size)
 	}
-	settle := func(i int, id uint32) {
+	assign := func(i int, id uint32) {
 		if c.classes[i].size > 0 && ids[i] == 0 && !taken[id] {
 			ids[i], taken[id] = id, true
-			open--
+			unnumbered--
 		}
 	}
 	for i, id := range commonestNumbers(len(c.classes), c.sources, sources) {
-		settle(i, id)
+		assign(i, id)
 	}
-	for i, id := range commonestNumbers(len(c.classes), c.seconds, seconds) {
-		settle(i, id)
+	for i, id := range commonestNumbers(len(c.classes), c.fallbacks, fallbacks) {
+		assign(i, id)
 	}
-	if open == 0 {
+	if unnumbered == 0 {
 		return ids
 	}
 	same := numbersByFingerprint(targets)
 	for i, class := range c.classes {
-		settle(i, same[fingerprint(class)])
+		assign(i, same[fingerprint(class)])
 	}
 	next := uint32(1)
 	for i := range c.classes {
 		for taken[next] {
 			next++
 		}
-		settle(i, next)
+		assign(i, next)
 	}
 	return ids
 }

@@ -18,14 +18,14 @@ type change struct {
 }
 
 // difference returns the change that turns have into w. If the table has to be created, it gets the flags.
-func difference(t wire.Table, w *wanted, have *kernelTable, flags uint32) *change {
+func difference(t wire.Table, w *wantedTable, have *kernelTable, flags uint32) *change {
 	d := &change{tx: &wire.Transaction{}, table: t}
 	d.fill(w, have, flags)
 	return d
 }
 
 // fill adds the operations that turn have into w. If have does not exist, its counters are the values to start from.
-func (d *change) fill(w *wanted, have *kernelTable, flags uint32) {
+func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 	tx, counters := d.tx, have.counters
 	if !have.exists {
 		tx.AddTable(d.table, flags)
@@ -81,7 +81,7 @@ func (d *change) fill(w *wanted, have *kernelTable, flags uint32) {
 
 // canUpdateInPlace reports whether the kernel's table can be changed into the wanted one. It cannot if an object has another
 // shape, such as a chain at another hook, which only another program or another release can have caused.
-func (w *wanted) fits(have *kernelTable) bool {
+func (w *wantedTable) canUpdateInPlace(have *kernelTable) bool {
 	if have.flags&^(wire.Owner|wire.Persist) != 0 {
 		return false // NFT_TABLE_F_DORMANT
 	}
@@ -130,7 +130,7 @@ func (e elements) onWire() []wire.Element {
 
 // isIn reports whether the kernel's chain has exactly these rules.
 func (c wantedChain) isIn(have *kernelTable) bool {
-	return slices.EqualFunc(c.lines, have.rules[c.name], func(want line, comment string) bool { return want.comment == comment })
+	return slices.EqualFunc(c.rules, have.rules[c.name], func(want kernelRule, comment string) bool { return want.comment == comment })
 }
 
 // rules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
@@ -141,7 +141,7 @@ func (d *change) rules(c wantedChain, have *kernelTable) {
 	d.chains++
 	// Also a chain that was empty: the other Sallyport process on this host may be filling the same table.
 	d.tx.FlushChain(d.table, c.name)
-	for _, l := range c.lines {
+	for _, l := range c.rules {
 		d.tx.AddRule(d.table, c.name, l.comment, l.statement)
 	}
 }

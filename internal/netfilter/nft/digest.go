@@ -19,12 +19,12 @@ import (
 func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
 	sum := fnv.New64a()
 	for _, f := range []family{wire.IP(v6), wire.Inet} {
-		tables, err := connected(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
+		tables, err := withConn(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
 		if err != nil {
 			return 0, fmt.Errorf("list the tables of family %s: %w", f, err)
 		}
 		for _, table := range slices.Sorted(maps.Keys(tables)) {
-			if ours(table) {
+			if isOurTable(table) {
 				continue
 			}
 			if err := digestTable(sum, wire.Table{Family: f, Name: table}, at); err != nil {
@@ -37,7 +37,7 @@ func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
 
 // digestTable reads the table's rules only if it filters at the hook, which kube-proxy's large table nat does not.
 func digestTable(sum io.Writer, t wire.Table, hook netfilter.Hook) error {
-	chains, err := connected(func(c *wire.Conn) (map[string]chainShape, error) { return readChains(c, t) })
+	chains, err := withConn(func(c *wire.Conn) (map[string]chainShape, error) { return readChains(c, t) })
 	if err != nil {
 		return fmt.Errorf("list the chains of table %s: %w", t, err)
 	}
@@ -45,23 +45,23 @@ func digestTable(sum io.Writer, t wire.Table, hook netfilter.Hook) error {
 	if len(chains) == 0 {
 		return nil
 	}
-	rules := map[place][]string{}
+	rules := map[chainID][]string{}
 	err = retryInterrupted(func() error {
 		clear(rules)
-		return everyRuleIn(t.Family, map[uint16]string{unix.NFTA_RULE_TABLE: t.Name}, func(at place, expressions string) error {
+		return everyRuleIn(t.Family, map[uint16]string{unix.NFTA_RULE_TABLE: t.Name}, func(at chainID, expressions string) error {
 			rules[at] = append(rules[at], expressions)
 			return nil
 		})
 	})
 	for _, name := range slices.Sorted(maps.Keys(chains)) {
 		fmt.Fprint(sum, t, name, chains[name].policy)
-		digestChain(sum, place{t.Family, t.Name, name}, rules)
+		digestChain(sum, chainID{t.Family, t.Name, name}, rules)
 	}
 	return err
 }
 
 // digestChain writes the rules of a chain, and of the chains that it jumps to. It removes them from rules.
-func digestChain(sum io.Writer, at place, rules map[place][]string) {
+func digestChain(sum io.Writer, at chainID, rules map[chainID][]string) {
 	own := rules[at]
 	delete(rules, at)
 	for _, rule := range own {
@@ -72,7 +72,7 @@ func digestChain(sum io.Writer, at place, rules map[place][]string) {
 			fmt.Fprint(sum, name, attrs)
 			if name == "immediate" {
 				verdict := attributesOf(attrs[unix.NFTA_IMMEDIATE_DATA])[unix.NFTA_DATA_VERDICT]
-				digestChain(sum, place{at.family, at.table, wire.Text(attributesOf(verdict)[unix.NFTA_VERDICT_CHAIN])}, rules)
+				digestChain(sum, chainID{at.family, at.table, wire.Text(attributesOf(verdict)[unix.NFTA_VERDICT_CHAIN])}, rules)
 			}
 		}
 	}

@@ -9,9 +9,9 @@ import (
 
 // DroppingChains lists other software's base chains at the given hook that may drop packets: those with a drop policy, and
 // those whose table has a rule that drops or rejects. Each item names the chain and its policy.
-func Droppers(at netfilter.Hook) ([]string, error) {
-	table := func(p place) place { return place{p.family, p.table, ""} }
-	return chainsOfOthers(table, drops, func(c chainShape, has bool) string {
+func DroppingChains(at netfilter.Hook) ([]string, error) {
+	table := func(p chainID) chainID { return chainID{p.family, p.table, ""} }
+	return foreignChains(table, drops, func(c chainShape, has bool) string {
 		switch {
 		case c.kind == "" || c.hook != hooks[at].hook:
 		case c.policy != policyAccept:

@@ -17,10 +17,10 @@ import (
 func selections(vmap bool) nf.Table {
 	use := nf.Classify{By: "routes"}
 	t := nf.Table{
-		Name:        "sally_edit",
-		Sets:        []nf.Set{{Name: "peers"}},
-		Classifiers: []nf.Classifier{{Name: "routes"}},
-		Spreads:     []nf.Spread{{Name: "called"}},
+		Name:          "sally_edit",
+		Sets:          []nf.Set{{Name: "peers"}},
+		Classifiers:   []nf.Classifier{{Name: "routes"}},
+		LoadBalancers: []nf.LoadBalancer{{Name: "called"}},
 	}
 	if vmap {
 		use.To = map[uint32]string{1: "one", 2: "two"}
@@ -53,18 +53,18 @@ func another(t *nf.Table, random *rand.Rand) {
 	}
 	c.Sources = nil
 	t.Sets[0].Addrs = nil
-	t.Spreads[0].Ports = nil
+	t.LoadBalancers[0].Ports = nil
 	for port := range uint16(3) {
-		p := nf.Answered{Addr: netip.AddrFrom4([4]byte{192, 0, 2, 10}), Protocol: 6, Port: port}
+		p := nf.BalancedPort{Addr: netip.AddrFrom4([4]byte{192, 0, 2, 10}), Protocol: 6, Port: port}
 		for i := range random.IntN(5) {
 			p.By = append(p.By, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 244, 1, byte(i + random.IntN(3)*10)}), 8443))
 		}
-		t.Spreads[0].Ports = append(t.Spreads[0].Ports, p)
+		t.LoadBalancers[0].Ports = append(t.LoadBalancers[0].Ports, p)
 	}
 	for i := range 20 {
 		a := netip.AddrFrom4([4]byte{10, 244, 0, byte(i)})
 		if random.IntN(2) == 0 {
-			c.Sources = append(c.Sources, nf.Source{Addr: a, Class: random.IntN(len(c.Classes)), Then: random.IntN(2) * random.IntN(1+len(c.Classes))})
+			c.Sources = append(c.Sources, nf.Source{Addr: a, Class: random.IntN(len(c.Classes)), Fallback: random.IntN(2) * random.IntN(1+len(c.Classes))})
 		}
 		if random.IntN(2) == 0 {
 			t.Sets[0].Addrs = append(t.Sets[0].Addrs, a)

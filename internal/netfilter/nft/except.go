@@ -16,14 +16,14 @@ import (
 
 // exceptedClass is the class number given to packets with such a destination. No map has an entry for it, so they match no
 // target.
-const exceptedClass = othersClass - 1
+const exceptedClass = defaultClass - 1
 
 // except adds the nftables sets for Classifier.Except, and returns the statements that look a packet's destination up in
 // them. Classifiers with the same exceptions share the sets.
 //
 // Each prefix length has a hash set. A cluster has thousands of ranges but few lengths, and a new node then adds its
 // own elements only, whereas a set of intervals would have to merge and split its neighbours.
-func (w *wanted) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
+func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
 	first := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
 	if shared, made := w.exceptions[first.Name]; made {
 		return shared

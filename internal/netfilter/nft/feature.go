@@ -47,7 +47,7 @@ func features(f family) []feature {
 	tables := "CONFIG_NF_TABLES" + suffix
 	return []feature{
 		{tables, false, "", filter, wire.Return},
-		{optionRanges, false, tables, filter, (&wanted{family: f}).set(trialMap, hostVerdict).Goto(wire.Priority, f.Dst())},
+		{optionRanges, false, tables, filter, (&wantedTable{family: f}).set(trialMap, hostVerdict).Goto(wire.Priority, f.Dst())},
 		{optionCounter, false, tables, filter, wire.Count(trialCounter)},
 		{optionCT, false, tables, filter, states[netfilter.New]},
 		{"CONFIG_NF_CONNTRACK_MARK", false, optionCT, filter, wire.ConnMark.Is(wire.Native(1))},
@@ -71,7 +71,7 @@ func (a *Applier) Missing(context.Context) (names []string, err error) {
 	}
 	a.mu.Unlock()
 	for _, f := range slices.Sorted(maps.Keys(refused)) {
-		lacks, err := connected(func(c *wire.Conn) ([]string, error) {
+		lacks, err := withConn(func(c *wire.Conn) ([]string, error) {
 			return missing(c, f, slices.DeleteFunc(features(f), func(p feature) bool { return p.rare && !refused[f] }))
 		})
 		if errors.Is(err, wire.ErrNoNFTables) {
@@ -87,7 +87,7 @@ func (a *Applier) Missing(context.Context) (names []string, err error) {
 
 // LacksRates reports whether the kernel would refuse a table that uses Match.Above, for want of CONFIG_NFT_LIMIT.
 var LacksRates = sync.OnceValue(func() bool {
-	lacks, _ := connected(func(c *wire.Conn) (bool, error) { // an apply reports any other error
+	lacks, _ := withConn(func(c *wire.Conn) (bool, error) { // an apply reports any other error
 		return errors.Is(try(c, ipv4, feature{hook: netfilter.ForwardFilter, rule: wire.AboveBytes(1)}), unix.ENOENT), nil
 	})
 	return lacks
@@ -116,7 +116,7 @@ func try(c *wire.Conn, f family, features ...feature) error {
 		case optionCounter:
 			tx.AddCounter(t, trialCounter, wire.Counts{})
 		case optionRanges:
-			tx.AddSet(t, (&wanted{family: f}).set(trialMap, hostVerdict))
+			tx.AddSet(t, (&wantedTable{family: f}).set(trialMap, hostVerdict))
 		}
 		chain := fmt.Sprint("c", i)
 		tx.AddChain(t, chain, hooks[p.hook].onWire())

@@ -16,7 +16,7 @@ func TestMissingNamesWhatTheKernelHasNot(t *testing.T) {
 	a := applier(t)
 	before := now(t)
 	for _, f := range []family{ipv4, ipv6} {
-		got, err := connected(func(c *wire.Conn) ([]string, error) {
+		got, err := withConn(func(c *wire.Conn) ([]string, error) {
 			return missing(c, f, append(features(f),
 				feature{option: "an unknown set", hook: nf.ForwardFilter, rule: wire.Set{Name: "unknown"}.Has(wire.Mark)},
 				feature{option: "more of it", basis: "an unknown set", hook: nf.ForwardFilter, rule: wire.Set{Name: "unknown"}.Has(wire.Mark)}))

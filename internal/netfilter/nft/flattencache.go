@@ -15,7 +15,7 @@ type flattenCache struct {
 	before, now map[uint64]flatTargets // used by the previous and by the current Apply, by the hash of the targets
 	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
 	buffers   map[string]elements
-	questions map[questionRule][]line // compiled rules that match a DNS query name
+	questions map[queryRuleKey][]kernelRule // compiled rules that match a DNS query name
 }
 
 // flatTargets is the input and the result of one call of netfilter.Flatten.
@@ -25,7 +25,7 @@ type flatTargets struct {
 }
 
 func newFlattenCache() *flattenCache {
-	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}, questions: map[questionRule][]line{}}
+	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}, questions: map[queryRuleKey][]kernelRule{}}
 }
 
 // largeSet is the size from which a set's memory is kept. Smaller sets come and go with routes.
@@ -41,7 +41,9 @@ func (f *flattenCache) buffer(set string, n int) elements {
 }
 
 // startApply begins the compilation of a table. An entry that this table does not use is dropped at the following call.
-func (f *flattenCache) next() { f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now)) }
+func (f *flattenCache) startApply() {
+	f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now))
+}
 
 // of returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
 func (f *flattenCache) of(targets []netfilter.Target) []netfilter.Box {

@@ -43,7 +43,7 @@ func TestFlattenedIsFlatten(t *testing.T) {
 				t.Fatalf("%v gives\n%v\nnot\n%v", targets, got, want)
 			}
 			if rapid.Bool().Draw(t, "another table") {
-				f.next()
+				f.startApply()
 			}
 		}
 	})
@@ -55,8 +55,8 @@ func TestNames(t *testing.T) {
 		"to-192.0.2.10": {false, true}, "a/b": {false, true}, "-a": {false, false}, ".a": {false, false}, "a b": {false, false},
 		"a:b": {false, false}, "é": {false, false}, "aé": {false, false},
 	} {
-		if bare(name) != want[0] || readable(name) != want[1] {
-			t.Errorf("%q: bare %t, readable %t", name, bare(name), readable(name))
+		if mayBeKeyword(name) != want[0] || parsesUnquoted(name) != want[1] {
+			t.Errorf("%q: bare %t, readable %t", name, mayBeKeyword(name), parsesUnquoted(name))
 		}
 	}
 }

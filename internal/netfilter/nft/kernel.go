@@ -17,8 +17,8 @@ type kernelTable struct {
 	exists   bool
 	flags    uint32
 	chains   map[string]chainShape
-	rules    map[string][]string      // the comments of each chain's rules, in order
-	sets     map[string]wire.Declared // sets and maps
+	rules    map[string][]string       // the comments of each chain's rules, in order
+	sets     map[string]wire.KernelSet // sets and maps
 	elements map[string]elements
 	counters map[string]wire.Counts
 }
@@ -63,7 +63,7 @@ func read(c *wire.Conn, t wire.Table) (p *kernelTable, of uint32, err error) {
 }
 
 // Generation returns a number that changes with every transaction of nftables, whoever makes it.
-func Generation() (uint32, error) { return connected(generation) }
+func Generation() (uint32, error) { return withConn(generation) }
 
 func generation(c *wire.Conn) (id uint32, err error) {
 	err = c.Ask(wire.Query{Message: unix.NFT_MSG_GETGEN, One: true}, func(kind uint16, value string) error {
@@ -116,7 +116,7 @@ func elementOf(e wire.Element) element { return element{key{e.Key, cmp.Or(e.KeyE
 // LacksChain reports whether the kernel is known to lack a chain in both address families.
 func LacksChain(table, chain string) bool {
 	lacks := func(f family) bool {
-		found, err := connected(func(c *wire.Conn) (map[string]chainShape, error) {
+		found, err := withConn(func(c *wire.Conn) (map[string]chainShape, error) {
 			return readChains(c, wire.Table{Family: f, Name: table}, objectName(chain))
 		})
 		return err == nil && len(found) == 0

@@ -42,7 +42,7 @@ func nft(t interface{ Fatal(...any) }, args ...string) string {
 }
 
 func readTable(name string) (*kernelTable, error) {
-	return connected(func(c *wire.Conn) (*kernelTable, error) {
+	return withConn(func(c *wire.Conn) (*kernelTable, error) {
 		have, _, err := read(c, wire.Table{Family: ipv4, Name: name})
 		return have, err
 	})
@@ -263,7 +263,7 @@ func TestApplyFromAnywhere(t *testing.T) {
 		c.Classes = rapid.SliceOfN(rapid.SliceOfN(target, 0, 4), 1, 4).Draw(t, "classes")
 		for i := range 6 {
 			if class := rapid.IntRange(-1, len(c.Classes)-1).Draw(t, "class"); class >= 0 {
-				c.Sources = append(c.Sources, nf.Source{Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), Class: class, Then: rapid.IntRange(0, len(c.Classes)).Draw(t, "then")})
+				c.Sources = append(c.Sources, nf.Source{Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), Class: class, Fallback: rapid.IntRange(0, len(c.Classes)).Draw(t, "then")})
 			}
 		}
 		mark := rapid.Bool().Draw(t, "mark")

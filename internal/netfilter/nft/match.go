@@ -21,7 +21,7 @@ var (
 		netfilter.Established: wire.ConnState.HasAny(expr.CtStateBitESTABLISHED),
 		netfilter.Invalid:     wire.ConnState.HasAny(expr.CtStateBitINVALID),
 		netfilter.Untracked:   wire.ConnState.HasAny(expr.CtStateBitUNTRACKED),
-		netfilter.Midway:      wire.All(wire.ConnState.HasAny(expr.CtStateBitNEW), isTCP, wire.TCPFlags.Masked(wire.Byte(fin|syn|rst|ack)).IsNot(wire.Byte(syn))),
+		netfilter.MidStream:   wire.All(wire.ConnState.HasAny(expr.CtStateBitNEW), isTCP, wire.TCPFlags.Masked(wire.Byte(fin|syn|rst|ack)).IsNot(wire.Byte(syn))),
 	}
 	directions = map[netfilter.Direction]wire.Statement{
 		netfilter.Original: wire.ConnDirection.Is(wire.Original),
@@ -45,12 +45,12 @@ func icmp(protocol, kind uint8) wire.Statement {
 // match returns the rule's matches, the cheapest and most selective first, because every packet that the host forwards,
 // ours or not, is tested until one fails. Comparing a register is nearly free, an interface name is a string copy, a
 // set is a hash look-up, and a local address is a look-up in the routing table.
-func (w *wanted) match(m netfilter.Match) wire.Statement {
+func (w *wantedTable) match(m netfilter.Match) wire.Statement {
 	first, second := matchMark(m.Mark, m.NotMark), w.matchHeaders(m)
 	if m.Mark != nil && m.Mark.Value == 0 { // nearly every packet has no fwmark, so the headers are more selective
 		first, second = second, first
 	}
-	return wire.All(first, second, matchConnection(m), connMarkIn(m.ConnMarkIn), w.matchByName(m), matchRate(m.Above))
+	return wire.All(first, second, matchConnection(m), connMarkIn(m.ConnMarkIn), w.matchLookups(m), matchRate(m.Above))
 }
 
 // matchRate must be the last match, because each packet that reaches it takes tokens.
@@ -92,7 +92,7 @@ func masked(mark wire.Field, is, isNot *netfilter.Masked) (s wire.Statement) {
 	return s
 }
 
-func (w *wanted) matchHeaders(m netfilter.Match) (s wire.Statement) {
+func (w *wantedTable) matchHeaders(m netfilter.Match) (s wire.Statement) {
 	src, dst := w.family.Src(), w.family.Dst()
 	if m.SrcNet.Bits() > 0 {
 		s = append(s, src.Within(m.SrcNet)...)
@@ -148,8 +148,8 @@ func (w *wanted) matchHeaders(m netfilter.Match) (s wire.Statement) {
 	if m.NoDNSAnswer {
 		s = append(s, noDNSAnswer...)
 	}
-	if m.Asks != nil {
-		s = append(s, question(*m.Asks)...)
+	if m.DNSQuery != nil {
+		s = append(s, matchQueryName(*m.DNSQuery)...)
 	}
 	if m.Percent != 0 {
 		s = append(s, wire.Random.Below(uint32(uint64(m.Percent)<<32/100))...)
@@ -183,8 +183,8 @@ func matchConnection(m netfilter.Match) (s wire.Statement) {
 	return s
 }
 
-// matchByName returns the matches of interfaces, of sets and of local addresses.
-func (w *wanted) matchByName(m netfilter.Match) (s wire.Statement) {
+// matchLookups returns the matches of interfaces, of sets and of local addresses.
+func (w *wantedTable) matchLookups(m netfilter.Match) (s wire.Statement) {
 	src, dst := w.family.Src(), w.family.Dst()
 	add := func(name string, match func(string) wire.Statement) {
 		if name != "" {

@@ -7,10 +7,12 @@ import "strings"
 
 // mayBeKeyword reports whether the name is purely alphanumeric, so that some version of nft may parse it as a keyword, such
 // as drop or last.
-func bare(name string) bool { return name != "" && !strings.ContainsFunc(name, notAlphanumeric) }
+func mayBeKeyword(name string) bool {
+	return name != "" && !strings.ContainsFunc(name, notAlphanumeric)
+}
 
-// readable reports whether nft accepts the name without quotes: [a-zA-Z_][a-zA-Z0-9_./-]*
-func readable(name string) bool {
+// parsesUnquoted reports whether nft accepts the name without quotes: [a-zA-Z_][a-zA-Z0-9_./-]*
+func parsesUnquoted(name string) bool {
 	return name != "" && !strings.ContainsRune("0123456789./-", rune(name[0])) &&
 		!strings.ContainsFunc(name, func(r rune) bool { return notAlphanumeric(r) && !strings.ContainsRune("_./-", r) })
 }
@@ -22,7 +24,7 @@ func notAlphanumeric(r rune) bool {
 // objectName turns a name from a netfilter.Table into one that nft can parse. A possible keyword gets a leading underscore,
 // and the colons of an IPv6 address become underscores.
 func objectName(name string) string {
-	if bare(name) {
+	if mayBeKeyword(name) {
 		return "_" + name
 	}
 	return strings.ReplaceAll(name, ":", "_")

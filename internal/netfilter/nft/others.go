@@ -20,20 +20,20 @@ import (
 // families are the table families whose rules a pod's packet can meet.
 var families = []family{ipv4, ipv6, wire.Inet, wire.Bridge, wire.Netdev}
 
-// Others returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
+// ForeignWrites returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
 // rules of iptables-nft. It decodes the kernel's expressions, because nft's listing of them changes with its version.
-func Others() ([]netfilter.Writes, error) {
+func ForeignWrites() ([]netfilter.Writes, error) {
 	var list []netfilter.Writes
 	for _, f := range families {
-		found := map[place]*netfilter.Writes{}
+		found := map[chainID]*netfilter.Writes{}
 		err := retryInterrupted(func() error {
 			clear(found)
-			return everyRule(f, func(at place, expressions string) error {
-				rule := writes(expressions)
+			return everyRule(f, func(at chainID, expressions string) error {
+				rule := effectOf(expressions)
 				if rule.mark != rule.markSet && isPreroutingNAT(at) {
 					rule.mark = rule.markSet
 				}
-				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
+				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.suppressesNewEvents {
 					return nil
 				}
 				w := found[at]
@@ -43,7 +43,7 @@ func Others() ([]netfilter.Writes, error) {
 				}
 				w.Mark |= rule.mark
 				w.ConnMark |= rule.connMark
-				w.MutesNew = w.MutesNew || rule.mutesNew
+				w.SuppressesNewEvents = w.SuppressesNewEvents || rule.suppressesNewEvents
 				w.Zones = append(w.Zones, rule.zones...)
 				return nil
 			})
@@ -52,7 +52,7 @@ func Others() ([]netfilter.Writes, error) {
 			return nil, err
 		}
 		for at, w := range found {
-			if !ours(at.table) {
+			if !isOurTable(at.table) {
 				list = append(list, *w)
 			}
 		}
@@ -63,34 +63,34 @@ func Others() ([]netfilter.Writes, error) {
 
 // isPreroutingNAT reports whether the chain is a NAT base chain in prerouting that comes after Sallyport's. It may clear
 // Sallyport's mark bits, because a packet that has them at that point has ended its NAT in one of Sallyport's chains.
-func isPreroutingNAT(at place) bool {
-	chains, _ := connected(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
+func isPreroutingNAT(at chainID) bool {
+	chains, _ := withConn(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
 		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
 	})
-	shape, ours := chains[at.chain], hooks[netfilter.PreroutingNAT]
-	return shape.kind == ours.kind && shape.hook == ours.hook && shape.priority > ours.priority
+	shape, isOurTable := chains[at.chain], hooks[netfilter.PreroutingNAT]
+	return shape.kind == isOurTable.kind && shape.hook == isOurTable.hook && shape.priority > isOurTable.priority
 }
 
-// place identifies a chain.
-type place struct {
+// chainID identifies a chain.
+type chainID struct {
 	family       family
 	table, chain string
 }
 
 // retryInterrupted calls read, and calls it again if a change of the rules interrupted the dump.
 func retryInterrupted(read func() error) error {
-	_, err := listwatch.Whole(func() (struct{}, error) { return struct{}{}, read() })
+	_, err := listwatch.RetryDump(func() (struct{}, error) { return struct{}{}, read() })
 	return err
 }
 
 // everyRule calls visit with the raw expressions of every rule of a family, whichever program made it.
-func everyRule(f family, visit func(at place, expressions string) error) error {
+func everyRule(f family, visit func(at chainID, expressions string) error) error {
 	return everyRuleIn(f, nil, visit)
 }
 
 // everyRuleIn is like everyRule, for the rules that match a filter of netlink attributes, such as NFTA_RULE_TABLE.
-func everyRuleIn(f family, names map[uint16]string, visit func(at place, expressions string) error) error {
-	at, expressions := place{family: f}, ""
+func everyRuleIn(f family, names map[uint16]string, visit func(at chainID, expressions string) error) error {
+	at, expressions := chainID{family: f}, ""
 	var bad error
 	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f, Names: names}, func(kind uint16, value string) error {
 		switch kind {
@@ -106,7 +106,7 @@ func everyRuleIn(f family, names map[uint16]string, visit func(at place, express
 		if bad == nil {
 			bad = visit(at, expressions)
 		}
-		at, expressions = place{family: f}, ""
+		at, expressions = chainID{family: f}, ""
 	})
 	if err := cmp.Or(err, bad); err != nil {
 		return fmt.Errorf("read the rules of family %s: %w", f, err)
@@ -114,16 +114,16 @@ func everyRuleIn(f family, names map[uint16]string, visit func(at place, express
 	return nil
 }
 
-// ours reports whether the table is one of Sallyport's.
-func ours(table string) bool { return strings.HasPrefix(table, "sally") }
+// isOurTable reports whether the table is one of Sallyport's.
+func isOurTable(table string) bool { return strings.HasPrefix(table, "sally") }
 
-// effect is what a rule writes.
-type effect struct {
-	mark     uint32
-	markSet  uint32 // those bits of mark that may become 1
-	connMark uint32
-	zones    []uint16
-	mutesNew bool // the rule suppresses the conntrack event for new connections
+// ruleEffect is what a rule writes.
+type ruleEffect struct {
+	mark                uint32
+	markSet             uint32 // those bits of mark that may become 1
+	connMark            uint32
+	zones               []uint16
+	suppressesNewEvents bool // the rule suppresses the conntrack event for new connections
 }
 
 // eventNew is the bit of IPCT_NEW in a mask of conntrack events.
@@ -138,8 +138,8 @@ type register struct {
 	value   string // of an immediate
 }
 
-// into returns the bits of a mark that writing the register to it can change.
-func (r register) into(of string) uint32 {
+// changedBits returns the bits of a mark that writing the register to it can change.
+func (r register) changedBits(of string) uint32 {
 	if r.of != of {
 		return allBits
 	}
@@ -148,9 +148,9 @@ func (r register) into(of string) uint32 {
 
 const allBits = ^uint32(0)
 
-// writes finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
+// effectOf finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
 // expression counts as changing all bits: better to name a chain in vain than to miss one.
-func writes(expressions string) (e effect) {
+func effectOf(expressions string) (e ruleEffect) {
 	regs := map[uint32]register{}
 	for name, attrs := range expressionsOf(expressions) {
 		e.expression(name, attrs, regs)
@@ -159,7 +159,7 @@ func writes(expressions string) (e effect) {
 }
 
 // expression adds one expression's writes to e, and updates the registers.
-func (e *effect) expression(name string, attrs attributes, regs map[uint32]register) {
+func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]register) {
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
 		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
@@ -177,17 +177,17 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 			load(unix.NFTA_META_DREG)
 		case mark:
 			r := regs[num(unix.NFTA_META_SREG)]
-			e.mark, e.markSet = e.mark|r.into(name), e.markSet|r.into(name)&^r.zero
+			e.mark, e.markSet = e.mark|r.changedBits(name), e.markSet|r.changedBits(name)&^r.zero
 		}
 	case "ct":
 		switch _, set := attrs[unix.NFTA_CT_SREG]; {
 		case !set:
 			load(unix.NFTA_CT_DREG)
 		case mark:
-			e.connMark |= regs[num(unix.NFTA_CT_SREG)].into(name)
+			e.connMark |= regs[num(unix.NFTA_CT_SREG)].changedBits(name)
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_EVENTMASK:
 			v := regs[num(unix.NFTA_CT_SREG)].value
-			e.mutesNew = len(v) != 4 || native32(v)&eventNew == 0
+			e.suppressesNewEvents = len(v) != 4 || native32(v)&eventNew == 0
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_ZONE:
 			if v := regs[num(unix.NFTA_CT_SREG)].value; len(v) >= 2 {
 				e.zones = append(e.zones, binary.NativeEndian.Uint16([]byte(v)))
@@ -214,7 +214,7 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 }
 
 // target records what an iptables target writes. info is its struct from include/uapi/linux/netfilter/xt_*.h.
-func (e *effect) target(name string, revision uint32, info string) {
+func (e *ruleEffect) target(name string, revision uint32, info string) {
 	word := func(i int) uint32 {
 		if len(info) < 4*i+4 {
 			return 0
@@ -236,7 +236,7 @@ func (e *effect) target(name string, revision uint32, info string) {
 	case name == "CONNMARK": // one mark copied to the other
 		e.mark |= word(1) | word(2)
 	case name == "CT" && len(info) >= 4:
-		e.mutesNew = word(1) != 0 && word(1)&eventNew == 0
+		e.suppressesNewEvents = word(1) != 0 && word(1)&eventNew == 0
 		if zone := binary.NativeEndian.Uint16([]byte(info[2:4])); zone != 0 {
 			e.zones = append(e.zones, zone)
 		}
@@ -247,15 +247,15 @@ func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VA
 
 func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 
-// chainsOfOthers names other programs' chains for which describe returns a text, with that text. describe is told
+// foreignChains names other programs' chains for which describe returns a text, with that text. describe is told
 // whether the chain's scope has a rule that matches. scope maps a chain to itself or to its whole table.
-func chainsOfOthers(scope func(place) place, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
+func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, wire.Inet} {
-		has := map[place]bool{}
+		has := map[chainID]bool{}
 		err := retryInterrupted(func() error {
 			clear(has)
-			return everyRule(f, func(at place, expressions string) error {
+			return everyRule(f, func(at chainID, expressions string) error {
 				if at = scope(at); !has[at] && matches(expressions) {
 					has[at] = true
 				}
@@ -265,19 +265,19 @@ func chainsOfOthers(scope func(place) place, matches func(expressions string) bo
 		if err != nil {
 			return nil, err
 		}
-		tables, err := connected(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
+		tables, err := withConn(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
 		if err != nil {
 			return nil, fmt.Errorf("list the tables of family %s: %w", f, err)
 		}
 		for table := range tables {
-			chains, err := connected(func(c *wire.Conn) (map[string]chainShape, error) {
+			chains, err := withConn(func(c *wire.Conn) (map[string]chainShape, error) {
 				return readChains(c, wire.Table{Family: f, Name: table})
 			})
 			if err != nil {
 				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
 			}
 			for chain, c := range chains {
-				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table) {
+				if word := describe(c, has[scope(chainID{f, table, chain})]); word != "" && !isOurTable(table) {
 					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
 				}
 			}

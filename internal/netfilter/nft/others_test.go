@@ -30,9 +30,9 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"meta mark set ip saddr map { 10.0.0.1 : 0x5 }", netfilter.Writes{Mark: allBits}},
 		{"meta mark set meta mark map { 0x1 : 0x100 }", netfilter.Writes{Mark: allBits}},
 		{"ct mark & 0x100 == 0x100 meta mark set meta mark | 0x20", netfilter.Writes{Mark: 0x20}},
-		{"ct event set assured,destroy", netfilter.Writes{MutesNew: true}},
+		{"ct event set assured,destroy", netfilter.Writes{SuppressesNewEvents: true}},
 		{"ct event set new,destroy", netfilter.Writes{}},
-		{"-t raw -A PREROUTING -p tcp -j CT --ctevents assured,destroy", netfilter.Writes{MutesNew: true}},
+		{"-t raw -A PREROUTING -p tcp -j CT --ctevents assured,destroy", netfilter.Writes{SuppressesNewEvents: true}},
 		{"-t raw -A PREROUTING -j CT --ctevents new", netfilter.Writes{}},
 		{"ct zone set 51", netfilter.Writes{Zones: []uint16{51}}},
 		{"meta mark & 0x100 == 0x100 counter accept", netfilter.Writes{}},
@@ -65,10 +65,10 @@ func TestWhatOthersWrite(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			var want []netfilter.Writes
-			if c.want.Mark|c.want.ConnMark != 0 || c.want.Zones != nil || c.want.MutesNew {
+			if c.want.Mark|c.want.ConnMark != 0 || c.want.Zones != nil || c.want.SuppressesNewEvents {
 				want = []netfilter.Writes{c.want}
 			}
-			got, err := Others()
+			got, err := ForeignWrites()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestOthersWhileRulesChange(t *testing.T) {
 			}
 			return err
 		})
-		found, err := Others()
+		found, err := ForeignWrites()
 		if err := errors.Join(err, changes.Wait()); err != nil || len(found) != 1 || found[0].Mark != 0x4000 {
 			t.Fatalf("others write %+v, %v", found, err)
 		}
@@ -129,7 +129,7 @@ func TestAPreroutingNATChainMayClearBits(t *testing.T) {
 	if out, err := exec.Command("nft", rules).CombinedOutput(); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	found, err := Others()
+	found, err := ForeignWrites()
 	if err != nil || len(found) != 4 || found[0].Mark != 0x80 || found[1].Mark&found[2].Mark&found[3].Mark != allBits {
 		t.Errorf("the chains write %+v: %v", found, err)
 	}

@@ -19,7 +19,9 @@ func (a *Applier) Own() { a.owning = true }
 // Transient returns an Applier whose tables no other program can remove, and which end with this process. It is for kernels
 // that have owners (Linux 5.12) but no persistent tables (Linux 6.9). On all others it returns nil.
 func (a *Applier) Transient() *Applier {
-	useful, _ := connected(func(c *wire.Conn) (bool, error) { return !accepts(c, wire.Persist) && accepts(c, wire.Owner), nil })
+	useful, _ := withConn(func(c *wire.Conn) (bool, error) {
+		return !supportsTableFlag(c, wire.Persist) && supportsTableFlag(c, wire.Owner), nil
+	})
 	if !useful {
 		return nil
 	}
@@ -35,7 +37,7 @@ func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
 	if !a.owning {
 		return a.flags
 	}
-	if !accepts(c, wire.Persist) {
+	if !supportsTableFlag(c, wire.Persist) {
 		a.log.Info("before Linux 6.9, other software can remove Sallyport's nftables tables: Sallyport then restores them")
 		a.owning = false
 		return 0
@@ -43,17 +45,17 @@ func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
 	return wire.Owner | wire.Persist
 }
 
-// accepts reports whether the kernel knows a flag of tables.
-func accepts(c *wire.Conn, flag uint32) bool {
+// supportsTableFlag reports whether the kernel knows a flag of tables.
+func supportsTableFlag(c *wire.Conn, flag uint32) bool {
 	var probe wire.Transaction
 	probe.AddTable(trialTable(ipv4), flag)
 	err := c.Check(&probe)
 	return !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL)
 }
 
-// own takes ownership of a table that an earlier process left. If that fails, other programs can change the table, as
+// takeOwnership takes ownership of a table that an earlier process left. If that fails, other programs can change the table, as
 // they can every table before Linux 6.9.
-func (a *Applier) own(m *mirror) {
+func (a *Applier) takeOwnership(m *mirror) {
 	if !a.owning || m.owned {
 		return
 	}

@@ -20,7 +20,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	if err != nil {
 		return nil, err
 	}
-	have, err := connected(func(c *wire.Conn) (*kernelTable, error) {
+	have, err := withConn(func(c *wire.Conn) (*kernelTable, error) {
 		have, _, err := read(c, wire.Table{Family: f, Name: t.Name})
 		return have, err
 	})
@@ -30,7 +30,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	if !have.exists {
 		return []netfilter.Pending{{Object: fmt.Sprintf("table %s %s", f, t.Name), Text: "is missing"}}, nil
 	}
-	want.number(have)
+	want.numberClasses(have)
 	var out []netfilter.Pending
 	add := func(set bool, kind, name, format string, args ...any) {
 		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
@@ -47,13 +47,13 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		case shape != c.shape:
 			add(false, "chain", c.name, "is at another hook or priority")
 		}
-		for _, l := range c.lines {
+		for _, l := range c.rules {
 			if !slices.Contains(have.rules[c.name], l.comment) {
 				add(false, "chain", c.name, "rule %q is missing", l.about)
 			}
 		}
-		if len(have.rules[c.name]) > len(c.lines) {
-			add(false, "chain", c.name, "has %d rules that are not Sallyport's", len(have.rules[c.name])-len(c.lines))
+		if len(have.rules[c.name]) > len(c.rules) {
+			add(false, "chain", c.name, "has %d rules that are not Sallyport's", len(have.rules[c.name])-len(c.rules))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.sets)) {
@@ -66,10 +66,10 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		case !declared.Fits(want.set(name, set.kind)):
 			add(true, "set", name, "is of another type")
 		}
-		concerns := want.concerns(about, have.elements)
+		elementFilter := want.elementFilter(about, have.elements)
 		_, missing := set.elements.diff(have.elements[name])
 		for _, e := range missing {
-			if concerns(set.kind, e.key) {
+			if elementFilter(set.kind, e.key) {
 				add(true, "set", name, "element %s is missing", set.kind.text(f, e.key))
 			}
 		}
@@ -78,15 +78,15 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	return slices.Compact(out), nil // a rule of the model may be several in the kernel
 }
 
-// concerns returns a function that reports whether an element belongs to one of the addresses, or to one
+// elementFilter returns a function that reports whether an element belongs to one of the addresses, or to one
 // of their classes, or to the class of all other sources.
-func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kind, key) bool {
-	addrs, classes := map[string]bool{}, map[uint32]bool{othersClass: true}
+func (w *wantedTable) elementFilter(about []netip.Addr, have map[string]elements) func(setKind, key) bool {
+	addrs, classes := map[string]bool{}, map[uint32]bool{defaultClass: true}
 	for _, a := range about {
 		addrs[string(a.AsSlice())] = true
 	}
 	for _, c := range w.classifiers {
-		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)], w.sets[secondsMap(c.name)].elements, have[secondsMap(c.name)]} {
+		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)], w.sets[fallbacksMap(c.name)].elements, have[fallbacksMap(c.name)]} {
 			for _, e := range sources {
 				if addrs[c.bySource.addressOf(e.key)] {
 					classes[nativeValue(e.data)] = true
@@ -94,11 +94,11 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 			}
 		}
 	}
-	return func(kind kind, k key) bool {
+	return func(kind setKind, k key) bool {
 		switch {
 		case kind == counterOfMark || kind == networks:
 			return true
-		case kind == portAnswer:
+		case kind == bucketEndpoint:
 			return addrs[k.first[4:len(k.first)-8]]
 		case kind == addressOfMark:
 			return true
@@ -110,7 +110,7 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 }
 
 // addressOf returns the raw address of a key that is an address or a socket.
-func (k kind) addressOf(e key) string {
+func (k setKind) addressOf(e key) string {
 	if (k == sockets || k == socketClass) && len(e.first) > 8 {
 		return e.first[:len(e.first)-8]
 	}

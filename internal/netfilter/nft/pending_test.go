@@ -15,12 +15,12 @@ import (
 func TestPendingNamesWhatIsMissing(t *testing.T) {
 	netns.Test(t)
 	ctx, a, table := context.Background(), applier(t), realTables(t)[0]
-	table.Classifiers[0].Others = table.Classifiers[0].Classes[0]
+	table.Classifiers[0].DefaultTargets = table.Classifiers[0].Classes[0]
 	pod := realTables(t)[0].Classifiers[0].Sources[0].Addr
 	for line, want := range map[string]string{
 		"flush chain ip sally_node marked-out":                                 "chain ip sally_node marked-out: rule",
 		fmt.Sprintf("delete element ip sally_node routes-sources { %s }", pod): pod.String() + " is missing",
-		"flush map ip sally_node routes-tcp":                                   classText(othersClass),
+		"flush map ip sally_node routes-tcp":                                   classText(defaultClass),
 		"flush ruleset":                                                        "table ip sally_node: is missing",
 	} {
 		if err := a.Apply(ctx, table); err != nil {

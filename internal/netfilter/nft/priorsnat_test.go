@@ -27,13 +27,13 @@ func TestChainsOfOthersOfEveryFamily(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			table := "nftables table " + family + " theirs, chain "
-			if found, err := Earlier(); err != nil || len(found) != 1 || found[0] != table+"early, priority 50" {
+			if found, err := EarlierSNATChains(); err != nil || len(found) != 1 || found[0] != table+"early, priority 50" {
 				t.Errorf("earlier: %q, %v", found, err)
 			}
-			if found, err := Droppers(netfilter.ForwardFilter); err != nil || len(found) != 1 || found[0] != table+"guard, policy drop" {
+			if found, err := DroppingChains(netfilter.ForwardFilter); err != nil || len(found) != 1 || found[0] != table+"guard, policy drop" {
 				t.Errorf("droppers: %q, %v", found, err)
 			}
-			if found, err := Others(); err != nil || len(found) != 1 || found[0].Where != table+"guard" {
+			if found, err := ForeignWrites(); err != nil || len(found) != 1 || found[0].Where != table+"guard" {
 				t.Errorf("writers of marks: %+v, %v", found, err)
 			}
 		})

@@ -12,7 +12,7 @@ const maxCompareBytes = 16
 
 // matchQueryName returns the payload matches that compare the query name (QNAME) of a DNS message with q. The mask 0xdf
 // clears the bit in which upper and lower case differ, so any letter case matches.
-func question(q netfilter.Question) (matches wire.Statement) {
+func matchQueryName(q netfilter.QueryName) (matches wire.Statement) {
 	at := q.At
 	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {
 		mask := make([]byte, len(part))

@@ -9,34 +9,34 @@ import (
 // This file caches the compiled rules that match a DNS query name. A table has such a rule for each hostname of a route, and
 // compiling thousands of them would be most of an Apply.
 
-// questionRule is the cache key of a rule that does nothing but count and drop the DNS messages for one query name.
-type questionRule struct {
+// queryRuleKey is the cache key of a rule that does nothing but count and drop the DNS messages for one query name.
+type queryRuleKey struct {
 	family   family
-	question netfilter.Question
+	question netfilter.QueryName
 	counter  string
 }
 
-// mostQuestionRules limits the cache, which otherwise keeps the hostnames of deleted routes.
-const mostQuestionRules = 1 << 15
+// maxCachedQueryRules limits the cache, which otherwise keeps the hostnames of deleted routes.
+const maxCachedQueryRules = 1 << 15
 
 // cachedKernelRules is like kernelRules, but compiles the rule of each queryRuleKey only once.
-func (w *wanted) cachedLines(r netfilter.Rule) (lines []line, err error) {
-	if _, drops := r.Action.(netfilter.Drop); r.Match.Asks == nil || !drops || r.Why != "" || !onlyAsks(r.Match) {
-		return w.lines(r)
+func (w *wantedTable) cachedKernelRules(r netfilter.Rule) (lines []kernelRule, err error) {
+	if _, drops := r.Action.(netfilter.Drop); r.Match.DNSQuery == nil || !drops || r.Why != "" || !matchesOnlyQueryName(r.Match) {
+		return w.kernelRules(r)
 	}
-	key, known := questionRule{w.family, *r.Match.Asks, r.Count}, w.cache.questions
+	key, known := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.questions
 	if lines = known[key]; lines == nil {
-		if len(known) == mostQuestionRules {
+		if len(known) == maxCachedQueryRules {
 			clear(known)
 		}
-		lines, err = w.lines(r)
+		lines, err = w.kernelRules(r)
 		known[key] = lines
 	}
 	return lines, err
 }
 
-// onlyAsks reports whether DNSQuery is the only field set in m.
-func onlyAsks(m netfilter.Match) bool {
-	m.Asks = nil
+// matchesOnlyQueryName reports whether DNSQuery is the only field set in m.
+func matchesOnlyQueryName(m netfilter.Match) bool {
+	m.DNSQuery = nil
 	return reflect.ValueOf(&m).Elem().IsZero()
 }

@@ -10,7 +10,7 @@ import (
 func TestCachedQuestionRulesAreThoseThatWouldBeCompiled(t *testing.T) {
 	cache := newFlattenCache()
 	asks := func(name string, at int) netfilter.Match {
-		return netfilter.Match{Asks: &netfilter.Question{Name: name, At: at}}
+		return netfilter.Match{DNSQuery: &netfilter.QueryName{Name: name, At: at}}
 	}
 	fromPort := asks("a.example", 20)
 	fromPort.DstPort = 53
@@ -24,9 +24,9 @@ func TestCachedQuestionRulesAreThoseThatWouldBeCompiled(t *testing.T) {
 			{Match: fromPort, Action: netfilter.Drop{}},
 		} {
 			for _, f := range []family{ipv4, ipv6} {
-				w := &wanted{family: f, cache: cache}
-				got, _ := w.cachedLines(r)
-				if want, err := w.lines(r); err != nil || !reflect.DeepEqual(got, want) {
+				w := &wantedTable{family: f, cache: cache}
+				got, _ := w.cachedKernelRules(r)
+				if want, err := w.kernelRules(r); err != nil || !reflect.DeepEqual(got, want) {
 					t.Errorf("%v in family %s has other lines from the cache: %v", r, f, err)
 				}
 			}

@@ -24,7 +24,7 @@ func KeepQueue(k *TableReconciler, v6 bool, q *netfilter.Queue) error {
 		return k.Remove(table)
 	}
 	const chain = "queue-responses"
-	w := &wanted{family: table.Family}
+	w := &wantedTable{family: table.Family}
 	var tx wire.Transaction
 	tx.ReplaceTable(table)
 	tx.AddChain(table, chain, wire.Filter(unix.NF_INET_POST_ROUTING, queuePriority))

@@ -19,7 +19,7 @@ func standInOf(t wire.Table) wire.Table {
 // One transaction alone would leave a gap: the kernel switches to the new rules at the start of a commit, but fills a
 // new map of ranges at its end (net/netfilter/nft_set_pipapo.c, nft_pipapo_commit). So a copy under another name
 // filters packets meanwhile.
-func (a *Applier) replace(m *mirror, want *wanted, flags uint32) (d *change, err error) {
+func (a *Applier) replace(m *mirror, want *wantedTable, flags uint32) (d *change, err error) {
 	standIn := standInOf(m.table)
 	if err := m.conn.DeleteTable(standIn); err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ func StrictReversePath() ([]string, error) {
 	var found []string
 	err := retryInterrupted(func() error {
 		found = nil
-		return everyRule(unix.NFPROTO_INET, func(at place, expressions string) error {
+		return everyRule(unix.NFPROTO_INET, func(at chainID, expressions string) error {
 			if looksUpSourceStrictly(expressions) && drops(expressions) {
 				found = append(found, fmt.Sprintf("nftables table inet %s, chain %s", at.table, at.chain))
 			}

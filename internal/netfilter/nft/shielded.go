@@ -9,19 +9,19 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Shielded returns the addresses that packets from the device cannot reach because of a prerouting rule of the form
+// BlockedAddrs returns the addresses that packets from the device cannot reach because of a prerouting rule of the form
 // "daddr ADDRESS iifname != BRIDGE drop". Docker 28.2 and later write one for each container. It runs before conntrack,
 // so it drops replies too.
-func Shielded(device string) (map[netip.Addr]bool, error) {
+func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
 	type exception struct {
-		at place
+		at chainID
 		to netip.Addr
 	}
-	shielded := map[netip.Addr]bool{}
+	blocked := map[netip.Addr]bool{}
 	for _, f := range []family{ipv4, ipv6} {
 		err := retryInterrupted(func() error {
 			trusted := map[exception]bool{}
-			return everyRule(f, func(at place, expressions string) error {
+			return everyRule(f, func(at chainID, expressions string) error {
 				if !strings.HasSuffix(at.chain, "PREROUTING") {
 					return nil
 				}
@@ -30,7 +30,7 @@ func Shielded(device string) (map[netip.Addr]bool, error) {
 					trusted[exception{at, r.to}] = true
 				case trusted[exception{at, r.to}] || trusted[exception{at: at}]:
 				case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
-					shielded[r.to] = true
+					blocked[r.to] = true
 				}
 				return nil
 			})
@@ -39,7 +39,7 @@ func Shielded(device string) (map[netip.Addr]bool, error) {
 			return nil, err
 		}
 	}
-	return shielded, nil
+	return blocked, nil
 }
 
 const verdictAccept = "\x00\x00\x00\x01" // NF_ACCEPT

@@ -28,7 +28,7 @@ func TestAddressesThatDockerShields(t *testing.T) {
 	if out, err := exec.Command("sh", "-ec", rules).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if got, err := Shielded("sally0"); err != nil || fmt.Sprint(got) != "map[10.0.0.2:true fd00::2:true]" {
+	if got, err := BlockedAddrs("sally0"); err != nil || fmt.Sprint(got) != "map[10.0.0.2:true fd00::2:true]" {
 		t.Errorf("want 10.0.0.2 and fd00::2, got %v: %v", got, err)
 	}
 }

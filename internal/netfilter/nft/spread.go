@@ -10,25 +10,25 @@ import (
 // This file compiles a netfilter.LoadBalancer, which DNATs inbound connections to the endpoints of a Service, into one
 // nftables map and one rule.
 
-// shares is the number of buckets for load balancing. A new connection draws a random bucket, and each endpoint of its
+// bucketCount is the number of buckets for load balancing. A new connection draws a random bucket, and each endpoint of its
 // destination port owns an equal range of buckets, give or take one.
-const shares = 1 << 16
+const bucketCount = 1 << 16
 
 // endpointElements returns the elements of the DNAT map for a set of load-balanced ports. Each element maps a range of
 // buckets and a destination address, protocol and port to one endpoint. Adding or removing an endpoint changes only the
 // elements of that port, and no rule. Ports with session affinity are handled in affinity.go.
-func (w *wanted) answers(s netfilter.Spread) elements {
+func (w *wantedTable) endpointElements(s netfilter.LoadBalancer) elements {
 	var list []element
 	for _, p := range s.Ports {
-		if !w.ours(p.Addr) || p.Affinity != 0 {
+		if !w.inFamily(p.Addr) || p.Affinity != 0 {
 			continue
 		}
-		place := rawPorts(p.Addr, p.Protocol, p.Port)
+		socket := rawSocket(p.Addr, p.Protocol, p.Port)
 		for i, to := range p.By {
-			first, end := i*shares/len(p.By), (i+1)*shares/len(p.By)
+			first, end := i*bucketCount/len(p.By), (i+1)*bucketCount/len(p.By)
 			raw := binary.BigEndian.AppendUint16(to.Addr().AsSlice(), to.Port())
 			list = append(list, element{
-				key:  key{rawClass(uint32(first)) + place, rawClass(uint32(end-1)) + place},
+				key:  key{rawClass(uint32(first)) + socket, rawClass(uint32(end-1)) + socket},
 				data: string(append(raw, 0, 0)),
 			})
 		}
@@ -36,18 +36,18 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 	return sortElements(list)
 }
 
-// spreadRule returns the rule that draws a random bucket for a connection, and DNATs it to the endpoint found in the named
+// loadBalanceRule returns the rule that draws a random bucket for a connection, and DNATs it to the endpoint found in the named
 // map.
-func (w *wanted) spreadRule(answers string) wire.Statement {
-	endpoint := w.set(answers, portAnswer).At(w.answerKey()...)
+func (w *wantedTable) loadBalanceRule(endpointElements string) wire.Statement {
+	endpoint := w.set(endpointElements, bucketEndpoint).At(w.endpointKey()...)
 	return wire.All(wire.Protocol.OneOf(portProtocols...), w.family.DNATBy(endpoint))
 }
 
-// answerKey returns the lookup key of the DNAT map. It uses ct protocol instead of meta l4proto, because nft 1.0.6 to 1.0.9
+// endpointKey returns the lookup key of the DNAT map. It uses ct protocol instead of meta l4proto, because nft 1.0.6 to 1.0.9
 // cannot load a listing with the latter.
-func (w *wanted) answerKey() []wire.Field {
-	return []wire.Field{wire.RandomBelow(shares), w.family.Dst(), wire.ConnProtocol, wire.DstPort}
+func (w *wantedTable) endpointKey() []wire.Field {
+	return []wire.Field{wire.RandomBelow(bucketCount), w.family.Dst(), wire.ConnProtocol, wire.DstPort}
 }
 
-// answersMap returns the name of a Spread's DNAT map.
-func answersMap(spread string) string { return spread + "-endpoints" }
+// endpointsMap returns the name of a Spread's DNAT map.
+func endpointsMap(spread string) string { return spread + "-endpoints" }

@@ -120,7 +120,7 @@ func TestClassification(t *testing.T) {
 		table.Chains[0].Rules = table.Chains[0].Rules[:6] // the rest counts sources of no class
 		excepted := target(markC, "203.0.113.0/24", tcp(443, 444), udp(443, 443))
 		excepted.Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32")}
-		table.Classifiers[0].Others = []nf.Target{target(markC, "198.51.100.0/24"), excepted, target(markB, "203.0.113.130/32")}
+		table.Classifiers[0].DefaultTargets = []nf.Target{target(markC, "198.51.100.0/24"), excepted, target(markB, "203.0.113.130/32")}
 		l.apply(table)
 		check := func(others map[string]string) {
 			for at, way := range others {
@@ -137,7 +137,7 @@ func TestClassification(t *testing.T) {
 			servers[2] + ":443": "b", servers[3] + ":8080": "c",
 		})
 		l.via("c", "tcp", pods[2], servers[0]+":444")
-		table.Classifiers[0].Others = []nf.Target{target(markB, "198.51.100.0/24")}
+		table.Classifiers[0].DefaultTargets = []nf.Target{target(markB, "198.51.100.0/24")}
 		l.apply(table)
 		check(map[string]string{servers[0] + ":443": "out", servers[3] + ":443": "b"})
 		table.Classifiers[0].Sources, table.Classifiers[0].Classes = nil, nil // nobody has a class of their own

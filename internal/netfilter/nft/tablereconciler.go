@@ -43,7 +43,7 @@ func NewTableReconciler() (*TableReconciler, error) {
 func (k *TableReconciler) Own() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if accepts(k.Conn, wire.Persist) {
+	if supportsTableFlag(k.Conn, wire.Persist) {
 		k.flags = wire.Owner | wire.Persist
 	}
 }

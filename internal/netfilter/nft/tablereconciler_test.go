@@ -129,7 +129,7 @@ func TestATableReconcilerReportsChangesByOthers(t *testing.T) {
 func TestAnOwnedTableSurvivesAFlushAndItsOwner(t *testing.T) {
 	netns.Test(t)
 	first := tableReconciler(t)
-	if !accepts(first.Conn, wire.Persist) {
+	if !supportsTableFlag(first.Conn, wire.Persist) {
 		t.Skip("needs Linux 6.9")
 	}
 	first.Own()

@@ -44,11 +44,11 @@ func everything(v6 bool) nf.Table {
 		SocketSets: []nf.SocketSet{{Name: "taken", Sockets: []nf.Socket{{Addr: addr(70), Protocol: 17, Port: 5060}}}},
 		SenderSets: []nf.SenderSet{{Name: "senders", Senders: []nf.Sender{{Inner: addr(70), Outer: addr(1)}}}},
 		Classifiers: []nf.Classifier{
-			{Name: "chains", Sources: pod, Classes: targets, Others: []nf.Target{{CIDR: all, Value: 0x200}}},
+			{Name: "chains", Sources: pod, Classes: targets, DefaultTargets: []nf.Target{{CIDR: all, Value: 0x200}}},
 			{Name: "marks", Sources: pod, Classes: targets, Except: []netip.Prefix{near, netip.PrefixFrom(addr(98), addr(0).BitLen())}},
 			{Name: "callers", Inbound: true, Sources: []nf.Source{{Addr: addr(10), Protocol: 6, Port: 443}}, Classes: [][]nf.Target{{{CIDR: near, Value: 0x100}}}},
 		},
-		Spreads: []nf.Spread{{Name: "called", Ports: []nf.Answered{
+		LoadBalancers: []nf.LoadBalancer{{Name: "called", Ports: []nf.BalancedPort{
 			{Addr: addr(10), Protocol: 6, Port: 443, By: endpoints}, {Addr: addr(10), Protocol: 17, Port: 53, By: endpoints[:1], Affinity: time.Hour},
 		}}},
 		Chains: []nf.Chain{
@@ -63,8 +63,8 @@ func everything(v6 bool) nf.Table {
 				{Match: nf.Match{Src: addr(1), Dst: addr(2), SrcNet: near, DstNet: near}, Action: nf.SetMark(*mark)},
 				{Match: nf.Match{SrcSet: "peers", NotSrcSet: "peers", DstSet: "peers", OriginalDstSet: "peers"}, Action: nf.SetConnMark{Value: 7, Mask: 0xffffffff}},
 				{Match: nf.Match{Protocol: udps, NotSrcSocket: "taken", SrcPortIn: []uint16{53, 5353}}, Count: "seen"},
-				{Match: nf.Match{Protocol: udps, NoDNSAnswer: true, Asks: &nf.Question{Name: "api.payments.example", At: 20}}, Action: nf.Drop{}},
-				{Match: nf.Match{Zone: 51, NotZone: 52, State: nf.Midway, Direction: nf.Reply, ConnMark: mark, NotConnMark: mark}, Action: nf.Return{}},
+				{Match: nf.Match{Protocol: udps, NoDNSAnswer: true, DNSQuery: &nf.QueryName{Name: "api.payments.example", At: 20}}, Action: nf.Drop{}},
+				{Match: nf.Match{Zone: 51, NotZone: 52, State: nf.MidStream, Direction: nf.Reply, ConnMark: mark, NotConnMark: mark}, Action: nf.Return{}},
 				{Match: nf.Match{HostZone: true, State: nf.Established}, Action: nf.CountConnMark{Mask: 0xffff0000, Names: map[uint32]string{0x10000: "route_1"}}},
 				{Match: nf.Match{State: nf.Invalid}, Action: nf.Goto{Chain: "one"}},
 				{Action: nf.GotoByMark{Mask: 0x1f00, To: to}},

@@ -27,7 +27,7 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 		tables = append(tables, wire.Table{Family: ipv4, Name: name}, wire.Table{Family: ipv6, Name: name})
 	}
 	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, port uint32) {
-		if t.Name == IPTablesFilter || !a.accountedFor(t, generation, port) {
+		if t.Name == IPTablesFilter || !a.needsNoRepair(t, generation, port) {
 			changed(t)
 		}
 	})
@@ -35,7 +35,7 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 
 // followTables calls onChange after each transaction that may have changed one of the tables. It passes the generation of
 // the ruleset that the transaction made, and the port of the socket that sent it.
-func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wire.Table, generation, port uint32)) listwatch.Follower {
+func followTables(log *slog.Logger, tables func() []wire.Table, onChange func(t wire.Table, generation, port uint32)) listwatch.Follower {
 	touched := map[wire.Table]bool{} // by the transaction whose events are being received
 	lost := false                    // a lost event may have been about any table
 	return listwatch.Follower{
@@ -43,9 +43,9 @@ func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wir
 			clear(touched)
 			return listwatch.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 		},
-		Heard: func(m syscall.NetlinkMessage) {
-			f, name, made := decodeEvent(m)
-			if made == 0 {
+		OnMessage: func(m syscall.NetlinkMessage) {
+			f, name, newGeneration := decodeEvent(m)
+			if newGeneration == 0 {
 				if name != IPTablesFilter || deletesOurRule(m) { // a service proxy changes that table all the time
 					touched[wire.Table{Family: f, Name: name}] = true
 				}
@@ -53,14 +53,14 @@ func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wir
 			}
 			for _, t := range tables() {
 				if lost || touched[t] {
-					touch(t, made, m.Header.Pid)
+					onChange(t, newGeneration, m.Header.Pid)
 				}
 			}
 			lost = false
 			clear(touched)
 		},
-		Lost: func() { lost = true },
-		Failed: func(err error) {
+		OnOverflow: func() { lost = true },
+		OnError: func(err error) {
 			log.Warn("cannot watch nftables for changes: the rules are checked at the next apply", "error", err)
 		},
 	}
@@ -73,7 +73,7 @@ func deletesOurRule(m syscall.NetlinkMessage) bool {
 
 // decodeEvent returns the table that an event is about or, for the last event of a transaction, the generation of the
 // ruleset that the transaction made.
-func decodeEvent(m syscall.NetlinkMessage) (f family, table string, made uint32) {
+func decodeEvent(m syscall.NetlinkMessage) (f family, table string, newGeneration uint32) {
 	if m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES || len(m.Data) < nl.SizeofNfgenmsg {
 		return 0, "", 0
 	}
@@ -82,18 +82,18 @@ func decodeEvent(m syscall.NetlinkMessage) (f family, table string, made uint32)
 	_ = netlink.Attributes(string(m.Data[nl.SizeofNfgenmsg:]), func(kind uint16, value string) error {
 		switch {
 		case generation && kind == unix.NFTA_GEN_ID:
-			made = wire.Uint32(value)
+			newGeneration = wire.Uint32(value)
 		case !generation && kind == tableName:
 			table = wire.Text(value)
 		}
 		return nil
 	})
-	return family(m.Data[0]), table, made
+	return family(m.Data[0]), table, newGeneration
 }
 
-// accountedFor reports whether a generation of the ruleset, which the socket with the given port made, needs no repair:
+// needsNoRepair reports whether a generation of the ruleset, which the socket with the given port made, needs no repair:
 // this applier does not keep the table, owns it, made that generation itself, or has checked the table since.
-func (a *Applier) accountedFor(t wire.Table, generation, port uint32) bool {
+func (a *Applier) needsNoRepair(t wire.Table, generation, port uint32) bool {
 	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()
 	m := a.mirrors[t]

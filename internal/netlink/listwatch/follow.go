@@ -16,12 +16,12 @@ import (
 type Follower struct {
 	// Open subscribes. It is called again whenever a subscription has ended.
 	Open func() (*nl.NetlinkSocket, error)
-	// Heard is called for each notification.
-	Heard func(syscall.NetlinkMessage)
-	// Lost is called when the socket's buffer overflowed and notifications were lost.
-	Lost func()
-	// Failed is called with the error that interrupts the subscription for a moment.
-	Failed func(error)
+	// OnMessage is called for each notification.
+	OnMessage func(syscall.NetlinkMessage)
+	// OnOverflow is called when the socket's buffer overflowed and notifications were lost.
+	OnOverflow func()
+	// OnError is called with the error that interrupts the subscription for a moment.
+	OnError func(error)
 }
 
 // burstSize has room for a burst of events, in bytes.
@@ -47,7 +47,7 @@ func (f Follower) Run(ctx context.Context) error {
 			err = f.Follow(ctx, sock)
 		}
 		if err != nil {
-			f.Failed(err)
+			f.OnError(err)
 		}
 		select {
 		case <-ctx.Done():
@@ -67,13 +67,13 @@ func (f Follower) Follow(ctx context.Context, sock *nl.NetlinkSocket) error {
 		case ctx.Err() != nil || errors.Is(err, os.ErrClosed):
 			return nil
 		case errors.Is(err, unix.ENOBUFS):
-			f.Lost()
+			f.OnOverflow()
 		case err != nil:
 			return fmt.Errorf("watch for changes: %w", err)
 		case from.Pid != 0: // any process may send to a netlink socket
 		default:
 			for _, m := range messages {
-				f.Heard(m)
+				f.OnMessage(m)
 			}
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // tries limits the attempts at a dump that is interrupted every time.
 const tries = 20
 
-// Whole calls list, and retries if a change interrupted the dump: such a dump may lack an item, or have one twice.
-func Whole[T any](list func() (T, error)) (all T, err error) {
+// RetryDump calls list, and retries if a change interrupted the dump: such a dump may lack an item, or have one twice.
+func RetryDump[T any](list func() (T, error)) (all T, err error) {
 	for range tries {
 		if all, err = list(); !errors.Is(err, nl.ErrDumpInterrupted) {
 			break

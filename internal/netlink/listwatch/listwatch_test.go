@@ -10,7 +10,7 @@ import (
 
 func TestWhole(t *testing.T) {
 	read := 0
-	got, err := Whole(func() (int, error) {
+	got, err := RetryDump(func() (int, error) {
 		if read++; read < 3 {
 			return read, fmt.Errorf("list: %w", nl.ErrDumpInterrupted)
 		}
@@ -21,10 +21,10 @@ func TestWhole(t *testing.T) {
 	}
 	gone := errors.New("no such interface")
 	read = 0
-	if _, err := Whole(func() (int, error) { read++; return 0, gone }); !errors.Is(err, gone) || read != 1 {
+	if _, err := RetryDump(func() (int, error) { read++; return 0, gone }); !errors.Is(err, gone) || read != 1 {
 		t.Errorf("read %d times: %v", read, err)
 	}
-	if _, err := Whole(func() (int, error) { return 0, nl.ErrDumpInterrupted }); !errors.Is(err, nl.ErrDumpInterrupted) {
+	if _, err := RetryDump(func() (int, error) { return 0, nl.ErrDumpInterrupted }); !errors.Is(err, nl.ErrDumpInterrupted) {
 		t.Errorf("of what never stands still: %v", err)
 	}
 }

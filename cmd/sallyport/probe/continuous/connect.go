@@ -19,30 +19,30 @@ import (
 const (
 	// firstTimeout leaves TCP time to send each step of its handshake again, twice.
 	firstTimeout = 5 * time.Second
-	// stepTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
-	stepTimeout = 950 * time.Millisecond
-	// keepTries is how often openKept tries. A reflector.Keep request that is lost is retransmitted too late for the server,
+	// attemptTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
+	attemptTimeout = 950 * time.Millisecond
+	// keepTries is how often openKept tries. A reflector.KeepOpen request that is lost is retransmitted too late for the server,
 	// which then closes the connection.
 	keepTries = 3
 )
 
-// answer is the result of one connection.
-type answer struct {
+// connectResult is the result of one connection.
+type connectResult struct {
 	seen netip.Addr    // the source address that the server saw; the zero Addr if it has not reported one
 	took time.Duration // for the handshake
 }
 
 // connect opens a connection, reads the source address that the server reports, and closes it without sending data. The
 // timeout applies separately to the handshake and to the read.
-func connect(ctx context.Context, to string, timeout time.Duration) (answer, error) {
+func connect(ctx context.Context, to string, timeout time.Duration) (connectResult, error) {
 	conn, took, err := dial(ctx, to, timeout)
 	if err != nil {
-		return answer{}, err
+		return connectResult{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	seen, err := reflector.Greeting(conn, timeout)
-	return answer{seen: seen, took: took}, cmp.Or(ctx.Err(), err)
+	seen, err := reflector.ReadSource(conn, timeout)
+	return connectResult{seen: seen, took: took}, cmp.Or(ctx.Err(), err)
 }
 
 func dial(ctx context.Context, to string, timeout time.Duration) (net.Conn, time.Duration, error) {
@@ -53,23 +53,23 @@ func dial(ctx context.Context, to string, timeout time.Duration) (net.Conn, time
 
 // keptConn is a connection that a reflect server keeps open.
 type keptConn struct {
-	answer
+	connectResult
 	conn    net.Conn
 	replies *bufio.Reader
 }
 
-// openKept opens the long-lived connection. It returns nil if the server does not support reflector.Keep, and closes it.
+// openKept opens the long-lived connection. It returns nil if the server does not support reflector.KeepOpen, and closes it.
 func openKept(ctx context.Context, to string) (*keptConn, error) {
 	for range keepTries {
 		conn, took, err := dial(ctx, to, firstTimeout)
 		if err != nil {
 			return nil, err
 		}
-		k := &keptConn{answer: answer{took: took}, conn: conn, replies: bufio.NewReader(conn)}
+		k := &keptConn{connectResult: connectResult{took: took}, conn: conn, replies: bufio.NewReader(conn)}
 		_ = conn.SetDeadline(time.Now().Add(firstTimeout))
-		_, _ = io.WriteString(conn, reflector.Keep) // the read fails too
+		_, _ = io.WriteString(conn, reflector.KeepOpen) // the read fails too
 		line, _ := k.replies.ReadSlice('\n')
-		k.seen = reflector.Source(string(line)).Addr()
+		k.seen = reflector.ParseSource(string(line)).Addr()
 		if _, err = k.replies.ReadSlice('\n'); err == nil {
 			_ = conn.SetDeadline(time.Time{})
 			return k, nil
@@ -87,7 +87,7 @@ func (k *keptConn) run(ctx context.Context, replied func()) error {
 	defer k.conn.Close()
 	defer context.AfterFunc(ctx, func() { k.conn.Close() })()
 	for {
-		if _, err := io.WriteString(k.conn, reflector.Keep); err != nil {
+		if _, err := io.WriteString(k.conn, reflector.KeepOpen); err != nil {
 			return err
 		}
 		if _, err := k.replies.ReadSlice('\n'); errors.Is(err, io.EOF) {

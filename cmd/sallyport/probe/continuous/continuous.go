@@ -18,8 +18,8 @@ import (
 
 const (
 	interval = 100 * time.Millisecond
-	// shownGap is the shortest gap that is reported while it happens.
-	shownGap = 500 * time.Millisecond
+	// minReportedGap is the shortest gap that is reported while it happens.
+	minReportedGap = 500 * time.Millisecond
 )
 
 // Config configures a measurement.
@@ -30,8 +30,8 @@ type Config struct {
 	MaxGap  time.Duration
 	MaxLoss float64 // percent of the new connections, apart from the longest series of losses
 	UDP     bool    // also keep a UDP flow to the same port
-	// Tell receives each event as it happens, with the time since the start.
-	Tell func(at time.Duration, event string)
+	// OnEvent receives each event as it happens, with the time since the start.
+	OnEvent func(at time.Duration, event string)
 }
 
 // Run watches until the time is over or the context ends. An error means that the server cannot show what Config asks.
@@ -48,7 +48,7 @@ func Run(ctx context.Context, c Config) (Result, error) {
 		return Result{}, fmt.Errorf(`--expect: %s did not say which address it saw: run "sallyport reflect" there, or leave out --expect to check only that it accepts connections`, c.To)
 	}
 	if !first.seen.IsValid() {
-		t.tell(time.Now(), "connected to %s once, and sent no data", c.To)
+		t.emit(time.Now(), "connected to %s once, and sent no data", c.To)
 		return Result{Verdict: Pass, Unchecked: []string{`the source address, gaps, and whether established connections survive: the server does not run "sallyport reflect"`}}, nil
 	}
 	var clients sync.WaitGroup
@@ -69,24 +69,24 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	}
 	if kept != nil {
 		clients.Go(func() {
-			err := kept.run(ctx, func() { report(func() { t.reply(t.kept, time.Now()) }) })
+			err := kept.run(ctx, func() { report(func() { t.recordReply(t.kept, time.Now()) }) })
 			if ctx.Err() == nil {
-				report(func() { t.broke(t.kept, err, time.Now()) })
+				report(func() { t.recordFailure(t.kept, err, time.Now()) })
 			}
 		})
 	}
 	if c.UDP {
 		t.flow = &stream{name: "the UDP flow", interval: interval, last: time.Now()}
 		clients.Go(func() {
-			err := keepFlow(ctx, c.To, func(seen netip.Addr) { report(func() { t.flowed(seen, time.Now()) }) })
+			err := keepFlow(ctx, c.To, func(seen netip.Addr) { report(func() { t.recordUDPReply(seen, time.Now()) }) })
 			if ctx.Err() == nil {
-				report(func() { t.broke(t.flow, err, time.Now()) })
+				report(func() { t.recordFailure(t.flow, err, time.Now()) })
 			}
 		})
 	}
-	tick := time.NewTicker(t.fresh.interval)
+	tick := time.NewTicker(t.newConns.interval)
 	defer tick.Stop()
-	for !t.over(time.Now()) {
+	for !t.finished(time.Now()) {
 		select {
 		case <-ctx.Done():
 			return t.result(time.Now()), nil
@@ -96,9 +96,9 @@ func Run(ctx context.Context, c Config) (Result, error) {
 			t.showGaps(time.Now())
 			attempt := t.attempt()
 			clients.Go(func() { // a lost SYN must not delay the next attempt
-				a, err := connect(ctx, c.To, stepTimeout)
+				a, err := connect(ctx, c.To, attemptTimeout)
 				if ctx.Err() == nil {
-					report(func() { t.connected(attempt, a.seen, err == nil && a.seen.IsValid(), time.Now()) })
+					report(func() { t.recordAttempt(attempt, a.seen, err == nil && a.seen.IsValid(), time.Now()) })
 				}
 			})
 		}
@@ -107,21 +107,21 @@ func Run(ctx context.Context, c Config) (Result, error) {
 }
 
 // begin decides from the first connection what can be checked, and opens the connection to keep if the server can.
-func (t *tally) begin(ctx context.Context, first answer) (kept *keptConn, err error) {
+func (t *tally) begin(ctx context.Context, first connectResult) (kept *keptConn, err error) {
 	if kept, err = openKept(ctx, t.To); err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	t.fresh = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
+	t.newConns = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
 	if kept != nil {
 		t.kept = &stream{name: "the kept connection", interval: interval, last: now, longest: kept.took}
-		t.tell(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
-		t.saw(kept.seen, now)
+		t.emit(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
+		t.countSource(kept.seen, now)
 	} else {
 		t.unchecked = []string{`whether established connections survive: the server closes them, so upgrade its "sallyport reflect"`}
-		t.tell(now, "connected to %s, opening 10 connections a second", t.To)
+		t.emit(now, "connected to %s, opening 10 connections a second", t.To)
 	}
-	t.saw(first.seen, now)
+	t.countSource(first.seen, now)
 	t.end = now.Add(t.For)
 	return kept, nil
 }

@@ -21,9 +21,9 @@ func keepFlow(ctx context.Context, to string, replied func(seen netip.Addr)) err
 	}
 	defer conn.Close()
 	var source netip.AddrPort
-	reply := make([]byte, len(reflector.Question()))
+	reply := make([]byte, len(reflector.UDPRequest()))
 	for ctx.Err() == nil {
-		if _, err := conn.Write(reflector.Question()); err != nil {
+		if _, err := conn.Write(reflector.UDPRequest()); err != nil {
 			return err
 		}
 		_ = conn.SetReadDeadline(time.Now().Add(interval)) // the read fails too
@@ -34,7 +34,7 @@ func keepFlow(ctx context.Context, to string, replied func(seen netip.Addr)) err
 			} else if err != nil {
 				return err
 			}
-			seen := reflector.Source(string(reply[:n]))
+			seen := reflector.ParseSource(string(reply[:n]))
 			if !seen.IsValid() {
 				continue
 			}

@@ -50,7 +50,7 @@ func (t *tally) result(now time.Time) Result {
 			open = s.gap(now)
 		}
 		switch {
-		case open > t.MaxGap || (open >= shownGap && !t.over(now)):
+		case open > t.MaxGap || (open >= minReportedGap && !t.finished(now)):
 			fail("%s got no reply in the last %.1f s", s.name, open.Seconds())
 		case s.longest > t.MaxGap:
 			fail("%s had a gap of %.1f s, above --max-gap %v", s.name, s.longest.Seconds(), t.MaxGap)
@@ -63,7 +63,7 @@ func (t *tally) result(now time.Time) Result {
 		}
 	}
 	all, lost, series := t.losses()
-	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.fresh)}
+	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
 	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {
 		fail("%d of %d new connections were lost outside the longest gap, above --max-loss %v%%", scattered, all-series, t.MaxLoss)
 	}

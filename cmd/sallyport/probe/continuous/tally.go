@@ -37,7 +37,7 @@ const (
 type tally struct {
 	Config
 	start, end time.Time
-	fresh      *stream // the new connections
+	newConns   *stream // the new connections
 	kept       *stream // the long-lived TCP connection; nil if the server keeps none open
 	flow       *stream // the UDP flow; nil without Config.UDP
 	flowSeen   bool    // the UDP flow has been counted in sources
@@ -50,13 +50,13 @@ func newTally(c Config, now time.Time) *tally {
 	return &tally{Config: c, start: now, sources: map[netip.Addr]int{}}
 }
 
-func (t *tally) tell(now time.Time, format string, args ...any) {
-	t.Tell(now.Sub(t.start), fmt.Sprintf(format, args...))
+func (t *tally) emit(now time.Time, format string, args ...any) {
+	t.OnEvent(now.Sub(t.start), fmt.Sprintf(format, args...))
 }
 
 // streams returns the streams that can still get a reply.
 func (t *tally) streams() []*stream {
-	return slices.DeleteFunc([]*stream{t.fresh, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
+	return slices.DeleteFunc([]*stream{t.newConns, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
 }
 
 // attempt registers a new connection attempt, and returns its index.
@@ -65,62 +65,62 @@ func (t *tally) attempt() int {
 	return len(t.attempts) - 1
 }
 
-func (t *tally) connected(attempt int, seen netip.Addr, worked bool, now time.Time) {
+func (t *tally) recordAttempt(attempt int, seen netip.Addr, worked bool, now time.Time) {
 	t.attempts[attempt] = lost
 	if worked {
 		t.attempts[attempt] = answered
-		t.reply(t.fresh, now)
-		t.saw(seen, now)
+		t.recordReply(t.newConns, now)
+		t.countSource(seen, now)
 	}
 }
 
-// saw counts a connection under the source address that the server reported.
-func (t *tally) saw(source netip.Addr, now time.Time) {
+// countSource counts a connection under the source address that the server reported.
+func (t *tally) countSource(source netip.Addr, now time.Time) {
 	if !source.IsValid() {
 		return
 	}
 	if t.sources[source]++; t.sources[source] == 1 {
-		t.tell(now, "the server sees %s", source)
+		t.emit(now, "the server sees %s", source)
 	}
 }
 
-func (t *tally) reply(s *stream, now time.Time) {
+func (t *tally) recordReply(s *stream, now time.Time) {
 	gap := s.gap(now)
-	if gap >= shownGap {
-		t.tell(now, "%s: replies again after a gap of %.1f s", s.name, gap.Seconds())
+	if gap >= minReportedGap {
+		t.emit(now, "%s: replies again after a gap of %.1f s", s.name, gap.Seconds())
 	}
 	s.longest = max(s.longest, gap)
 	s.last = now
 	s.shown = false
 }
 
-// flowed records a reply on the UDP flow. The flow counts as one connection in sources.
-func (t *tally) flowed(seen netip.Addr, now time.Time) {
-	t.reply(t.flow, now)
+// recordUDPReply records a reply on the UDP flow. The flow counts as one connection in sources.
+func (t *tally) recordUDPReply(seen netip.Addr, now time.Time) {
+	t.recordReply(t.flow, now)
 	if !t.flowSeen {
 		t.flowSeen = true
-		t.saw(seen, now)
+		t.countSource(seen, now)
 	}
 }
 
-func (t *tally) broke(s *stream, err error, now time.Time) {
+func (t *tally) recordFailure(s *stream, err error, now time.Time) {
 	s.broken = err
 	s.longest = max(s.longest, s.gap(now))
-	t.tell(now, "%s ended: %v", s.name, err)
+	t.emit(now, "%s ended: %v", s.name, err)
 }
 
 func (t *tally) showGaps(now time.Time) {
 	for _, s := range t.streams() {
-		if !s.shown && s.gap(now) >= shownGap {
+		if !s.shown && s.gap(now) >= minReportedGap {
 			s.shown = true
-			t.tell(now, "%s: no reply", s.name)
+			t.emit(now, "%s: no reply", s.name)
 		}
 	}
 }
 
-// over reports whether the time has passed and each stream has a result. An outage that begins in the last seconds must
+// finished reports whether the time has passed and each stream has a result. An outage that begins in the last seconds must
 // not pass for a short one.
-func (t *tally) over(now time.Time) bool {
+func (t *tally) finished(now time.Time) bool {
 	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.last.Before(t.end) && s.gap(now) <= t.MaxGap })
 }
 

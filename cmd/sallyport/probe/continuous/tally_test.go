@@ -14,16 +14,16 @@ var vip = netip.MustParseAddr("192.0.2.10")
 func play(down func(tick int) bool, during func(t *tally, tick int, now time.Time) (interrupt bool)) (Result, string) {
 	var events strings.Builder
 	now := time.Unix(0, 0)
-	t := newTally(Config{Expect: []netip.Addr{vip}, MaxGap: 10 * time.Second, MaxLoss: 5, Tell: func(_ time.Duration, e string) { events.WriteString(e + "\n") }}, now)
+	t := newTally(Config{Expect: []netip.Addr{vip}, MaxGap: 10 * time.Second, MaxLoss: 5, OnEvent: func(_ time.Duration, e string) { events.WriteString(e + "\n") }}, now)
 	t.end = now.Add(time.Minute)
-	t.fresh = &stream{name: "new", interval: interval, last: now}
+	t.newConns = &stream{name: "new", interval: interval, last: now}
 	t.kept = &stream{name: "kept", interval: interval, last: now}
-	for tick := 0; !t.over(now) && (during == nil || !during(t, tick, now)); tick++ {
+	for tick := 0; !t.finished(now) && (during == nil || !during(t, tick, now)); tick++ {
 		now = now.Add(interval)
 		t.showGaps(now)
-		t.connected(t.attempt(), vip, !down(tick), now)
+		t.recordAttempt(t.attempt(), vip, !down(tick), now)
 		if !down(tick) && t.kept.broken == nil {
-			t.reply(t.kept, now)
+			t.recordReply(t.kept, now)
 		}
 	}
 	return t.result(now), events.String()
@@ -55,8 +55,8 @@ func TestTheVerdict(t *testing.T) {
 		"repeated short gaps":          {down: func(tick int) bool { return tick%200 < 30 }, fails: "60 of 570 new connections were lost"},
 		"interrupted":                  {down: between(0, 0), during: interrupt, fails: "interrupted after"},
 		"interrupted during a gap":     {down: between(80, 9999), during: interrupt, fails: "no reply in the last 1.9 s"},
-		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.broke(t.kept, errors.New("reset"), now) }), fails: "kept ended: reset"},
-		"one connection from the node": {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.saw(vip.Prev(), now) }), fails: "wrong source 192.0.2.9"},
+		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.recordFailure(t.kept, errors.New("reset"), now) }), fails: "kept ended: reset"},
+		"one connection from the node": {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.countSource(vip.Prev(), now) }), fails: "wrong source 192.0.2.9"},
 	} {
 		r, events := play(c.down, c.during)
 		if (r.Verdict == Pass) != (c.fails == "") || !strings.Contains(strings.Join(r.Failures, "\n"), c.fails) || !strings.Contains(events, c.tells) {

@@ -91,8 +91,8 @@ func misjudgesOverload(statuses []status.Status) error {
 		if slices.ContainsFunc(slices.Concat(status.Problems, status.Notes), func(p cluster.Problem) bool { return string(p.Reason) == string(gossip.OtherProtocol) }) {
 			return fmt.Errorf("gateway %d reports %s", i+1, gossip.OtherProtocol)
 		}
-		if len(status.VIPs) > 0 && status.VIPs[0].Barred != "" {
-			barred = append(barred, status.VIPs[0].Barred)
+		if len(status.VIPs) > 0 && status.VIPs[0].WhyIneligible != "" {
+			barred = append(barred, status.VIPs[0].WhyIneligible)
 		}
 	}
 	if len(barred) == len(statuses) {

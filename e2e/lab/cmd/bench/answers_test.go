@@ -15,7 +15,7 @@ func TestAGatewayThatDoesNotAnswerIsAResult(t *testing.T) {
 			if node == 2 {
 				return errors.New("no answer")
 			}
-			statuses[i].VIPs = []status.VIP{{Barred: "overloaded"}}
+			statuses[i].VIPs = []status.VIP{{WhyIneligible: "overloaded"}}
 			return nil
 		})
 		if got := waitText(took); got != "over 30 s" {

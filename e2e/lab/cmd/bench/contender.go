@@ -56,7 +56,7 @@ func (o *ours) whole() error {
 			if err != nil {
 				return err
 			}
-			if len(s.VIPs) == 0 || s.VIPs[0].Barred != "" && !s.VIPs[0].Excluded || len(s.VIPs[0].Voters) < len(o.w.Options.GatewayNodes) {
+			if len(s.VIPs) == 0 || s.VIPs[0].WhyIneligible != "" && !s.VIPs[0].ExcludedByNode || len(s.VIPs[0].Voters) < len(o.w.Options.GatewayNodes) {
 				return fmt.Errorf("n%d does not stand by with all others", j)
 			}
 			if s.VIPs[0].Held {

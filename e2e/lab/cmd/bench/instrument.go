@@ -151,7 +151,7 @@ func makeThreads(n int) {
 // schedule leaves the runtime's own thread as it is: in real time it woke 6,000 times a second, each time in place of
 // what is measured.
 func schedule(as *unix.SchedAttr) error {
-	own := priority.Relax()
+	own := priority.RelaxSysmon()
 	for changed := true; changed; {
 		changed = false
 		tasks, err := filepath.Glob("/proc/self/task/*")

@@ -225,7 +225,7 @@ func (c *largeCluster) arrive(name string) (object *corev1.Pod, took time.Durati
 	object = bigapi.Pod(bigapi.Namespace(0), name, lab.NodeName(workerNode))
 	c.api.SendPod(watch.Added, object)
 	began := time.Now()
-	cni.Link{Mark: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
+	cni.PluginConf{MarkerFile: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
 	as, err := c.SeenAs(name, lab.PublicAddr, patience)
 	if err == nil && as != c.Options.VIPs[0] {
 		err = fmt.Errorf("%s is seen as %s", name, as)

@@ -13,14 +13,14 @@ import (
 
 // Actions without arguments.
 var (
-	Drop       = of(&expr.Verdict{Kind: expr.VerdictDrop})
-	Return     = of(&expr.Verdict{Kind: expr.VerdictReturn})
-	NoTrack    = of(&expr.Notrack{})
-	Masquerade = of(&expr.Masq{})
+	Drop       = fromExprs(&expr.Verdict{Kind: expr.VerdictDrop})
+	Return     = fromExprs(&expr.Verdict{Kind: expr.VerdictReturn})
+	NoTrack    = fromExprs(&expr.Notrack{})
+	Masquerade = fromExprs(&expr.Masq{})
 	// Reset drops a TCP packet and sends its sender a reset.
-	Reset = of(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
+	Reset = fromExprs(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
 	// ClampMSS lowers the MSS option of a TCP packet to that of its route.
-	ClampMSS = of(
+	ClampMSS = fromExprs(
 		&expr.Rt{Register: firstRegister, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: firstRegister, DestRegister: firstRegister, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2},
@@ -28,19 +28,23 @@ var (
 )
 
 // Goto continues in a chain and does not come back.
-func Goto(chain string) Statement { return of(&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}) }
+func Goto(chain string) Statement {
+	return fromExprs(&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain})
+}
 
 // Jump continues in a chain, and then with the next rule.
-func Jump(chain string) Statement { return of(&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}) }
+func Jump(chain string) Statement {
+	return fromExprs(&expr.Verdict{Kind: expr.VerdictJump, Chain: chain})
+}
 
 // Count counts the packet in a named counter.
 func Count(counter string) Statement {
-	return of(&expr.Objref{Type: unix.NFT_OBJECT_COUNTER, Name: counter})
+	return fromExprs(&expr.Objref{Type: unix.NFT_OBJECT_COUNTER, Name: counter})
 }
 
 // Reject drops the packet and sends its sender the ICMP error "port unreachable".
 func (f Family) Reject() Statement {
-	return of(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: map[Family]uint8{IPv4: 3, IPv6: 4}[f]})
+	return fromExprs(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: map[Family]uint8{IPv4: 3, IPv6: 4}[f]})
 }
 
 // The registers for the ports of a translation, after the 16 bytes of its address.
@@ -48,12 +52,12 @@ const firstPortRegister, lastPortRegister = firstRegister + 4, firstRegister + 8
 
 // SNAT translates the source address.
 func (f Family) SNAT(to Field) Statement {
-	return All(to.load(firstRegister), of(&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f), RegAddrMin: firstRegister}))
+	return All(to.load(firstRegister), fromExprs(&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f), RegAddrMin: firstRegister}))
 }
 
 // SNATWithPorts translates the source address, and the source port to one from first to last.
 func (f Family) SNATWithPorts(to Field, first, last uint16) Statement {
-	return All(to.load(firstRegister), Value(Big16(first)).load(firstPortRegister), Value(Big16(last)).load(lastPortRegister), of(&expr.NAT{
+	return All(to.load(firstRegister), Value(Big16(first)).load(firstPortRegister), Value(Big16(last)).load(lastPortRegister), fromExprs(&expr.NAT{
 		Type: expr.NATTypeSourceNAT, Family: uint32(f), RegAddrMin: firstRegister,
 		RegProtoMin: firstPortRegister, RegProtoMax: lastPortRegister, Specified: true,
 	}))
@@ -66,7 +70,7 @@ func (f Family) DNAT(to netip.AddrPort) Statement {
 
 // KeepDestination binds the connection to the destination that it has.
 func (f Family) KeepDestination() Statement {
-	return All(f.Dst().load(firstRegister), of(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister}))
+	return All(f.Dst().load(firstRegister), fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister}))
 }
 
 // DNATBy translates the destination to a map's value, which is an address and a port.
@@ -75,14 +79,14 @@ func (f Family) DNATBy(value Field) Statement {
 }
 
 func (f Family) dnat(portRegister uint32) Statement {
-	return of(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true})
+	return fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true})
 }
 
 // Forward sends the packet to a neighbour on an interface, in a table of family netdev.
 func Forward(neighbour netip.Addr, index int) Statement {
 	const addrRegister = firstRegister + 4
 	const sregAddr, nfproto = 2, 3 // NFTA_FWD_SREG_ADDR, NFTA_FWD_NFPROTO
-	return All(Value(Native(uint32(index))).load(firstRegister), Value(Addr(neighbour)).load(addrRegister), own("fwd", func(r *netlink.Request) {
+	return All(Value(Native(uint32(index))).load(firstRegister), Value(Addr(neighbour)).load(addrRegister), custom("fwd", func(r *netlink.Request) {
 		r.Put32(unix.NFTA_FWD_SREG_DEV, firstRegister)
 		r.Put32(sregAddr, addrRegister)
 		r.Put32(nfproto, uint32(IP(neighbour.Is6())))

@@ -19,9 +19,9 @@ import (
 
 // Conn is a connection to nftables. It is safe for concurrent use.
 type Conn struct {
-	mu    sync.Mutex
-	sock  *netlink.Socket
-	lacks map[string]bool // the kernel options for which Commit has had to use a substitute
+	mu             sync.Mutex
+	sock           *netlink.Socket
+	missingOptions map[string]bool // the kernel options for which Commit has had to use a substitute
 }
 
 // ErrNoNFTables means that the kernel has no nftables at all.
@@ -36,7 +36,7 @@ func Open() (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to nftables: %w", err)
 	}
-	return &Conn{sock: sock, lacks: map[string]bool{}}, nil
+	return &Conn{sock: sock, missingOptions: map[string]bool{}}, nil
 }
 
 // Close ends the connection, and with it the ownership of tables.
@@ -59,37 +59,37 @@ func (c *Conn) run(tx *Transaction, commit bool) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	refusals, err := c.send(tx, c.lacks, commit)
-	if err != nil || len(refusals) == 0 {
+	failures, err := c.send(tx, c.missingOptions, commit)
+	if err != nil || len(failures) == 0 {
 		return err
 	}
-	lacks := maps.Clone(c.lacks)
-	for _, r := range refusals {
+	missingOptions := maps.Clone(c.missingOptions)
+	for _, r := range failures {
 		if errors.Is(r.err, unix.ENOENT) {
 			for _, option := range r.of.options {
-				lacks[option] = true
+				missingOptions[option] = true
 			}
 		}
 	}
-	if len(lacks) > len(c.lacks) {
-		if again, err := c.send(tx, lacks, commit); err == nil && len(again) == 0 {
-			c.lacks = lacks
+	if len(missingOptions) > len(c.missingOptions) {
+		if again, err := c.send(tx, missingOptions, commit); err == nil && len(again) == 0 {
+			c.missingOptions = missingOptions
 			return nil
 		}
 	}
-	return fmt.Errorf("%s: %w", refusals[0].of.what, refusals[0].err)
+	return fmt.Errorf("%s: %w", failures[0].of.what, failures[0].err)
 }
 
-// refusal is the kernel's error for one operation.
-type refusal struct {
+// operationError is the kernel's error for one operation.
+type operationError struct {
 	of  operation
 	err error
 }
 
 // send sends one batch. It asks for no acknowledgement, which not every kernel gives for a batch: the kernel has done
 // the work and queued its errors when the system call returns.
-func (c *Conn) send(tx *Transaction, lacks map[string]bool, commit bool) (refusals []refusal, err error) {
-	batch, err := tx.encode(lacks, commit)
+func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool) (failures []operationError, err error) {
+	batch, err := tx.encode(missingOptions, commit)
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +100,14 @@ func (c *Conn) send(tx *Transaction, lacks map[string]bool, commit bool) (refusa
 		if h.Type != unix.NLMSG_ERROR {
 			return nil
 		}
-		r := refusal{operation{what: "run the transaction"}, netlink.Refusal(h, body)}
+		r := operationError{operation{what: "run the transaction"}, netlink.ParseError(h, body)}
 		if i := int(h.Seq) - 1; 0 <= i && i < len(tx.operations) {
 			r.of = tx.operations[i]
 		} else if errors.Is(r.err, unix.EOPNOTSUPP) { // for the batch as a whole
 			r.err = ErrNoNFTables
 		}
 		if r.err != nil {
-			refusals = append(refusals, r)
+			failures = append(failures, r)
 		}
 		return nil
 	}
@@ -116,10 +116,10 @@ func (c *Conn) send(tx *Transaction, lacks map[string]bool, commit bool) (refusa
 		switch err := c.sock.ReceiveQueued(note); {
 		case errors.Is(err, unix.ENOBUFS): // an overflow loses only the later refusals
 			lost = err
-		case errors.Is(err, netlink.ErrNothingQueued) && len(refusals) == 0:
+		case errors.Is(err, netlink.ErrNothingQueued) && len(failures) == 0:
 			return nil, lost
 		case errors.Is(err, netlink.ErrNothingQueued):
-			return refusals, nil
+			return failures, nil
 		case err != nil:
 			return nil, err
 		}

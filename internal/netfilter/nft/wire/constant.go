@@ -9,23 +9,25 @@ import (
 
 // Constant returns a field that has the value a for every packet: it loads the address field f, and computes f & 0 ^ a. It
 // is the key for looking a constant up in a set, because nft cannot list the lookup of an immediate (Value).
-func (f Field) Always(a netip.Addr) Field { return f.Bits(string(make([]byte, a.BitLen()/8)), Addr(a)) }
+func (f Field) Constant(a netip.Addr) Field {
+	return f.Bits(string(make([]byte, a.BitLen()/8)), Addr(a))
+}
 
 // AddrNotLocal matches all packets of a's family while this host does not have the address a. The fib expression can only
 // look up an address of the packet. So the statement saves the packet's destination, overwrites it with a, runs the lookup,
 // and restores it.
-func HostLacks(a netip.Addr) Statement {
+func AddrNotLocal(a netip.Addr) Statement {
 	const saved, result = firstRegister + 4, firstRegister
 	offset := uint32(16)
 	if a.Is6() {
 		offset = 24
 	}
 	setDst := func(register uint32) Statement {
-		return of(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(a.BitLen() / 8)})
+		return fromExprs(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(a.BitLen() / 8)})
 	}
 	return All(
 		IP(a.Is6()).Dst().load(saved), Value(Addr(a)).load(firstRegister), setDst(firstRegister),
-		of(&expr.Fib{Register: result, FlagDADDR: true, ResultADDRTYPE: true}),
+		fromExprs(&expr.Fib{Register: result, FlagDADDR: true, ResultADDRTYPE: true}),
 		setDst(saved), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL)),
 	)
 }

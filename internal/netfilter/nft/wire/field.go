@@ -52,10 +52,10 @@ var (
 	ConnStatus    = conntrack(expr.CtKeySTATUS, numberType)
 	ConnDirection = conntrack(expr.CtKeyDIRECTION, bytesType(1))
 	ConnZone      = conntrack(expr.CtKeyZONE, bytesType(2))
-	ConnProtocol  = conntrack(expr.CtKeyPROTOCOL, ProtocolType).as(describe(ctExpression, unix.NFT_CT_PROTOCOL, math.MaxUint32))
+	ConnProtocol  = conntrack(expr.CtKeyPROTOCOL, ProtocolType).withTypeof(typeofData(ctExpression, unix.NFT_CT_PROTOCOL, math.MaxUint32))
 
 	SrcPort  = payload(expr.PayloadBaseTransportHeader, 0, PortType)
-	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType).as(describe(payloadExpression, transportHeader, 2))
+	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType).withTypeof(typeofData(payloadExpression, transportHeader, 2))
 	TCPFlags = Transport(13, 1)
 )
 
@@ -70,21 +70,21 @@ var (
 
 func meta(key expr.MetaKey, t Type) Field {
 	return Field{typ: t,
-		load:  func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r}) },
-		store: func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r, SourceRegister: true}) },
+		load:  func(r uint32) Statement { return fromExprs(&expr.Meta{Key: key, Register: r}) },
+		store: func(r uint32) Statement { return fromExprs(&expr.Meta{Key: key, Register: r, SourceRegister: true}) },
 	}
 }
 
 func conntrack(key expr.CtKey, t Type) Field {
 	return Field{typ: t,
-		load:  func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r}) },
-		store: func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r, SourceRegister: true}) },
+		load:  func(r uint32) Statement { return fromExprs(&expr.Ct{Key: key, Register: r}) },
+		store: func(r uint32) Statement { return fromExprs(&expr.Ct{Key: key, Register: r, SourceRegister: true}) },
 	}
 }
 
 func payload(base expr.PayloadBase, offset int, t Type) Field {
 	return Field{typ: t, load: func(r uint32) Statement {
-		return of(&expr.Payload{Base: base, Offset: uint32(offset), Len: t.nft.Bytes, DestRegister: r})
+		return fromExprs(&expr.Payload{Base: base, Offset: uint32(offset), Len: t.nft.Bytes, DestRegister: r})
 	}}
 }
 
@@ -96,22 +96,22 @@ func Network(offset, size int) Field {
 // Transport returns bytes at an offset from the start of the transport header.
 func Transport(offset, size int) Field {
 	const base = 3 // PROTO_BASE_TRANSPORT_HDR
-	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size)).as(describe(payloadExpression, rawHeader, 0, base, uint32(8*offset), uint32(8*size)))
+	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size)).withTypeof(typeofData(payloadExpression, rawHeader, 0, base, uint32(8*offset), uint32(8*size)))
 }
 
 var (
-	srcExpression = map[Family]string{IPv4: describe(payloadExpression, ipHeader, 11), IPv6: describe(payloadExpression, ip6Header, 8)}
-	dstExpression = map[Family]string{IPv4: describe(payloadExpression, ipHeader, 12), IPv6: describe(payloadExpression, ip6Header, 9)}
+	srcExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 11), IPv6: typeofData(payloadExpression, ip6Header, 8)}
+	dstExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 12), IPv6: typeofData(payloadExpression, ip6Header, 9)}
 )
 
 // Src returns the source address of a packet of IPv4 or IPv6, or the sender's IP address in ARP.
 func (f Family) Src() Field {
-	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 12, IPv6: 8, ARP: 14}[f], f.AddrType()).as(srcExpression[f])
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 12, IPv6: 8, ARP: 14}[f], f.AddrType()).withTypeof(srcExpression[f])
 }
 
 // Dst returns the destination address of a packet of IPv4 or IPv6.
 func (f Family) Dst() Field {
-	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 16, IPv6: 24}[f], f.AddrType()).as(dstExpression[f])
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 16, IPv6: 24}[f], f.AddrType()).withTypeof(dstExpression[f])
 }
 
 // OriginalDst returns the connection's destination address before DNAT.
@@ -126,7 +126,7 @@ func (f Family) OriginalSrc() Field {
 
 func (f Family) original(key uint32) Field {
 	return Field{typ: f.AddrType(), load: func(register uint32) Statement {
-		return own("ct", func(r *netlink.Request) {
+		return custom("ct", func(r *netlink.Request) {
 			r.Put32(unix.NFTA_CT_KEY, key)
 			r.Put32(unix.NFTA_CT_DREG, register)
 			r.PutRaw(unix.NFTA_CT_DIRECTION, Original)
@@ -136,19 +136,19 @@ func (f Family) original(key uint32) Field {
 
 // Value returns a constant.
 func Value(raw string) Field {
-	return Field{typ: bytesType(len(raw)), load: func(r uint32) Statement { return of(&expr.Immediate{Register: r, Data: []byte(raw)}) }}
+	return Field{typ: bytesType(len(raw)), load: func(r uint32) Statement { return fromExprs(&expr.Immediate{Register: r, Data: []byte(raw)}) }}
 }
 
 // RandomBelow returns a number from 0 to n-1, drawn at random for each packet.
 func RandomBelow(n uint32) Field {
-	return Field{typ: numberType, expression: describe(numgenExpression, unix.NFT_NG_RANDOM, n, 0), load: func(r uint32) Statement {
-		return of(&expr.Numgen{Register: r, Modulus: n, Type: unix.NFT_NG_RANDOM})
+	return Field{typ: numberType, expression: typeofData(numgenExpression, unix.NFT_NG_RANDOM, n, 0), load: func(r uint32) Statement {
+		return fromExprs(&expr.Numgen{Register: r, Modulus: n, Type: unix.NFT_NG_RANDOM})
 	}}
 }
 
 // then returns the field after an expression has changed its register.
 func (f Field) then(t Type, change func(register uint32) expr.Any) Field {
-	return Field{typ: t, load: func(r uint32) Statement { return All(f.load(r), of(change(r))) }}
+	return Field{typ: t, load: func(r uint32) Statement { return All(f.load(r), fromExprs(change(r))) }}
 }
 
 // Bits returns the field's bits under a mask, with the bits of xor inverted.

@@ -19,8 +19,8 @@ var MACType = Type{nft: nftables.TypeEtherAddr}
 
 // The addresses of an Ethernet frame, in a table of family netdev. They can be set.
 var (
-	DstMAC = link(0)
-	SrcMAC = link(6)
+	DstMAC = macField(0)
+	SrcMAC = macField(6)
 )
 
 // Untagged matches the frames without a VLAN tag. A VLAN's frames also pass the hooks of its parent interface.
@@ -29,17 +29,17 @@ var Untagged = payload(expr.PayloadBaseLLHeader, 12, bytesType(2)).IsNot(Big16(u
 // MAC returns the raw form of an Ethernet address.
 func MAC(a net.HardwareAddr) string { return string(a) }
 
-func link(offset uint32) Field {
+func macField(offset uint32) Field {
 	f := payload(expr.PayloadBaseLLHeader, int(offset), MACType)
 	f.store = func(r uint32) Statement {
-		return of(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: r, Base: expr.PayloadBaseLLHeader, Offset: offset, Len: 6})
+		return fromExprs(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: r, Base: expr.PayloadBaseLLHeader, Offset: offset, Len: 6})
 	}
 	return f
 }
 
 // DstNotLocal matches packets to an address that this host does not have. A table of family netdev needs
 // CONFIG_NFT_FIB_NETDEV for it.
-var DstNotLocal = All(of(&expr.Fib{Register: firstRegister, FlagDADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL)))
+var DstNotLocal = All(fromExprs(&expr.Fib{Register: firstRegister, FlagDADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL)))
 
 // Send sends the frame out by an interface as it is, in a table of family netdev.
 func Send(index int) Statement { return toDevice("fwd", unix.NFTA_FWD_SREG_DEV, index) }
@@ -48,7 +48,7 @@ func Send(index int) Statement { return toDevice("fwd", unix.NFTA_FWD_SREG_DEV, 
 func SendCopy(index int) Statement { return toDevice("dup", unix.NFTA_DUP_SREG_DEV, index) }
 
 func toDevice(name string, attribute uint16, index int) Statement {
-	return All(Value(Native(uint32(index))).load(firstRegister), own(name, func(r *netlink.Request) { r.Put32(attribute, firstRegister) }))
+	return All(Value(Native(uint32(index))).load(firstRegister), custom(name, func(r *netlink.Request) { r.Put32(attribute, firstRegister) }))
 }
 
 // RewriteSrc replaces the source address of an IPv4 packet without conntrack, and corrects the packet's checksums.
@@ -58,7 +58,7 @@ func RewriteSrc(to netip.Addr) Statement { return rewriteAddr(12, to) }
 func RewriteDst(to netip.Addr) Statement { return rewriteAddr(16, to) }
 
 func rewriteAddr(offset uint32, to netip.Addr) Statement {
-	return All(Value(Addr(to)).load(firstRegister), of(&expr.Payload{
+	return All(Value(Addr(to)).load(firstRegister), fromExprs(&expr.Payload{
 		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4,
 		CsumType: expr.CsumTypeInet, CsumOffset: 10, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
 	}))
@@ -78,7 +78,7 @@ func RewriteQuotedDst(from netip.Prefix, to netip.Addr) Statement {
 func rewriteQuoted(offset uint32, from netip.Prefix, to netip.Addr) Statement {
 	const unreachable, timeExceeded = 3, 11
 	return All(Protocol.Is(Byte(unix.IPPROTO_ICMP)), Transport(0, 1).OneOf(Byte(unreachable), Byte(timeExceeded)), Transport(int(offset), 4).Within(from),
-		Value(Addr(to)).load(firstRegister), of(&expr.Payload{
+		Value(Addr(to)).load(firstRegister), fromExprs(&expr.Payload{
 			OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 4,
 			CsumType: expr.CsumTypeInet, CsumOffset: 2,
 		}))
@@ -86,5 +86,5 @@ func rewriteQuoted(offset uint32, from netip.Prefix, to netip.Addr) Statement {
 
 // LimitMSS lowers the MSS option of a TCP packet. It never raises it.
 func LimitMSS(mss uint16) Statement {
-	return All(Value(Big16(mss)).load(firstRegister), of(&expr.Exthdr{SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2}))
+	return All(Value(Big16(mss)).load(firstRegister), fromExprs(&expr.Exthdr{SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2}))
 }

@@ -18,7 +18,7 @@ import (
 // a string with the bytes that the kernel compares, as Addr, Big16 or Native return it.
 
 func compare(op expr.CmpOp, raw string) Statement {
-	return of(&expr.Cmp{Op: op, Register: firstRegister, Data: []byte(raw)})
+	return fromExprs(&expr.Cmp{Op: op, Register: firstRegister, Data: []byte(raw)})
 }
 
 // Is matches if the field has the value.
@@ -71,11 +71,11 @@ func (f Field) OneOf(values ...string) Statement {
 func (f Field) NoneOf(values ...string) Statement { return f.among(values, true) }
 
 func (f Field) among(values []string, invert bool) Statement {
-	l := &literal{set: Set{Key: []Type{f.typ}}, lookup: expr.Lookup{SourceRegister: firstRegister, Invert: invert}}
+	l := &anonymousLookup{set: Set{Key: []Type{f.typ}}, lookup: expr.Lookup{SourceRegister: firstRegister, Invert: invert}}
 	for _, v := range slices.Compact(slices.Sorted(slices.Values(values))) {
 		l.elements = append(l.elements, Element{Key: v})
 	}
-	return append(f.load(firstRegister), step{literal: l})
+	return append(f.load(firstRegister), step{anonymousLookup: l})
 }
 
 // In matches the input interface.
@@ -99,8 +99,8 @@ func interfaceName(name string) string {
 	return string(padded[:])
 }
 
-// Carries matches the frames of IPv4, IPv6 or ARP in a table of family netdev.
-func Carries(f Family) Statement {
+// EtherTypeIs matches the frames of IPv4, IPv6 or ARP in a table of family netdev.
+func EtherTypeIs(f Family) Statement {
 	return EtherType.Is(Big16(map[Family]uint16{IPv4: unix.ETH_P_IP, IPv6: unix.ETH_P_IPV6, ARP: unix.ETH_P_ARP}[f]))
 }
 
@@ -133,19 +133,19 @@ var gotoLookup = expr.Lookup{SourceRegister: firstRegister, IsDestRegSet: true, 
 
 func (s Set) lookUp(key Key, l expr.Lookup) Statement {
 	l.SourceRegister, l.SetName = firstRegister, s.Name
-	return All(key.load(firstRegister, s.Interval), of(&l))
+	return All(key.load(firstRegister, s.Interval), fromExprs(&l))
 }
 
 // At returns the value that the map has for the key. The rule ends if the map has none.
 func (s Set) At(key ...Field) Field {
 	return Field{typ: concatenation(s.Value), load: func(r uint32) Statement {
-		return All(Key(key).load(r, s.Interval), of(&expr.Lookup{SourceRegister: r, IsDestRegSet: true, DestRegister: r, SetName: s.Name}))
+		return All(Key(key).load(r, s.Interval), fromExprs(&expr.Lookup{SourceRegister: r, IsDestRegSet: true, DestRegister: r, SetName: s.Name}))
 	}}
 }
 
 // Count counts the packet in the counter that the map has for the key. The rule ends if the map has none.
 func (s Set) Count(key ...Field) Statement {
-	return All(Key(key).load(firstRegister, s.Interval), own("objref", func(r *netlink.Request) {
+	return All(Key(key).load(firstRegister, s.Interval), custom("objref", func(r *netlink.Request) {
 		r.Put32(unix.NFTA_OBJREF_SET_SREG, firstRegister)
 		r.PutText(unix.NFTA_OBJREF_SET_NAME, s.Name)
 	}))
@@ -156,42 +156,42 @@ const dynsetDelete = 2
 
 // Update adds the key to the set, or restarts its timeout. The rule ends if the set is full.
 func (s Set) Update(key Field, timeout time.Duration) Statement {
-	return All(key.load(firstRegister), of(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_UPDATE, Timeout: timeout}))
+	return All(key.load(firstRegister), fromExprs(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_UPDATE, Timeout: timeout}))
 }
 
 // Delete removes the key from the set.
 func (s Set) Delete(key Field) Statement {
-	return All(key.load(firstRegister), of(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: dynsetDelete}))
+	return All(key.load(firstRegister), fromExprs(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: dynsetDelete}))
 }
 
 // GotoBy continues in the chain that is given for the raw key. The rule ends if none is given.
 func GotoBy(chains map[string]string, key ...Field) Statement {
-	l := &literal{set: Set{Chains: true}, lookup: gotoLookup}
+	l := &anonymousLookup{set: Set{Chains: true}, lookup: gotoLookup}
 	for _, f := range key {
 		l.set.Key = append(l.set.Key, f.typ)
 	}
 	for _, raw := range slices.Sorted(maps.Keys(chains)) {
 		l.elements = append(l.elements, Element{Key: raw, Data: chains[raw]})
 	}
-	return append(Key(key).load(firstRegister, false), step{literal: l})
+	return append(Key(key).load(firstRegister, false), step{anonymousLookup: l})
 }
 
 // GotoByRange continues in the chain of the range in which a number of 32 bits lies. Each range lasts from its key in
 // chains to the next key, and the last range ends before end.
 func GotoByRange(chains map[uint32]string, end uint32, number Field) Statement {
-	l := &literal{set: Set{Key: []Type{number.ordered().typ}, Chains: true, Interval: true}, lookup: gotoLookup}
+	l := &anonymousLookup{set: Set{Key: []Type{number.ordered().typ}, Chains: true, Interval: true}, lookup: gotoLookup}
 	for _, first := range append(slices.Sorted(maps.Keys(chains)), end) {
 		l.elements = append(l.elements, Element{Key: string(binary.BigEndian.AppendUint32(nil, first)), Data: chains[first], IntervalEnd: first == end})
 	}
-	return append(number.ordered().load(firstRegister), step{literal: l})
+	return append(number.ordered().load(firstRegister), step{anonymousLookup: l})
 }
 
 // AboveBytes matches the packets that exceed a number of bytes per second.
 func AboveBytes(rate uint64) Statement {
-	return of(&expr.Limit{Type: expr.LimitTypePktBytes, Rate: rate, Unit: expr.LimitTimeSecond, Over: true})
+	return fromExprs(&expr.Limit{Type: expr.LimitTypePktBytes, Rate: rate, Unit: expr.LimitTimeSecond, Over: true})
 }
 
 // AbovePackets matches the packets that exceed a number of packets per second, after a burst.
 func AbovePackets(rate uint64, burst uint32) Statement {
-	return of(&expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Unit: expr.LimitTimeSecond, Burst: burst, Over: true})
+	return fromExprs(&expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Unit: expr.LimitTimeSecond, Burst: burst, Over: true})
 }

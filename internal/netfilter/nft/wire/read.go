@@ -38,7 +38,7 @@ func (c *Conn) Ask(q Query, visit func(kind uint16, value string) error, end fun
 	r.End()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	objects, err := listwatch.Whole(func() (objects []string, err error) {
+	objects, err := listwatch.RetryDump(func() (objects []string, err error) {
 		err = c.sock.Ask(&r, func(body []byte) error {
 			if len(body) < GenericHeaderLen {
 				return netlink.ErrTruncated
@@ -86,20 +86,20 @@ func uint64Of(value string) uint64 {
 // Text decodes a name.
 func Text(value string) string { return strings.TrimRight(value, "\x00") }
 
-// original is the type of a user-data entry that marks a rule as written by Sallyport. nft does not list it, so a rule
+// ourRuleMarker is the type of a user-data entry that marks a rule as written by Sallyport. nft does not list it, so a rule
 // restored from a saved listing lacks it. Such a rule may be encoded differently.
-const original userdata.Type = 83
+const ourRuleMarker userdata.Type = 83
 
 // RuleComment returns the comment in a rule's user data, or "" if other software has written the rule.
 func RuleComment(data string) string {
-	if note(data, original) == "" {
+	if userDataText(data, ourRuleMarker) == "" {
 		return ""
 	}
-	return note(data, userdata.TypeComment)
+	return userDataText(data, userdata.TypeComment)
 }
 
-// note returns a text from user data, which is a list of type, length and value (libnftnl's udata.h).
-func note(data string, kind userdata.Type) string {
+// userDataText returns a text from user data, which is a list of type, length and value (libnftnl's udata.h).
+func userDataText(data string, kind userdata.Type) string {
 	for len(data) >= 2 && len(data) >= 2+int(data[1]) {
 		value := data[2 : 2+int(data[1])]
 		if data[0] == byte(kind) {
@@ -147,7 +147,7 @@ func (c *Conn) Tables(f Family) (map[string]uint32, error) {
 }
 
 // tableQuery returns the query that dumps a table's objects of one kind.
-func contents(message uint16, t Table) Query {
+func tableQuery(message uint16, t Table) Query {
 	return Query{Message: message, Family: t.Family, Names: map[uint16]string{tableAttribute: t.Name}}
 }
 
@@ -157,7 +157,7 @@ func (c *Conn) Counters(t Table) (map[string]Counts, error) {
 	var name, table string
 	var object uint32
 	var counts Counts
-	err := c.Ask(contents(unix.NFT_MSG_GETOBJ, t), func(kind uint16, value string) error {
+	err := c.Ask(tableQuery(unix.NFT_MSG_GETOBJ, t), func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_OBJ_TABLE:
 			table = Text(value)
@@ -187,7 +187,7 @@ func (c *Conn) Counters(t Table) (map[string]Counts, error) {
 }
 
 // KernelSet is the declaration of a set or map, as read from the kernel.
-type Declared struct {
+type KernelSet struct {
 	Flags   uint32 // such as unix.NFT_SET_INTERVAL
 	Comment string
 
@@ -195,14 +195,14 @@ type Declared struct {
 }
 
 // Fits reports whether the set can hold the elements of s.
-func (d Declared) Fits(s Set) bool {
+func (d KernelSet) Fits(s Set) bool {
 	// Not every kernel reports NFT_SET_CONCAT.
 	return (d.Flags^s.flags())&^nftables.NFT_SET_CONCAT == 0 && d.keyLen == concatenation(s.Key).nft.Bytes &&
 		(d.object == unix.NFT_OBJECT_COUNTER) == s.Counters && (d.dataType == unix.NFT_DATA_VERDICT) == s.Chains
 }
 
 // KeyType returns nft's name for the type of the keys, such as ipv4_addr.
-func (d Declared) KeyType() string {
+func (d KernelSet) KeyType() string {
 	var names []string
 	for magic := d.keyType; magic != 0; magic >>= nftables.SetConcatTypeBits {
 		name := "unknown"
@@ -217,11 +217,11 @@ func (d Declared) KeyType() string {
 }
 
 // Sets returns the named sets and maps of a table, by name.
-func (c *Conn) Sets(t Table) (map[string]Declared, error) {
-	sets := map[string]Declared{}
+func (c *Conn) Sets(t Table) (map[string]KernelSet, error) {
+	sets := map[string]KernelSet{}
 	var name string
-	var d Declared
-	err := c.Ask(contents(unix.NFT_MSG_GETSET, t), func(kind uint16, value string) error {
+	var d KernelSet
+	err := c.Ask(tableQuery(unix.NFT_MSG_GETSET, t), func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_SET_NAME:
 			name = Text(value)
@@ -236,14 +236,14 @@ func (c *Conn) Sets(t Table) (map[string]Declared, error) {
 		case unix.NFTA_SET_OBJ_TYPE:
 			d.object = Uint32(value)
 		case unix.NFTA_SET_USERDATA:
-			d.Comment = note(value, userdata.NFTNL_UDATA_SET_COMMENT)
+			d.Comment = userDataText(value, userdata.NFTNL_UDATA_SET_COMMENT)
 		}
 		return nil
 	}, func() {
 		if d.Flags&unix.NFT_SET_ANONYMOUS == 0 {
 			sets[name] = d
 		}
-		d = Declared{}
+		d = KernelSet{}
 	})
 	return sets, err
 }
@@ -251,7 +251,7 @@ func (c *Conn) Sets(t Table) (map[string]Declared, error) {
 // Elements calls each for the elements of a set. There may be many thousands, so their keys are not copied but stay
 // slices of the messages that they came in.
 func (c *Conn) Elements(t Table, set string, each func(Element)) error {
-	q := contents(unix.NFT_MSG_GETSETELEM, t)
+	q := tableQuery(unix.NFT_MSG_GETSETELEM, t)
 	q.Names[unix.NFTA_SET_ELEM_LIST_SET] = set
 	return c.Ask(q, func(kind uint16, list string) error {
 		if kind != unix.NFTA_SET_ELEM_LIST_ELEMENTS {
@@ -278,9 +278,9 @@ func DecodeElements(list string, each func(Element)) error {
 			case unix.NFTA_SET_ELEM_FLAGS:
 				e.IntervalEnd = Uint32(value)&unix.NFT_SET_ELEM_INTERVAL_END != 0
 			case unix.NFTA_SET_ELEM_EXPIRATION:
-				e.Left = time.Duration(uint64Of(value)) * time.Millisecond
+				e.ExpiresIn = time.Duration(uint64Of(value)) * time.Millisecond
 			case unix.NFTA_SET_ELEM_USERDATA:
-				e.Comment = note(value, userdata.NFTNL_UDATA_SET_ELEM_COMMENT)
+				e.Comment = userDataText(value, userdata.NFTNL_UDATA_SET_ELEM_COMMENT)
 			}
 			return err
 		})

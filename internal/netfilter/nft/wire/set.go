@@ -126,7 +126,7 @@ func (e *encoder) set(s Set) uint32 {
 		e.Put32(unix.NFTA_SET_FLAGS, s.flags())
 		e.Put32(unix.NFTA_SET_KEY_TYPE, key.GetNFTMagic())
 		e.Put32(unix.NFTA_SET_KEY_LEN, key.Bytes)
-		notes := userdata.AppendUint32(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, byteOrder(s.Key))
+		udata := userdata.AppendUint32(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, byteOrder(s.Key))
 		switch {
 		case s.Chains:
 			e.Put32(unix.NFTA_SET_DATA_TYPE, unix.NFT_DATA_VERDICT)
@@ -136,14 +136,14 @@ func (e *encoder) set(s Set) uint32 {
 			value := concatenation(s.Value).nft
 			e.Put32(unix.NFTA_SET_DATA_TYPE, value.GetNFTMagic())
 			e.Put32(unix.NFTA_SET_DATA_LEN, value.Bytes)
-			notes = userdata.AppendUint32(notes, userdata.NFTNL_UDATA_SET_DATABYTEORDER, byteOrder(s.Value))
+			udata = userdata.AppendUint32(udata, userdata.NFTNL_UDATA_SET_DATABYTEORDER, byteOrder(s.Value))
 		}
-		notes = appendTypeOf(notes, userdata.NFTNL_UDATA_SET_KEY_TYPEOF, s.Key)
-		notes = appendTypeOf(notes, userdata.NFTNL_UDATA_SET_DATA_TYPEOF, s.Value)
+		udata = appendTypeOf(udata, userdata.NFTNL_UDATA_SET_KEY_TYPEOF, s.Key)
+		udata = appendTypeOf(udata, userdata.NFTNL_UDATA_SET_DATA_TYPEOF, s.Value)
 		if s.Comment != "" {
-			notes = userdata.AppendString(notes, userdata.NFTNL_UDATA_SET_COMMENT, s.Comment)
+			udata = userdata.AppendString(udata, userdata.NFTNL_UDATA_SET_COMMENT, s.Comment)
 		}
-		e.Put(unix.NFTA_SET_USERDATA, notes...)
+		e.Put(unix.NFTA_SET_USERDATA, udata...)
 		if s.Timeout != 0 {
 			e.Put64(unix.NFTA_SET_TIMEOUT, uint64(s.Timeout.Milliseconds()))
 		}
@@ -191,10 +191,10 @@ type Element struct {
 	KeyEnd      string
 	IntervalEnd bool
 	// Data is a map's value, the name of its chain, or the name of its counter.
-	Data    string
-	Timeout time.Duration
-	Left    time.Duration // the rest of the timeout, in an element that was read
-	Comment string
+	Data      string
+	Timeout   time.Duration
+	ExpiresIn time.Duration // the rest of the timeout, in an element that was read
+	Comment   string
 }
 
 // AddElements adds elements to a set.

@@ -19,27 +19,27 @@ type Statement []step
 
 // step is one of the kernel's expressions. Exactly one field is set.
 type step struct {
-	library expr.Any // encoded by google/nftables
-	own     *ownExpression
-	literal *literal
-	either  *either
+	library         expr.Any // encoded by google/nftables
+	custom          *customExpression
+	anonymousLookup *anonymousLookup
+	alternatives    *alternatives
 }
 
-// ownExpression is an expression that google/nftables does not have.
-type ownExpression struct {
+// customExpression is an expression that google/nftables does not have.
+type customExpression struct {
 	name       string
 	attributes func(*netlink.Request)
 }
 
-// literal is a lookup in an anonymous set, which belongs to its rule.
-type literal struct {
+// anonymousLookup is a lookup in an anonymous set, which belongs to its rule.
+type anonymousLookup struct {
 	set      Set
 	elements []Element
 	lookup   expr.Lookup
 }
 
-// either is a statement that needs a kernel option, and its substitute for kernels without that option.
-type either struct {
+// alternatives is a statement that needs a kernel option, and its substitute for kernels without that option.
+type alternatives struct {
 	option                string
 	preferred, substitute Statement
 }
@@ -47,7 +47,7 @@ type either struct {
 // All joins statements.
 func All(statements ...Statement) Statement { return slices.Concat(statements...) }
 
-func of(expressions ...expr.Any) Statement {
+func fromExprs(expressions ...expr.Any) Statement {
 	s := make(Statement, len(expressions))
 	for i, x := range expressions {
 		s[i].library = x
@@ -55,15 +55,15 @@ func of(expressions ...expr.Any) Statement {
 	return s
 }
 
-func own(name string, attributes func(*netlink.Request)) Statement {
-	return Statement{{own: &ownExpression{name, attributes}}}
+func custom(name string, attributes func(*netlink.Request)) Statement {
+	return Statement{{custom: &customExpression{name, attributes}}}
 }
 
 // options returns the kernel options for whose absence the statement has a substitute.
 func (s Statement) options() (names []string) {
 	for _, step := range s {
-		if step.either != nil {
-			names = append(names, step.either.option)
+		if step.alternatives != nil {
+			names = append(names, step.alternatives.option)
 		}
 	}
 	return names
@@ -86,25 +86,25 @@ func (e *encoder) expressions(s Statement) []byte {
 	var list netlink.Request
 	for _, step := range s {
 		switch {
-		case step.either != nil && e.lacks[step.either.option]:
-			list.Append(e.expressions(step.either.substitute)...)
-		case step.either != nil:
-			list.Append(e.expressions(step.either.preferred)...)
-		case step.literal != nil:
-			set, lookup := step.literal.set, step.literal.lookup
-			set.Name, set.anonymous, set.Size = "__set%d", true, len(step.literal.elements) // the kernel fills in a number
+		case step.alternatives != nil && e.missingOptions[step.alternatives.option]:
+			list.Append(e.expressions(step.alternatives.substitute)...)
+		case step.alternatives != nil:
+			list.Append(e.expressions(step.alternatives.preferred)...)
+		case step.anonymousLookup != nil:
+			set, lookup := step.anonymousLookup.set, step.anonymousLookup.lookup
+			set.Name, set.anonymous, set.Size = "__set%d", true, len(step.anonymousLookup.elements) // the kernel fills in a number
 			if set.Chains {
 				set.Name = "__map%d"
 			}
 			set.id = e.set(set)
-			e.elements(unix.NFT_MSG_NEWSETELEM, set, step.literal.elements)
+			e.elements(unix.NFT_MSG_NEWSETELEM, set, step.anonymousLookup.elements)
 			lookup.SetName, lookup.SetID = set.Name, set.id
-			list.Append(e.expressions(of(&lookup))...)
-		case step.own != nil:
+			list.Append(e.expressions(fromExprs(&lookup))...)
+		case step.custom != nil:
 			element := list.Nest(unix.NFTA_LIST_ELEM)
-			list.PutText(unix.NFTA_EXPR_NAME, step.own.name)
+			list.PutText(unix.NFTA_EXPR_NAME, step.custom.name)
 			data := list.Nest(unix.NFTA_EXPR_DATA)
-			step.own.attributes(&list)
+			step.custom.attributes(&list)
 			list.Close(data)
 			list.Close(element)
 		default:

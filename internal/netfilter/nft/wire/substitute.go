@@ -16,11 +16,11 @@ import (
 var (
 	// DstLocal matches packets to an address of this host.
 	DstLocal = substituted("NFT_FIB",
-		All(of(&expr.Fib{Register: firstRegister, FlagDADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpEq, Native(unix.RTN_LOCAL))),
+		All(fromExprs(&expr.Fib{Register: firstRegister, FlagDADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpEq, Native(unix.RTN_LOCAL))),
 		addrType(xt.AddrTypeV1{Dest: uint16(xt.AddrTypeLocal)}))
 	// SrcNotLocal matches packets from an address that this host does not have.
 	SrcNotLocal = substituted("NFT_FIB",
-		All(of(&expr.Fib{Register: firstRegister, FlagSADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL))),
+		All(fromExprs(&expr.Fib{Register: firstRegister, FlagSADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL))),
 		addrType(xt.AddrTypeV1{Source: uint16(xt.AddrTypeLocal), Flags: invertSource}))
 )
 
@@ -28,7 +28,7 @@ var (
 const invertSource = 1
 
 func addrType(info xt.AddrTypeV1) Statement {
-	return of(&expr.Match{Name: "addrtype", Rev: 1, Info: &info})
+	return fromExprs(&expr.Match{Name: "addrtype", Rev: 1, Info: &info})
 }
 
 // Queue hands the packet to the process that listens on an NFQUEUE. Without a listener the packet continues.
@@ -39,10 +39,10 @@ func Queue(number uint16) Statement {
 		binary.NativeEndian.PutUint16(info[2*i:], field)
 	}
 	return substituted("NFT_QUEUE",
-		of(&expr.Queue{Num: number, Total: 1, Flag: expr.QueueFlagBypass}),
-		of(&expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info}))
+		fromExprs(&expr.Queue{Num: number, Total: 1, Flag: expr.QueueFlagBypass}),
+		fromExprs(&expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info}))
 }
 
 func substituted(option string, preferred, substitute Statement) Statement {
-	return Statement{{either: &either{option, preferred, substitute}}}
+	return Statement{{alternatives: &alternatives{option, preferred, substitute}}}
 }

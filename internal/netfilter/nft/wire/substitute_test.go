@@ -14,7 +14,7 @@ import (
 )
 
 // unknown is an expression that no kernel has, so the kernel refuses it as it does one that it was built without.
-var unknown = own("sally_none", func(*netlink.Request) {})
+var unknown = custom("sally_none", func(*netlink.Request) {})
 
 func TestTheSubstituteForFIBMatchesTheSamePackets(t *testing.T) {
 	netns.Test(t)
@@ -34,7 +34,7 @@ func TestTheSubstituteForFIBMatchesTheSamePackets(t *testing.T) {
 		tx.AddChain(table, "out", Filter(unix.NF_INET_LOCAL_OUT, 0))
 		for name, match := range map[string]Statement{"to local": DstLocal, "from others": SrcNotLocal} {
 			tx.AddCounter(table, name, Counts{})
-			tx.AddRule(table, "out", "", Protocol.Is(Byte(unix.IPPROTO_UDP)), substituted("NFT_FIB", unknown, match[0].either.substitute), Count(name))
+			tx.AddRule(table, "out", "", Protocol.Is(Byte(unix.IPPROTO_UDP)), substituted("NFT_FIB", unknown, match[0].alternatives.substitute), Count(name))
 		}
 		if err := c.Commit(&tx); err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestARefusalNamesTheOperationAndChangesNothing(t *testing.T) {
 	if err := c.Commit(&tx); !Unsupported(err) || err.Error() != "add a rule to chain first: no such file or directory" {
 		t.Errorf("Commit: %v", err)
 	}
-	if tables, err := c.Tables(IPv4); err != nil || len(tables) > 0 || len(c.lacks) > 0 {
-		t.Errorf("tables %v, substitutes %v, %v", tables, c.lacks, err)
+	if tables, err := c.Tables(IPv4); err != nil || len(tables) > 0 || len(c.missingOptions) > 0 {
+		t.Errorf("tables %v, substitutes %v, %v", tables, c.missingOptions, err)
 	}
 }

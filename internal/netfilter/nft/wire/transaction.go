@@ -102,7 +102,7 @@ func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Sta
 			e.PutText(unix.NFTA_RULE_CHAIN, chain)
 			e.Put(unix.NFTA_RULE_EXPRESSIONS|unix.NLA_F_NESTED, expressions...)
 			if comment != "" {
-				e.Put(unix.NFTA_RULE_USERDATA, userdata.AppendString(userdata.AppendString(nil, userdata.TypeComment, comment), original, "yes")...)
+				e.Put(unix.NFTA_RULE_USERDATA, userdata.AppendString(userdata.AppendString(nil, userdata.TypeComment, comment), ourRuleMarker, "yes")...)
 			}
 		})
 	}})
@@ -142,11 +142,11 @@ func (tx *Transaction) DeleteCounter(t Table, name string) {
 // encoder writes the messages of a batch.
 type encoder struct {
 	netlink.Request
-	lacks   map[string]bool // the kernel options to use substitutes for
-	table   Table           // the current operation's table
-	seq     uint32          // the current operation's sequence number
-	lastSet uint32          // the ID of the last set that was declared
-	err     error
+	missingOptions map[string]bool // the kernel options to use substitutes for
+	table          Table           // the current operation's table
+	seq            uint32          // the current operation's sequence number
+	lastSet        uint32          // the ID of the last set that was declared
+	err            error
 }
 
 // tableAttribute is the type of the attribute that names the table, in every message about a table or its contents.
@@ -159,8 +159,8 @@ func (e *encoder) message(kind, flags uint16, attributes func()) {
 	e.End()
 }
 
-// border begins or ends a batch. Its struct nfgenmsg has the subsystem in the place of a resource ID.
-func (e *encoder) border(kind uint16) {
+// batchDelimiter begins or ends a batch. Its struct nfgenmsg has the subsystem in the place of a resource ID.
+func (e *encoder) batchDelimiter(kind uint16) {
 	e.Begin(kind, 0, 0)
 	e.Append(unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES)
 	e.End()
@@ -169,9 +169,9 @@ func (e *encoder) border(kind uint16) {
 func (e *encoder) fail(err error) { e.err = cmp.Or(e.err, err) }
 
 // encode returns the batch. The kernel validates a batch that has no end, and then rolls it back.
-func (tx *Transaction) encode(lacks map[string]bool, commit bool) ([]byte, error) {
-	e := &encoder{lacks: lacks}
-	e.border(unix.NFNL_MSG_BATCH_BEGIN)
+func (tx *Transaction) encode(missingOptions map[string]bool, commit bool) ([]byte, error) {
+	e := &encoder{missingOptions: missingOptions}
+	e.batchDelimiter(unix.NFNL_MSG_BATCH_BEGIN)
 	for i, op := range tx.operations {
 		e.table, e.seq = op.table, uint32(i+1)
 		if op.encode(e); e.err != nil {
@@ -179,7 +179,7 @@ func (tx *Transaction) encode(lacks map[string]bool, commit bool) ([]byte, error
 		}
 	}
 	if commit {
-		e.border(unix.NFNL_MSG_BATCH_END)
+		e.batchDelimiter(unix.NFNL_MSG_BATCH_END)
 	}
 	return e.Bytes(), nil
 }

@@ -23,20 +23,20 @@ const (
 )
 
 // typeofData returns the user data that describes an expression to nft. Its attributes are numbered from 0.
-func describe(kind uint32, attributes ...uint32) string {
+func typeofData(kind uint32, attributes ...uint32) string {
 	var data []byte
 	for i, value := range attributes {
 		data = userdata.AppendUint32(data, userdata.Type(i), value)
 	}
-	return described(kind, data)
+	return wrapTypeof(kind, data)
 }
 
 // wrapTypeof returns the user data of an expression from its kind and its encoded attributes.
-func described(kind uint32, data []byte) string {
+func wrapTypeof(kind uint32, data []byte) string {
 	return string(userdata.Append(userdata.AppendUint32(nil, 0, kind), 1, data))
 }
 
-func (f Field) as(expression string) Field {
+func (f Field) withTypeof(expression string) Field {
 	f.expression = expression
 	return f
 }
@@ -52,16 +52,16 @@ func TypesOf(fields ...Field) []Type {
 }
 
 // appendTypeOf adds nothing unless the types are from TypesOf.
-func appendTypeOf(notes []byte, kind userdata.Type, types []Type) []byte {
+func appendTypeOf(udata []byte, kind userdata.Type, types []Type) []byte {
 	if len(types) == 0 || slices.ContainsFunc(types, func(t Type) bool { return t.expression == "" }) {
-		return notes
+		return udata
 	}
 	if len(types) == 1 {
-		return userdata.Append(notes, kind, []byte(types[0].expression))
+		return userdata.Append(udata, kind, []byte(types[0].expression))
 	}
 	var parts []byte
 	for i, t := range types {
 		parts = userdata.Append(parts, userdata.Type(i), []byte(t.expression))
 	}
-	return userdata.Append(notes, kind, []byte(described(concatExpression, parts)))
+	return userdata.Append(udata, kind, []byte(wrapTypeof(concatExpression, parts)))
 }
