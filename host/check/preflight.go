@@ -239,7 +239,9 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 		return err
 	}
 	if name, value, muted := strings.Cut(setting, " "); muted {
-		p.agent.Problems = append(p.agent.Problems, cluster.Problem{Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr)})
+		p.agent.Problems = append(p.agent.Problems, cluster.Problem{
+			Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr),
+		})
 	}
 	other, taken, err := h.Probe(ctx, v, arpTimeout)
 	if taken {
