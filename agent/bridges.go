@@ -13,7 +13,11 @@ import (
 )
 
 // coveredNetworks returns the container networks that lie inside a route's wider destination, such as docker0's subnet in
-// 0.0.0.0/0. It returns none unless the plan has hand-written Pods, as on a host without Kubernetes.
+// 0.0.0.0/0. The agent must not steer a connection that the host has DNATed to such a network, as for a published port, because
+// no gateway could reach the container.
+//
+// It returns none unless the plan has Pod objects that an administrator wrote to describe containers, as on a host without
+// Kubernetes.
 func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 	if !slices.ContainsFunc(plan.Pods, handWritten) {
 		return nil, nil

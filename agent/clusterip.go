@@ -7,7 +7,8 @@ import (
 )
 
 // describeClusterIPs adds a note if the rules have rejected connections to a ClusterIP that a route lists as a destination. It
-// is not a problem, because the counter keeps its value after the route is corrected.
+// adds a note instead of a problem, because the counter keeps its value after the route is corrected, so a problem would never
+// clear.
 func describeClusterIPs(s *status.Status, _ cluster.Plan) {
 	if s.Dropped[steer.ByClusterIP].Packets > 0 {
 		s.Notes = append(s.Notes, cluster.Problem{

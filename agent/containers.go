@@ -16,6 +16,7 @@ import (
 // checks those Pods against the host's container networks.
 
 // describeContainers reports mismatches between the container networks of a host without Kubernetes and its hand-written Pods.
+// device is the name of the tunnel device.
 func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
 		s.Problems = append(s.Problems, dockerDropProblems(plan.Pods, device)...)
@@ -23,7 +24,8 @@ func describeContainers(s *status.Status, plan cluster.Plan, device string) {
 	}
 }
 
-// handWritten reports whether a Pod was written by hand to describe containers: it has no UID, or stands for a subnet.
+// handWritten reports whether a Pod was written by hand to describe containers: it has no UID, or it gives a whole subnet
+// instead of one address.
 func handWritten(p cluster.PlannedPod) bool { return p.UID == "" || p.Subnet.IsValid() }
 
 // traceContainer returns the problems that keep replies from reaching the container with the address.
@@ -35,8 +37,9 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 	return dockerDropProblems(pods[i:i+1], device)
 }
 
-// dockerDropProblems returns a problem if Docker's rule against direct routing drops the replies to one of the pods. That rule
-// drops at prerouting, where no counter of Sallyport sees it.
+// dockerDropProblems returns a problem if Docker drops the replies to one of the pods. Docker has a rule that drops packets for
+// a container's address unless they come from its bridge, and replies come from the tunnel device. That rule is in prerouting,
+// where no counter of Sallyport sees it.
 func dockerDropProblems(pods []cluster.PlannedPod, device string) []cluster.Problem {
 	shielded, err := nft.BlockedAddrs(device)
 	if err != nil {

@@ -13,17 +13,19 @@ import (
 // Doctor collects this node's facts for `sallyport doctor`, and probes the path to each VIP. It implements server.Program.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := check.CollectFacts(ctx, a.conflict, a.filter, a.Status)
+	// Unanswered is the pods' traffic in protocols without ports that gets no reply.
 	out.Paths, out.Kernel.Unanswered = a.paths.probeAll(ctx, a.paths.replies.Dump)
-	out.Kernel.TunnellingPods = tunnellingPods(a.ctMarks.KnownMark)
-	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
+	out.Kernel.TunnellingPods = tunnellingPods(a.ctMarks.KnownMark) // pods that send VXLAN or Geneve through a VIP
+	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)       // br_netfilter has fragmented IPv6 datagrams for the tunnel
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()
 	out.Size = doctor.Size{Nodes: len(view.Nodes), WatchesAllNodes: a.nodeWatch != nil && a.nodeWatch.AlwaysWatchesAllNodes()}
 	return out
 }
 
-// dialHolder connects to the holder's TCP port for agents at a VIP's tunnel address, and returns nil if the port is open. This
-// works behind a firewall that drops pings, because the firewall must allow that port.
+// dialHolder tests whether a VIP's holder is reachable, and returns nil if so. It connects from this node's VXLAN endpoint
+// address to the TCP port that the holder serves to agents. tunnelAddr is the address to which nodes tunnel for the VIP. Unlike
+// a ping, this works behind any firewall that lets Sallyport work, because the firewall must allow that port.
 func (a *Agent) dialHolder(ctx context.Context, at netip.Addr) error {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())

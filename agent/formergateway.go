@@ -10,13 +10,15 @@ import (
 
 const leftoversEvery = 5 * time.Second
 
-// removeLeftovers cleans up after a gateway that has left this node. It polls, because the kernel does not announce that.
+// removeLeftovers removes the rules and routes of a gateway that no longer runs on this node. It polls, because no kernel event
+// announces that a gateway has gone.
 func (a *Agent) removeLeftovers(ctx context.Context) {
 	remover := leftovers.Remover{Host: a.host, Fence: a.fence, Routes: a.tunnel, Tunnel: a.cfg.Tunnel, Log: a.log}
 	var logged string
 	reconcile.Every(ctx, leftoversEvery, func(ctx context.Context) {
 		if !a.wanted.Load().planned {
-			return // the gateway's rules may be the only ones that guard the tunnel
+			// The agent has no cluster state yet, and so no rules. The gateway's may be the only ones that guard the tunnel.
+			return
 		}
 		if err := remover.Check(ctx, time.Now()); err != nil && err.Error() != logged {
 			logged = err.Error()

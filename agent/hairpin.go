@@ -9,20 +9,22 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// hairpins tracks hairpin connections: those from this node's pods to a port of a VIP that a Service answers (a callback). The
-// node DNATs them itself, without a gateway.
+// hairpins tracks hairpin connections: those from this node's pods to a callback. A callback is a port of a VIP that a
+// LoadBalancer Service answers. The node DNATs these connections itself, without a gateway.
 type hairpins struct {
 	node      string
 	podRanges []netip.Prefix
-	markOf    ctmark.Reader
-	allowed   []cluster.PlannedCallback // the callbacks that the last view allowed
+	markOf    ctmark.Reader             // returns 0 for a connection that the agent has not marked for a gateway
+	allowed   []cluster.PlannedCallback // as of the last call of follow
 }
 
-// follow deletes the conntrack entries of the hairpin connections that the view no longer allows. A gateway does the same for
-// external clients.
+// follow deletes the conntrack entries of the hairpin connections that the new cluster state no longer allows. A gateway does
+// the same for external clients.
 func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
 	before := h.allowed
+	// If a Service has moved to another VIP, its open connections at the former VIP may stay.
 	now := cluster.WithFormerVIPs(before, h.allowedCallbacks(snap, pods, plan))
+	// Only UDP flows end when their endpoint leaves the Service (see hairpinEnded), so other endpoints do not matter here.
 	sameEndpoints := func(a, b cluster.PlannedCallback) bool {
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}
@@ -47,11 +49,13 @@ func (h *hairpins) allowedCallbacks(snap cluster.Snapshot, pods []cluster.Pod, p
 }
 
 // hairpinEnded reports whether an entry is a pod's connection to a VIP that is no longer allowed, or a UDP flow whose endpoint
-// has left the Service. Such a flow ends even if there is no other endpoint: the agent does not see when a pod on another node
-// is gone, and the next pod may get its address.
+// has left the Service. Such a UDP flow ends even if there is no other endpoint: the agent does not see when a pod on another
+// node is gone, and the next pod may get its address.
 func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
 	at, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
+	// was and is name the Service that this caller may reach at this port, before and now; "" means none.
 	was, is := cluster.ServiceFor(before, protocol, o.Src, at), cluster.ServiceFor(now, protocol, o.Src, at)
+	// Entries in other conntrack zones, such as that of a gateway on this host, are not hairpin connections.
 	return e.Zone == 0 && (was != "" && was != is || is != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, at, endpoint))
 }

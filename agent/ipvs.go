@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// hasIPVS reports whether the kernel has loaded IPVS. No watch is needed: IPVS is loaded before its first Service, and adding
-// that Service's address to the node triggers an apply.
+// hasIPVS reports whether the kernel has loaded IPVS. The agent need not watch for that. IPVS is loaded before it gets its
+// first Service. Adding that Service's address to the node then makes the agent rebuild its rules, which calls hasIPVS again.
 func hasIPVS() bool {
 	_, err := os.Stat("/proc/net/ip_vs")
 	return err == nil

@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// neededVIPs returns the VIPs for which this node needs a fwmark and a routing table. The first call reads those that
-// the previous agent left in the kernel.
+// neededVIPs returns the VIPs for which this node needs a fwmark and a routing table: the VIPs of the routes, and former VIPs
+// that still have connections. The first call reads which VIPs and fwmarks the previous agent has left in the kernel's ip
+// rules.
 func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	if a.formerVIPs == nil {
 		marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.AgentPlan(a.cfg.NodeIP, nil))
@@ -23,11 +24,12 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	return a.formerVIPs.Needed(plan, a.marks)
 }
 
-// followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. inherited has the fwmark value
-// (slot) of each VIP from before the apply.
+// followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. Other software may set the same
+// bits, so the agent trusts a ct mark only on those connections. inherited has each VIP's fwmark value from before the apply.
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
 	if !a.ctMarks.Initialized() {
+		// This is the first apply. Add the connections that the previous agent has marked; a.saved is that agent's last state.
 		if err := a.ctMarks.Inherit(a.saved, view, run.policyRoutes, inherited); err != nil {
 			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)
 		}

@@ -32,7 +32,8 @@ func (a *Agent) watchSenders(ctx context.Context) {
 		before[counter] = packets
 		return known && packets > was
 	}
-	// The segment's counter includes stray datagrams, so it matters only while a VIP there is out of reach.
+	// Nodes reach cloud VIPs over the segment, a VXLAN network shared with the gateways, which also drops packets of unknown
+	// senders. Its counter includes stray datagrams, so it matters only while a cloud VIP does not answer pings.
 	unreachable := func(v vip.VIP) bool { return v.Cloud && !sweep.AnswersPings(ctx, v.Inside()) }
 	reconcile.Every(ctx, 2*time.Second, func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx) // Status reports the error

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// OutsideGateway returns the HTTP address of a gateway that runs outside the cluster, if possible in the family of --node-ip.
+// OutsideGateway returns the HTTP address of a gateway that runs outside the cluster, or false if none has the name. It prefers
+// an address in the family of --node-ip, and otherwise takes the first.
 func (a *Agent) OutsideGateway(name string) (netip.AddrPort, bool) {
 	for _, h := range a.cfg.Outside {
 		if h.Name == name {

@@ -13,11 +13,11 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// part is one feature of the agent: its background tasks, and what it adds to the status. Its steps in an apply are in
-// apply.go. The gateway's equivalent is part.Part. Any field may be nil.
+// part is one feature of the agent: its background tasks, and what it adds to the status. What it does when the cluster state is
+// written to the kernel is in apply.go. The gateway's equivalent is part.Part. Any field may be nil.
 type part struct {
 	Tasks []task.Task
-	// Problems are asked for each status.
+	// Problems are called each time that a status is built.
 	Problems []status.ProblemSource
 	// Describe adds to a status that lists the VIPs, the drop counters and the routes of the plan.
 	Describe func(s *status.Status, plan cluster.Plan)
@@ -36,22 +36,29 @@ func (a *Agent) listParts() []part {
 		{Tasks: []task.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
 		a.hostPart(),
 		a.gatePart(),
+		// Handles CNIs that bypass netfilter.
 		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.dataPlane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.dataPlane.Problems}},
 		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
+		// Keeps the node on the VXLAN network by which it reaches cloud VIPs.
 		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
+		// These two find leaks: connections that should use a VIP, but bypass it.
 		{Tasks: []task.Task{{Name: "conntrack index", Run: task.Infallible(a.leaks.KeepIndex)}}},
 		{Tasks: []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
 		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
+		// Makes the pods send an ACK on their TCP connections after a failover.
 		{Tasks: []task.Task{{Name: "young connections", Run: a.prompter.Run}}},
 		a.reportsPart(),
 		a.hintsPart(),
 		{Describe: describeClusterIPs},
-		{Describe: a.retry.describe},
-		{Describe: a.fast.describe},
+		{Describe: a.retry.describe}, // shorter TCP retransmission timeouts
+		{Describe: a.fast.describe},  // the BPF fast path
+		// Learns the addresses of FQDN destinations.
 		{Tasks: []task.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
 	}
 }
 
+// viewPart follows the cluster state, whose cached copy is the "view", and records Kubernetes events. Its task "senders" notices
+// packets from a gateway whose Node the view may lack.
 func (a *Agent) viewPart() part {
 	p := part{Tasks: []task.Task{{Name: "view", Run: a.view.Run}, {Name: "senders", Run: task.Infallible(a.watchSenders)}}}
 	if a.cfg.EventRecorder != nil {
@@ -60,6 +67,8 @@ func (a *Agent) viewPart() part {
 	return p
 }
 
+// kernelPart writes the rules and routes to the kernel, and repairs what other software changes. Its task "wiring" tracks which
+// interface each pod has.
 func (a *Agent) kernelPart() part {
 	return part{
 		Tasks: []task.Task{
@@ -91,6 +100,7 @@ func (a *Agent) kernelPart() part {
 	}
 }
 
+// processPart runs the HTTP server, and reports problems of the agent's own files.
 func (a *Agent) processPart() part {
 	return part{
 		Tasks: []task.Task{{Name: "HTTP", Run: func(ctx context.Context) error {
@@ -104,7 +114,8 @@ func (a *Agent) processPart() part {
 	}
 }
 
-// hostPart watches what other software, and a dead gateway, do to this host.
+// hostPart watches what other software, and a dead gateway, do to this host. The reaper removes the VIPs that a dead gateway has
+// left behind.
 func (a *Agent) hostPart() part {
 	return part{
 		Tasks: []task.Task{
@@ -122,6 +133,7 @@ func (a *Agent) hostPart() part {
 	}
 }
 
+// gatePart works with the CNI plugin, which makes pods wait for the rules after a boot and announces new pods.
 func (a *Agent) gatePart() part {
 	return part{
 		Tasks: []task.Task{

@@ -12,9 +12,9 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Retry configures shorter TCP retransmission timeouts for steered connections (--syn-retry, --request-retry), so that a packet
-// lost while a VIP moved is sent again sooner. It ends with the agent: connections opened after that have the kernel's ordinary
-// timeouts.
+// Retry configures shorter TCP retransmission timeouts for connections through a VIP (--syn-retry, --request-retry), so that a
+// packet lost while a VIP moved is sent again sooner. The effect ends with the agent's process: connections opened after that
+// have the kernel's ordinary timeouts.
 type Retry struct {
 	sockops.Waits
 	CGroup string // where the node's cgroup v2 is mounted
@@ -42,7 +42,8 @@ func (r *retrier) setError(err error) {
 	r.failed = err
 }
 
-// apply also attaches the program, because the cgroup may be mounted after the agent has started.
+// apply tells the program which connections the plan sends through a VIP. It also attaches the program if that has not succeeded
+// yet, because the cgroup may be mounted after the agent has started.
 func (r *retrier) apply(plan cluster.Plan) {
 	if r.Waits == (sockops.Waits{}) {
 		return
@@ -59,6 +60,7 @@ func (r *retrier) apply(plan cluster.Plan) {
 	r.setError(r.program.Load().Apply(steer.NewRetries(plan)))
 }
 
+// describe adds the retrier's problems and counters to a status.
 func (r *retrier) describe(s *status.Status, _ cluster.Plan) {
 	flag := "--syn-retry"
 	if r.SYN == 0 {

@@ -14,6 +14,7 @@ import (
 )
 
 // routingProblems reports the VIPs whose packets the kernel routes to a device other than the tunnel, where they are dropped.
+// device is the tunnel device, want is the state that the agent has tried to apply, and applyErr is the result of that.
 func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyErr error) (problems []cluster.Problem) {
 	if applyErr != nil { // the failed apply is the cause, and is reported
 		return nil

@@ -35,15 +35,15 @@ type Peers interface {
 	Problems() []cluster.Problem
 }
 
-// segmentEndpoint keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so
-// a failover needs no agent.
+// segmentEndpoint keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so a
+// failover works even while the agent is down.
 type segmentEndpoint struct {
 	cfg     Config
 	view    func() (cluster.Snapshot, bool)
 	log     *slog.Logger
 	segment *segment.Segment // nil without a cloud VIP
 	loop    *reconcile.Loop
-	nodes   cluster.Memo[segment.Members] // only apply uses it
+	nodes   cluster.Memo[segment.Members] // caches the members until the view's nodes change; only apply uses it
 
 	mu            sync.Mutex
 	joined, found []netip.Addr // the gateways by Join and by Peers
@@ -91,7 +91,9 @@ func (e *segmentEndpoint) lookUp(ctx context.Context) {
 		if withoutPort, _, err := net.SplitHostPort(name); err == nil {
 			name = withoutPort
 		}
-		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]")) // a known gateway stays in the kernel
+		// A failed lookup is tolerable: the kernel keeps its FDB entry for a known gateway as long as that host is one of the
+		// nodes.
+		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]"))
 		joined = append(joined, addrs...)
 	}
 	e.setGateways(&e.joined, joined)
@@ -104,7 +106,8 @@ func (e *segmentEndpoint) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
 	e.loop.Kick()
 }
 
-// apply updates the segment's members. It waits for the first view, because an empty list of nodes would lock them all out.
+// apply updates the segment's members. It waits for the first view of the cluster state, because the segment drops the packets of
+// non-members, and an empty list of nodes would lock out all nodes.
 func (e *segmentEndpoint) apply(context.Context) error {
 	snap, known := e.view()
 	if !known {
@@ -127,6 +130,7 @@ func (e *segmentEndpoint) apply(context.Context) error {
 	return err
 }
 
+// describe adds the segment's drop counter and problems to the agent's status.
 func (e *segmentEndpoint) describe(s *status.Status, _ cluster.Plan) {
 	if e.segment == nil {
 		return
@@ -134,7 +138,7 @@ func (e *segmentEndpoint) describe(s *status.Status, _ cluster.Plan) {
 	if refused, err := e.segment.Refused(); err == nil && s.Dropped != nil {
 		s.Dropped[segment.Refused] = netfilter.Counts(refused)
 	}
-	if peers := e.cfg.Segment.Peers; peers != nil { // its problems may duplicate the view's
+	if peers := e.cfg.Segment.Peers; peers != nil { // SortProblems also removes those that the view has reported already
 		s.Problems = cluster.SortProblems(append(s.Problems, peers.Problems()...))
 	}
 	if err := e.loop.Err(); err != nil {

@@ -22,7 +22,8 @@ const (
 )
 
 // dropWatch watches a drop counter to notice that the node keeps dropping packets from unknown source addresses. The first
-// packets of a new pod are dropped too, so a change of the known addresses restarts the count.
+// packets of a new pod are dropped too, until the agent knows the pod. That is no fault, so a change of the known addresses
+// restarts the count.
 type dropWatch struct {
 	mu      sync.Mutex
 	known   []netip.Addr // the addresses of the node's pods at the last reading
@@ -65,15 +66,17 @@ func (s *dropWatch) problems(node string) []cluster.Problem {
 }
 
 // unknownSourcesPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
-// --outside-gateways. That gateway cannot detect this itself. The counters are polled, because the kernel sends no event for
-// them.
+// --outside-gateways. Such a gateway runs outside the cluster, and cannot tell that nodes drop its tunnel packets. The counters
+// are polled, because the kernel sends no event for them.
 func (a *Agent) unknownSourcesPart() part {
 	var pods, gateways dropWatch
 	count := func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx)
-		if want := a.wanted.Load(); err == nil && want.planned { // Status reports the error
+		// planned is false until the agent has the cluster state. An error from Counters is left for Status to report.
+		if want := a.wanted.Load(); err == nil && want.planned {
 			pods.count(dropped[steer.UnknownPod].Packets, cluster.SortedAddrs(cluster.AddrsOf(want.view.Pods)))
 		}
+		// Outside has the gateways of --outside-gateways.
 		if err == nil && len(a.cfg.Outside) > 0 {
 			gateways.count(dropped[steer.UnknownGateway].Packets, nil)
 		}

@@ -8,13 +8,14 @@ import (
 
 // StartupTaint keeps the scheduler from putting pods on a node that has no rules yet.
 type StartupTaint interface {
-	// Lift is called whenever the rules of a live view are in place. It does not block.
+	// Lift asks for the node to be opened for pods, and does not block. The agent calls it whenever it has installed rules from
+	// the current cluster state, rather than from a copy that an earlier run saved.
 	Lift()
 	Run(ctx context.Context) error
 	Problems() []cluster.Problem
 }
 
-// noTaint is the StartupTaint of an agent without one.
+// noTaint is the StartupTaint of an agent that is not configured to lift a taint.
 type noTaint struct{}
 
 func (noTaint) Lift()                       {}

@@ -11,11 +11,13 @@ import (
 // podsWithOwnedAddrs returns the node's pods, each with only the addresses that the node's interfaces and routes still show as
 // its own. The API server can lag behind them. It also returns the pod addresses and subnets found outside the pod CIDRs.
 func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.OutlierAddrs) {
+	// network says which interface or route the kernel has for each pod address. "Outliers" are pods outside the pod CIDRs.
 	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
+	// The loop applies the agent's rules, and Kick makes it run again.
 	if a.dataPlane.AddPodLinks(network) {
 		a.loop.Kick()
 	}
-	network.NoPodSinceBoot = a.gate.Closed()
+	network.NoPodSinceBoot = a.gate.Closed() // the gate is the CNI plugin that makes pods wait after a boot
 	s := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
 	for _, t := range s.Lost {
 		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", t.Addr, "pod", t.Pod)
@@ -37,7 +39,7 @@ func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
 	return cidrs
 }
 
-// podBridges returns the subnets of the bridges that can have pods, and are not the node's uplink.
+// podBridges returns the subnets of the bridges that can have pods, except those that contain the node's own address.
 func (a *Agent) podBridges() []netip.Prefix {
 	subnets, err := containerNetworks()
 	if err != nil {

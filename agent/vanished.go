@@ -19,13 +19,14 @@ type deletedRoutes struct {
 	log     *slog.Logger
 	reapply func() // requests an apply
 
-	before  cluster.Snapshot      // the node's last view
+	before  cluster.Snapshot      // the last view: this node's part of the cluster state
 	saved   cluster.DeletedRoutes // the content of file
 	builder cluster.Builder
 	timer   *time.Timer // calls reapply when the next route stops blocking
 }
 
-// restore takes over from the previous agent, whose last view may have routes that were deleted since.
+// restore reads the deleted routes that the previous agent has saved. view is that agent's last view, in which follow will find
+// the routes that were deleted while no agent ran.
 func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	saved, err := savedview.Restore(v.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -41,8 +42,8 @@ func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	v.saved = v.DeletedRoutes
 }
 
-// follow records the routes that the node's next view has lost. It returns the view's plan, with routes added that block their
-// destinations.
+// follow records the routes that the node's next view has lost. It returns plan, which was built from that view, with routes
+// added that block the deleted routes' destinations.
 func (v *deletedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
 	v.DeletedRoutes = v.Follow(v.before, view, time.Now())
 	v.before = view

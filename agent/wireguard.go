@@ -30,12 +30,16 @@ func bypassedWireGuard(nodeIP netip.Addr, paths []doctor.Path) string {
 	return cniWireGuards[i]
 }
 
+// isUnencrypted reports whether packets to an address leave the node by an interface that does not encrypt them.
 func isUnencrypted(nodeIP, to netip.Addr) bool {
 	link := linkTo(to)
+	// Routed and cloud VIPs live on a VXLAN device. Its packets leave by the interface that has the node's IP.
 	if link != nil && (link.Attrs().Name == vip.SegmentDevice || link.Attrs().Name == vip.HiddenSegmentDevice) {
 		link = linkTo(nodeIP)
 	}
-	return link != nil && !tunnel.IsDeviceName(link.Attrs().Name) && link.Type() != "wireguard" && link.Type() != "tuntap" // WireGuard in user space
+	// If the route leads to one of Sallyport's own devices, this node holds the VIP, and the packets stay on the node. A tuntap
+	// device may be WireGuard in user space.
+	return link != nil && !tunnel.IsDeviceName(link.Attrs().Name) && link.Type() != "wireguard" && link.Type() != "tuntap"
 }
 
 // linkTo returns the interface of the route to an address, or nil. For a local address, that is the interface that has it.

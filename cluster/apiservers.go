@@ -14,6 +14,7 @@ func reportAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, 
 	for _, server := range servers {
 		addr := server.Addr()
 		alone := netip.PrefixFrom(addr, addr.BitLen())
+		// d matches the server's address and port, and the route does not list that address on its own.
 		if d.Contains(addr) &&
 			portsMeet(d.Ports, []Port{{Protocol: TCP, First: server.Port(), Last: server.Port()}}) &&
 			!slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR == alone }) {

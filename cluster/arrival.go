@@ -20,7 +20,7 @@ func (a Arrival) Valid() bool {
 		(len(a.Addrs) == 1 || len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4())
 }
 
-// ArrivalState is the result of checking an Arrival against the pods in the view.
+// ArrivalState is the result of checking an Arrival against the pods in the view, which is the cached cluster state.
 type ArrivalState int
 
 // The values of ArrivalState.
@@ -44,6 +44,7 @@ func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []ArrivalState) {
 	if len(arrivals) == 0 {
 		return pods, states
 	}
+	// Both maps have indexes into pods. byUID has each arrival's pod, or -1. users has the pods that use each arrival's address.
 	byUID, users := map[string]int{}, map[netip.Addr][]int{}
 	for _, a := range arrivals {
 		byUID[a.UID] = -1
@@ -67,7 +68,7 @@ func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []ArrivalState) {
 		inUse := func(addr netip.Addr) bool {
 			return slices.ContainsFunc(users[addr], func(other int) bool { return !pods[other].Terminating || pods[other].Node != a.Node })
 		}
-		switch {
+		switch { // a state that is not set stays Unconfirmed
 		case i < 0 || pods[i].Node != a.Node:
 		case len(pods[i].Addrs) > 0 || pods[i].Ended || pods[i].HostNetwork:
 			states[n] = Obsolete

@@ -7,7 +7,7 @@ import (
 )
 
 // A block is a CIDR of further egress IPs that moves with a VIP. Each gateway and agent gets the blocks from its own --vip
-// flag. This file lets them compare their blocks, and words the Problems if they differ.
+// flag. This file lets them compare their blocks, and builds the Problems that report a difference.
 
 // Undelivered is the reason of a problem with a router that does not send a block's packets to the gateways.
 const Undelivered Reason = "Undelivered"
@@ -46,8 +46,8 @@ func (p Plan) usesOutside(block, other netip.Prefix) bool {
 	})
 }
 
-// CompareBlocks returns the Problem for a VIP whose block differs between two gateways. p is the plan of gateway self, and
-// theirs is the block on gateway other.
+// CompareBlocks returns the Problem for a VIP whose block differs between two gateways. self, other and holder are names of
+// gateways. p is the plan of self, and theirs is the VIP's block on other.
 func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs netip.Prefix) Problem {
 	own := p.Blocks[vip]
 	describe := func(block netip.Prefix) string {
@@ -61,7 +61,7 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	fix := "give all gateways the same --vip"
 	switch {
 	case p.usesOutside(theirs, own):
-		problem.Harm = Block.Of(vip)
+		problem.Harm = Block.Of(vip) // ranks this gateway lower as a holder of the VIP
 		effect = ", so " + self + " cannot serve some routes"
 	case p.usesOutside(own, theirs) && other == holder:
 		problem.Effect = Drop
@@ -74,8 +74,9 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	return problem
 }
 
-// SufficientBlocks returns the ID of every CIDR, with up to hostBits host bits, that contains all addresses that routes use in
-// the VIP's block. While a block is widened or narrowed, an agent works with any of them.
+// SufficientBlocks returns the Blocks.ID of every CIDR, with up to hostBits host bits, that contains all addresses that routes
+// use in the VIP's block. An agent that is configured with any of these CIDRs works correctly. That matters while a change of
+// the block's size is rolled out.
 func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 	used := p.InBlock(vip)
 	for n := 0; n <= hostBits && len(used) > 0; n++ {

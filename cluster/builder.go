@@ -19,8 +19,8 @@ type Memo[T any] struct {
 	result T
 }
 
-// Of calls compute unless the inputs equal the last ones. It is cheap for slices that are shared with the last call, whose
-// elements reflect.DeepEqual does not compare.
+// Of returns the result of compute, and calls it only if the inputs differ from those of the previous call. The comparison is
+// cheap for a slice that is the very same as in that call, because reflect.DeepEqual then skips its elements.
 func (m *Memo[T]) Of(compute func() T, inputs ...any) T {
 	if !reflect.DeepEqual(inputs, m.inputs) {
 		m.result = compute()
@@ -51,11 +51,13 @@ func (b *Builder) nodesOf(all []Node, found *problems) (byName map[string]*Node,
 
 // ownAddresses are the cluster's own addresses, such as those of nodes and VIPs, in the forms that Build needs.
 type ownAddresses struct {
-	nonPod   nonPodAddrs
-	reserved reserved
-	ranges   []netip.Prefix // of reserved
+	nonPod   nonPodAddrs    // the addresses that cannot be a pod's
+	reserved reserved       // the CIDRs that no route matches
+	ranges   []netip.Prefix // reserved, as plain prefixes
 }
 
+// ownAddresses returns the cluster's own addresses, from the cache if possible. vips are those that routes ask for, and known
+// those that the gateways are configured with. internal is Snapshot.InternalRanges.
 func (b *Builder) ownAddresses(nodes map[string]*Node, vips, known []netip.Addr, internal []netip.Prefix) ownAddresses {
 	return b.addresses.Of(func() ownAddresses {
 		all := reservedRanges(nodes, vips, known, internal)

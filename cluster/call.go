@@ -10,8 +10,8 @@ import (
 type CallbackExplanation struct {
 	Routes []string       `json:"routes,omitempty"` // the routes that have the VIP
 	From   []netip.Prefix `json:"from,omitempty"`   // the source CIDRs that those routes allow at the port
-	// Service is the Service that receives the connections, or "". Admitted are the sources that it allows, which may be fewer
-	// than From.
+	// Service is the NAMESPACE/NAME of the Service that receives the connections, or "". Admitted are the source CIDRs that
+	// this Service allows, which may be narrower than From.
 	Service  string           `json:"service,omitempty"`
 	Admitted []netip.Prefix   `json:"admitted,omitempty"`
 	Pods     []netip.AddrPort `json:"pods,omitempty"` // the Service's ready pods
@@ -19,7 +19,8 @@ type CallbackExplanation struct {
 	RefusedServices []string `json:"refused,omitempty"`
 }
 
-// ExplainCallback explains which Service answers at the port of the VIP, and why others do not.
+// ExplainCallback explains which Service answers at the port of the VIP, and why other Services that ask for it do not. to has
+// the VIP, the protocol and the port.
 func ExplainCallback(s Snapshot, to Packet) (out CallbackExplanation) {
 	plan, problems := Build(s, nil)
 	for i := range s.Routes {
@@ -49,7 +50,7 @@ func ExplainCallback(s Snapshot, to Packet) (out CallbackExplanation) {
 	return out
 }
 
-// wants reports whether the Service has the packet's port and names one of the routes.
+// wants reports whether the Service has the packet's port and names one of the routes in its annotation.
 func (s *Service) wants(to Packet, routes []string) bool {
 	return slices.ContainsFunc(s.Ports, func(p ServicePort) bool { return p.Protocol == to.Protocol && p.Port == to.Port }) &&
 		slices.ContainsFunc(strings.Split(s.Annotation, ","), func(name string) bool { return slices.Contains(routes, strings.TrimSpace(name)) })

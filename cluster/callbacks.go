@@ -22,15 +22,15 @@ type Callback struct {
 type Service struct {
 	Namespace, Name, UID string
 	Created              time.Time
-	Annotation           string         // names of routes
+	Annotation           string         // the value of its annotation that names those routes
 	Sources              []netip.Prefix // the source CIDRs that it allows; nil: all that the route allows
 	Ports                []ServicePort
 	NodePorts            bool // it has node ports, so anyone who reaches a node reaches it
 	// Affinity is the timeout of sessionAffinity: ClientIP, or 0.
 	Affinity time.Duration
-	// Requested is spec.loadBalancerIP. It is only compared with the VIPs.
+	// Requested is spec.loadBalancerIP. It does not choose a VIP, and is only checked against those of the routes.
 	Requested string
-	// DefaultNodePorts means that an API server would give the Service node ports.
+	// DefaultNodePorts means that the Service's manifest leaves it to an API server to give it node ports.
 	DefaultNodePorts bool
 }
 
@@ -81,8 +81,9 @@ func ServiceFor(callbacks []PlannedCallback, protocol Protocol, caller netip.Add
 	return ""
 }
 
-// ServiceForEstablished is like ServiceFor, for an established connection that the route of the given ID has admitted. Such a
-// connection keeps a VIP that has left the route, for as long as the route allows the caller at its present VIPs.
+// ServiceForEstablished is like ServiceFor, for an established connection that the route of the given ID has admitted. The route
+// may no longer have the VIP that the connection uses. The connection may then stay as long as the caller is allowed at the same
+// port of one of the route's present VIPs.
 func (p Plan) ServiceForEstablished(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	i := slices.IndexFunc(p.Routes, func(r PlannedRoute) bool { return r.ID == route })
 	if i >= 0 && !slices.Contains(p.Routes[i].VIPs, at.Addr()) {
@@ -95,8 +96,9 @@ func (p Plan) ServiceForEstablished(route uint16, protocol Protocol, caller neti
 	return ServiceFor(p.Callbacks, protocol, caller, at)
 }
 
-// WithFormerVIPs returns the callbacks of now, plus each port of before whose Service has since moved to other VIPs. Those
-// ports get the present callers and pods. The result decides which established connections may stay.
+// WithFormerVIPs takes the callbacks of the previous plan and of the present one. It returns the present ones, plus each
+// previous port whose Service has since moved to other VIPs. Those ports get the Service's present callers and pods. The result
+// decides which established connections may stay.
 func WithFormerVIPs(before, now []PlannedCallback) []PlannedCallback {
 	all := slices.Clone(now)
 	for _, was := range before {
@@ -114,14 +116,15 @@ func WithFormerVIPs(before, now []PlannedCallback) []PlannedCallback {
 	return all
 }
 
-// inRanges reports whether one of the normalized ranges contains the address.
+// inRanges reports whether one of the ranges, which are sorted and disjoint, contains the address.
 func inRanges(ranges []netip.Prefix, addr netip.Addr) bool {
 	i := sort.Search(len(ranges), func(i int) bool { return addr.Less(ranges[i].Addr()) })
 	return i > 0 && ranges[i-1].Contains(addr)
 }
 
 // HasStaleEndpoint reports whether a flow to a port of a VIP must move to another pod. That is so for UDP if the port has
-// endpoints and the flow's pod and port are not among them: a sender that keeps its source port would never move.
+// endpoints and the flow's pod and port are not among them. Otherwise the conntrack entry of a sender that keeps its source port
+// would lead to the old pod forever. at is the VIP and port.
 func HasStaleEndpoint(callbacks []PlannedCallback, protocol Protocol, at, pod netip.AddrPort) bool {
 	c := callbackAt(callbacks, protocol, at)
 	return c != nil && c.isStaleEndpoint(pod)
@@ -144,8 +147,8 @@ func MayLeaveStaleEndpoints(before, now []PlannedCallback) bool {
 	return anyPod || len(pods) > 0
 }
 
-// StaleEndpoints returns the pods for whose flows a change of the callbacks can make HasStaleEndpoint true. If a port gets its
-// first endpoints, that can be any pod.
+// StaleEndpoints returns the pods for whose flows a change of the callbacks can make HasStaleEndpoint true. anyPod is true if a
+// UDP port gets its first endpoints: flows may remain from any earlier pod, and before does not list those.
 func StaleEndpoints(before, now []PlannedCallback) (pods []netip.Addr, anyPod bool) {
 	for i := range now {
 		c := &now[i]
@@ -193,12 +196,13 @@ func (p Plan) CallbackPods(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 }
 
 // ReserveGatewayPorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each.
-// These are the tunnel's UDP port, and the TCP port at which nodes ask for the addresses of hostnames.
+// These are the tunnel's UDP port, and the TCP port at which agents ask the holder for the addresses of FQDN destinations.
 func (p *Plan) ReserveGatewayPorts(tunnel, names uint16) []Problem {
 	return append(p.ReservePort(UDP, tunnel, "the tunnel's port"), p.ReservePort(TCP, names, "used by --names-port")...)
 }
 
-// ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each that says whose the port is.
+// ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each with whose as the description of the
+// port's other use.
 func (p *Plan) ReservePort(protocol Protocol, port uint16, whose string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {

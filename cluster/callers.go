@@ -23,8 +23,8 @@ func idOf(list []netip.Prefix) listID {
 	return listID{&list[0], len(list)}
 }
 
-// CallerLists groups the callbacks that have the same VIP, route and From slice. lists has the first callback of each group,
-// and index[i] is the position in lists of the group of callbacks[i].
+// CallerLists groups the callbacks that have the same VIP, route and list of callers (From). lists has the first callback of
+// each group, and index[i] is the position in lists of the group of callbacks[i].
 func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []int) {
 	type key struct {
 		list  listID
@@ -42,8 +42,11 @@ func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []
 	return lists, index
 }
 
-// CallerClassifier returns a classifier that matches an inbound packet if its source may connect to that VIP and port. value
-// gives the number that a match yields.
+// CallerClassifier returns a classifier (an nftables lookup) that matches an inbound packet if its source may connect to that
+// VIP and port. value gives the number that a match yields.
+//
+// An inbound classifier swaps the roles that its field names suggest: Sources match the packet's destination, and Targets its
+// source. A class is one list of callers, which several ports can share.
 func CallerClassifier(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
 	out := netfilter.Classifier{Name: name, Inbound: true}
 	lists, index := CallerLists(callbacks)

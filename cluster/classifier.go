@@ -9,8 +9,8 @@ import (
 )
 
 // Classifier builds the nftables lookup from a pod's address and a packet's destination to a route. Agents and gateways both
-// use it. value gives the number that a match on a route yields. Pods with the same routes share one list of destinations,
-// called a class.
+// use it. value returns the number that the lookup yields for a packet that matches the route. Pods with the same routes share
+// one list of destinations, called a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
 	c, selections := groupPodsByRoutes(name, plan)
 	for _, routes := range selections {
@@ -19,7 +19,8 @@ func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilt
 	return c
 }
 
-// groupPodsByRoutes returns a classifier that lacks its classes, and the routes of each class.
+// groupPodsByRoutes assigns each pod a class. It returns a classifier whose field Classes the caller must still fill, and for
+// each class the indexes of its routes in plan.Routes.
 func groupPodsByRoutes(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
 	c = netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
 	classOf, shared := map[string]int{}, map[sliceID]int{}
@@ -79,7 +80,8 @@ type sliceID struct {
 }
 
 // The tiers rank targets that overlap. A listed destination wins over one that 0.0.0.0/0 or ::/0 implies for the other address
-// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.Blocks).
+// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.Blocks), such as a deleted
+// route.
 const (
 	_ = iota // listed destinations
 	impliedTier

@@ -23,7 +23,7 @@ type ClusterIPs struct {
 
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
 
-// MayBeClusterIP reports whether the address is in a Service CIDR. If the view knows no Service CIDR, it reports whether the
+// MayBeClusterIP reports whether the address is in a Service CIDR. If the Snapshot has no Service CIDR, it reports whether the
 // address is private or in 100.64.0.0/10.
 func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	if len(s.ServiceRanges) == 0 {
@@ -32,9 +32,10 @@ func (s Snapshot) MayBeClusterIP(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.ServiceRanges, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// NewClusterIPs builds the matches from the node's view s. plan and podRanges must be of the address family that v6 selects. It
-// returns the zero value if no route with pods has a destination that may be a ClusterIP.
+// NewClusterIPs builds the matches from s, the node's part of the cluster state. plan and podRanges must be of the address
+// family that v6 selects. It returns the zero value if no route with pods has a destination that may be a ClusterIP.
 func NewClusterIPs(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) ClusterIPs {
+	// listed is a copy of the plan with only the destinations that may be ClusterIPs. Its Pods stay nil if there is none.
 	listed := Plan{Routes: make([]PlannedRoute, len(plan.Routes))}
 	for i, r := range plan.Routes {
 		for _, d := range r.Destinations {

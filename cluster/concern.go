@@ -6,9 +6,9 @@ import (
 	"sort"
 )
 
-// PodFilter decides which pods a gateway must keep in its view, so that it need not keep all. The selected pods, callbacks,
-// Problems and Notes are the same as with all pods if the view has these:
-//   - the pods that Needs reports,
+// PodFilter decides which pods a gateway must keep in its copy of the cluster state, so that it need not keep all. Build
+// computes the same selected pods, callbacks, Problems and Notes as from all pods, provided that the copy has:
+//   - the pods for which Needs is true,
 //   - the pods at Snapshot.ReferencedAddrs,
 //   - one pod for each Fact,
 //   - the pods that share an address with any of them.
@@ -16,15 +16,18 @@ import (
 // A PodFilter is not safe for concurrent use.
 type PodFilter struct {
 	node         string
-	callbacks    bool // a route has callbacks
+	callbacks    bool // a route allows inbound connections
 	namespaces   []Namespace
 	sel          *selection
 	nonPodLabels []string // keys in podSelectors that are not pod labels; see reportForeignLabels
 
 	own          reserved // the cluster's own CIDRs
 	destinations []Destination
-	bounds       []netip.Addr // sorted bounds of the destinations; all addresses between two bounds match alike
-	covered      map[int]bool // by the index of the next bound: whether any destination has those addresses
+	// bounds has the sorted addresses at which a destination or one of its exceptions begins or ends. All addresses between two
+	// bounds are in the same destinations. covered caches for each such interval, by the index of its upper bound, whether any
+	// destination contains it.
+	bounds  []netip.Addr
+	covered map[int]bool
 }
 
 // Fact is a property of the cluster that one example pod is enough to show, such as "pods are dual-stack".
@@ -38,16 +41,16 @@ type factKind int
 const (
 	anyPod factKind = iota
 	dualStackPod
-	foreignLabel  // n is an index into PodFilter.nonPodLabels
-	addressedPod  // n is the length of the address; the check of rp_filter needs a pod's
-	localPod      // n is the length of the address; the pods' MTU is read from such a pod
+	foreignLabel  // the pod has a label that is usually no pod label; n is an index into PodFilter.nonPodLabels
+	addressedPod  // a pod has an address of n bits; the check of rp_filter needs one such address
+	localPod      // a pod on this node has an address of n bits; the pods' MTU is read from such a pod
 	inDestination // a destination contains the pod's address; n is an index into PodFilter.bounds
 )
 
 // Named reports whether a Problem message names the example pod. The example must then be the pod with the lowest address.
 func (f Fact) Named() bool { return f.kind == inDestination }
 
-// NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and
+// NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the Snapshot's Routes, Namespaces, Nodes and
 // InternalRanges.
 func NewPodFilter(s Snapshot, node string) *PodFilter {
 	var ignored problems // Build reports these
@@ -62,6 +65,7 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 				return cure == "" || slices.Contains(c.nonPodLabels, key)
 			})...)
 		}
+		// A route to all of one address family implies the other family's public addresses as destinations.
 		for _, d := range slices.Concat(r.Destinations, r.implied(nil)) {
 			if d.Host != "" {
 				continue
@@ -73,7 +77,7 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 			}
 		}
 	}
-	c.bounds = SortedAddrs(append(c.bounds, netip.IPv6Unspecified()))
+	c.bounds = SortedAddrs(append(c.bounds, netip.IPv6Unspecified())) // "::" separates IPv4 from IPv6
 	return c
 }
 
@@ -86,6 +90,8 @@ func (c *PodFilter) Needs(p *Pod) bool {
 		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
 	}
 	class := c.sel.class(p)
+	// The first line has the pods with a route, and those with a mistake in their annotation. The second has this node's pods,
+	// which may connect to a VIP. The third has the pods that a podSelector matches but whose Namespace is unknown.
 	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
 		(c.callbacks && p.Node == c.node) ||
 		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatch(p.Labels)]) > 0)

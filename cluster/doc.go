@@ -4,16 +4,17 @@
 //
 // # Pools and blocks
 //
-// For a route with a pool, the agent chooses a pod's VIP by rendezvous hashing of the VIP and the pod's namespace and
-// name. The gateway does not repeat the choice, and only checks that the route has the VIP. An agent and a gateway
-// whose views differ for a moment therefore still agree on every VIP that both views have. The choice does not avoid a
-// VIP without a holder, because any gateway can hold any VIP.
+// A route's "pool" is its VIPs of one address family, if it has several. The agent chooses a pod's VIP among them by rendezvous
+// hashing of the VIP and the pod's namespace and name. The gateway does not repeat the choice, and only checks that the route has
+// the VIP. An agent and a gateway whose Snapshots differ for a moment therefore still agree on every VIP that both have. The
+// choice does not avoid a VIP without a holder, because any gateway can hold any VIP.
 //
-// A range of VIPs is a fixed list and not an allocator. An address goes into a partner's firewall, so it must not
-// depend on the order in which routes were created.
+// A range of VIPs in --vip is only a fixed list: Sallyport does not allocate addresses from it to routes. An address goes into a
+// partner's firewall, so it must not depend on the order in which routes were created.
 //
-// A block shares its VIP's lease, fwmark and tunnel address. Agents and gateways therefore replace a route's address by
-// the block's VIP before they plan (Snapshot.WithBlocks).
+// A "block" is a CIDR of further egress IPs that belongs to a VIP, and shares that VIP's lease, fwmark and tunnel address. If a
+// route has an address of a block, agents and gateways therefore replace it by the block's VIP before they plan
+// (Snapshot.WithBlocks).
 //
 // # Reuse of pod IPs
 //
@@ -30,14 +31,14 @@
 // and some eBPF data planes, the node shows no interface for a pod, and the agent trusts the API server. A terminating
 // pod loses its address as soon as a live pod with that address appears.
 //
-// A Pod that has no UID, or that stands for a subnet, never loses an address. It was written by hand, so no API server
-// would name a successor. A subnet is expanded into its addresses, so that rules and protocols need no second kind of
+// A Pod that has no UID, or that stands for a subnet, never loses an address. It was written by hand, so no API server would
+// report the address's next pod. A subnet is expanded into its addresses, so that rules and protocols need no second kind of
 // source. The agent does not probe these addresses, because the unused ones would fill the neighbour table.
 //
 // # Problems
 //
-// A Problem states its Effect: traffic bypasses the VIP, traffic is dropped, or neither. The verdict of status and the
-// severity in doctor follow from the Effect, so that no reader has to interpret a message.
+// A Problem states its Effect: traffic bypasses the VIP, traffic is dropped, or neither. The verdict of `sallyport status` and
+// the severity in `sallyport doctor` follow from the Effect, so that no reader has to interpret a message.
 //
 // If part of a Service is invalid, that part is ignored and the rest applies. Keeping the last valid version could
 // allow callers that have since been removed.

@@ -1,7 +1,7 @@
 package cluster
 
-// Effect is what a Problem does to selected traffic, against the author's intention. The verdict of `status` follows
-// from it.
+// Effect is what a Problem does to the traffic that routes select, contrary to what the routes' author intended. The overall
+// verdict that `sallyport status` prints follows from the effects of all Problems.
 //
 // The code that finds a problem sets Bypass or Drop. FillEffects fills in NoEffect before an agent or gateway reports it.
 type Effect string
@@ -10,7 +10,7 @@ type Effect string
 const (
 	Bypass   Effect = "bypass" // traffic may leave without the VIP
 	Drop     Effect = "drop"   // traffic is dropped or rejected, or gets no reply
-	NoEffect Effect = "none"   // neither, at least until the next failure or reboot
+	NoEffect Effect = "none"   // neither happens, at least until the next failure or reboot
 )
 
 // Weight orders effects for display. The heaviest comes first.

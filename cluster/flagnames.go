@@ -8,8 +8,8 @@ import (
 
 // This file checks that the Nodes and zones that a gateway's flags name exist.
 
-// UnknownVoters returns a problem for each name in --vote-only that no Node has. After a typo, the gateway that was
-// meant holds VIPs like any other.
+// UnknownVoters returns a problem for each name in --vote-only that no Node has. With a misspelt name, the gateway that should
+// only vote would hold VIPs like any other.
 func UnknownVoters(gateway string, voteOnly []string, nodes []Node) []Problem {
 	var found problems
 	for _, name := range voteOnly {
@@ -21,7 +21,8 @@ func UnknownVoters(gateway string, voteOnly []string, nodes []Node) []Problem {
 	return found
 }
 
-// UnknownZones returns a note for each VIP whose zone no Node is in. A zone may be empty on purpose.
+// UnknownZones reports each VIP whose option zone= names a zone without a Node. The caller shows these as notes and not as
+// faults, because a zone may be empty on purpose.
 func UnknownZones(s Snapshot) []Problem {
 	var found problems
 	for _, vip := range slices.SortedFunc(maps.Keys(s.VIPZones), netip.Addr.Compare) {

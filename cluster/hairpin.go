@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Hairpin has the callbacks that the pods of one node may connect to themselves, in one address family. The node's agent DNATs
-// these connections, so they never reach the holder. If they went through the holder, an endpoint on the client's node would
-// reply to the client directly, from the wrong address.
+// Hairpin has the callbacks, a VIP's ports for inbound connections, to which one node's own pods may connect, in one address
+// family. The node's agent DNATs these connections, so they never reach the holder. If they went through the holder, an endpoint
+// on the client's node would reply to the client directly, from the wrong address.
 type Hairpin struct {
 	Ranges    []netip.Prefix    // the node's pod ranges, for pods that are not known yet
 	Pods      []netip.Addr      // the node's pods, sorted
@@ -32,6 +32,7 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 		pods = append(pods, netip.PrefixFrom(a, a.BitLen()))
 	}
 	pods = normalize(pods)
+	// Many ports share one list of allowed sources. Narrow each list once to the node's pods, and then give it to its ports.
 	lists, index := CallerLists(p.Callbacks)
 	for i, c := range lists {
 		if slices.ContainsFunc(own, func(a netip.Addr) bool { return inRanges(c.From, a) }) {
@@ -48,8 +49,8 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 	return out
 }
 
-// MayHairpin reports whether a route's callers include a node, its pod ranges or one of the pods. Only then does the
-// node's agent need the Services.
+// MayHairpin reports whether the sources that a route's callbacks allow include a node, its pod ranges or one of the pods. Only
+// then does the node's agent need the Services.
 func MayHairpin(routes []Route, node Node, pods []Pod) bool {
 	for _, r := range routes {
 		for _, c := range r.Callbacks {

@@ -17,8 +17,8 @@ type Faults uint32
 
 // The kinds of fault. Each is named after the part of the host or the network that is at fault.
 const (
-	// Mover means that the helper program that moves cloud VIPs fails, which delays a takeover. It does not harm a holder that
-	// already has the address.
+	// Mover means that the external program fails which assigns a VIP to this host in a cloud's API. That delays a takeover,
+	// but does not harm a holder that already has the address.
 	Mover Faults = 1 << iota
 	Forwarding
 	Routing
@@ -34,7 +34,8 @@ const (
 	SecondNextHop
 	// SwitchPort means that a next hop answers the host, but not the VIP.
 	SwitchPort
-	// Block means that the gateway lacks addresses that routes use, and that another gateway has in the VIP's block.
+	// Block means that routes use addresses of the VIP's block (a CIDR of further egress IPs) which another gateway is
+	// configured with, but this one is not.
 	Block
 	// BlockDelivery means that a router answers the VIP, but no address of its block.
 	BlockDelivery
@@ -44,14 +45,16 @@ const (
 	StaleView
 )
 
-// HolderOnlyFaults are the faults that only a holder can test. A standby reports them for a while, even after their repair.
+// HolderOnlyFaults are the faults that only a holder can test. A former holder cannot test them again, so it keeps reporting
+// them for a while, even if they have been repaired.
 const HolderOnlyFaults = Firewall | SwitchPort | BlockDelivery
 
 // subjectBits are the upper 16 bits. They distinguish faults of the same kind: see WithSubject.
 const subjectBits Faults = 0xffff << 16
 
-// WithSubject sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Two faults of one kind then look the
-// same in only one case of sixty, so a fault that all gateways have rarely hides another.
+// WithSubject sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Without them, a fault that all
+// gateways have would hide a second fault of the same kind on one gateway. With them, two such faults look the same in only one
+// case of sixty.
 func (f Faults) WithSubject(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
@@ -80,7 +83,9 @@ func (f Faults) String() string { return strings.Join(f.Names(), ", ") }
 // OfHolder returns the faults that harm a VIP that the gateway holds already.
 func (f Faults) OfHolder() Faults { return f &^ Mover }
 
-// Compare orders gateways as holders, the best first: it returns a negative number if f is better than other.
+// Compare orders gateways as holders, the best first: it returns a negative number if f is better than other. The gateway with
+// fewer kinds of fault that harm a holder is better. Ties go to the one with fewer kinds in all, and then to the one with fewer
+// subject bits.
 func (f Faults) Compare(other Faults) int {
 	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjectBits)) }
 	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
@@ -89,7 +94,7 @@ func (f Faults) Compare(other Faults) int {
 // Harm says which VIPs' traffic a Problem harms on the gateway that reports it, and by which fault. The zero value is no harm.
 type Harm struct {
 	Fault Faults
-	// To contains the VIPs. The zero value stands for all VIPs of both address families.
+	// To is a prefix that contains the harmed VIPs. The zero value stands for all VIPs of both address families.
 	To netip.Prefix
 	// Total means that none of the VIPs' traffic passes. The faults in StoppingFaults imply it.
 	Total bool

@@ -25,10 +25,11 @@ func (d Destination) Implied() bool { return d.implied }
 // isEverything reports whether the destination is 0.0.0.0/0 or ::/0.
 func (d Destination) isEverything() bool { return d.CIDR.Bits() == 0 }
 
-// implied returns the route's implied destinations. They leave out the API servers.
+// implied returns the route's implied destinations. They exclude the addresses of the Kubernetes API servers.
 func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	for i, d := range r.Destinations {
 		v6 := d.CIDR.Addr().Is6()
+		// If the route lists a public CIDR of the other family, the user has chosen what to match there, and nothing is implied.
 		decides := func(o Destination) bool {
 			return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate()
 		}
@@ -53,6 +54,7 @@ func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	return all
 }
 
+// throughNAT64 returns the IPv6 CIDRs by which a NAT64 client reaches the IPv4 CIDRs.
 func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
 	for _, p := range ipv4 {
 		addr := nat64.Addr().As16()
@@ -62,8 +64,9 @@ func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
 	return ipv6
 }
 
-// planImplied checks the route's implied destinations as reserved.check does for listed ones, and returns those that are
-// usable. It has its own message, because the user cannot remove a destination that is not in the spec.
+// planImplied checks the route's implied destinations as reserved.check does for listed ones, and returns those that are usable.
+// It discards the problems of that check and reports its own, because they advise editing a destination that is not in the spec.
+// own has the cluster's own addresses, and pods the pod addresses outside those.
 func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) (planned []Destination) {
 	for _, d := range r.implied(apiServers) {
 		d.excluded = within(own.ranges, d.CIDR)

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// reportForeignLabels adds a Problem for each podSelector that requires a label which is not a pod label, as the
-// policies of other projects do. Such a route selects nothing.
+// reportForeignLabels adds a Problem for each podSelector that requires a label which pods do not have, such as a namespace's
+// label or one of Cilium's own. Users copy those from the policies of other projects, where they work. Here, such a route
+// selects nothing.
 func reportForeignLabels(routes []*Route, pods []Pod, found *problems) {
 	for _, r := range routes {
 		if r.PodSelector == nil {

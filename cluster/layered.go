@@ -11,8 +11,9 @@ import (
 // This file shrinks the nftables lookup from a pod and a destination to a route. A class is the list of destinations that pods
 // with the same routes share. If each tenant has a route of its own beside some routes that all use, each tenant's class has a
 // copy of all the common destinations. To avoid that, a pod gets two classes: one for its common routes, and one for the rest.
-// The kernel looks in the second class if the first has no match. The result is unchanged if the first class also has each
-// destination (target) of the second that would win over its own.
+// The kernel looks in the second class if the first has no match. That gives the same result as one class, provided that no
+// target (destination) that is only in the second class would win over a matching one in the first. Among matching targets, the
+// lowest Tier wins, and then the longest prefix.
 
 // minClassesToShare is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a
 // single lookup.
@@ -20,7 +21,7 @@ const minClassesToShare = 16
 
 // LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := groupPodsByRoutes(name, plan)
+	c, selections := groupPodsByRoutes(name, plan) // selections has each distinct set of routes of a pod
 	uses := make([]int, len(plan.Routes))
 	for _, routes := range selections {
 		for _, r := range routes {
@@ -48,13 +49,15 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 			commons[key] = common
 		}
 		own := rankedTargets(plan, slices.DeleteFunc(slices.Clone(routes), isCommon), value)
+		// Source.Fallback is 1 + the index of the second class, because 0 means none.
 		switch found := common.compare(own); {
 		case len(own) == 0:
 			sources[i].Class = common.class
-		case found.mayGoFirst && len(found.inside) > 0:
+		case found.mayGoFirst && len(found.inside) > 0: // avoids the copies that the next case would make
 			sources[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
-		case found.mayGoSecond:
+		case found.mayGoSecond: // the own class goes first, with copies of the common targets inside it
 			own = append(own, found.inside...)
+			// Restore the order of the routes and their destinations, which breaks ties.
 			slices.SortFunc(own, func(a, b rankedTarget) int {
 				return cmp.Or(cmp.Compare(slices.Index(routes, a.route), slices.Index(routes, b.route)), cmp.Compare(a.position, b.position))
 			})
@@ -64,6 +67,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 		}
 	}
+	// So far each pod's Class is an index into selections.
 	for i := range c.Sources {
 		s := &c.Sources[i]
 		s.Class, s.Fallback = sources[s.Class].Class, sources[s.Class].Fallback
@@ -75,7 +79,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 type commonClass struct {
 	class  int
 	sorted []rankedTarget           // by address, and then the widest first
-	tiers  map[netip.Prefix][]uint8 // of the targets with each CIDR
+	tiers  map[netip.Prefix][]uint8 // the Tier of each target, by CIDR
 	bits   []int                    // the prefix lengths, sorted
 }
 
@@ -109,6 +113,7 @@ type overlap struct {
 func (l *commonClass) compare(own []rankedTarget) overlap {
 	found := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {
+		// First the common targets inside t, and then the wider ones that contain t.
 		highest := t.Tier
 		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
 		for _, other := range l.sorted[first:] {

@@ -11,7 +11,7 @@ import (
 // they find on a node.
 func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool) []Problem {
 	var found problems
-	wrong := map[netip.Addr][]string{} // many routes have one VIP
+	wrong := map[netip.Addr][]string{} // the messages for each VIP, computed once because many routes share a VIP
 	for _, r := range s.Routes {
 		for _, vip := range r.VIPs {
 			if _, judged := wrong[vip]; !judged {

@@ -2,8 +2,8 @@ package cluster
 
 import "slices"
 
-// This file lets a source fall back on objects of an older Snapshot when its files are unreadable or invalid, so that a bad
-// edit does not look like a deletion.
+// This file lets a source of the cluster state, such as a directory of YAML files, fall back on objects of an older Snapshot
+// when its files are unreadable or invalid, so that a bad edit does not look like a deletion.
 
 // Empty reports whether the source has no objects at all. No real cluster looks like that, but an unmounted directory does.
 func (s Snapshot) Empty() bool {
@@ -18,7 +18,7 @@ func (s Snapshot) Incomplete() bool {
 	})
 }
 
-// LastValidVersions returns the older view's versions of the objects that s reports as invalid.
+// LastValidVersions returns the older Snapshot's versions of the objects that s reports as invalid.
 func (s Snapshot) LastValidVersions(older Snapshot) Snapshot {
 	refused := map[Object]bool{}
 	for _, p := range s.Problems {
@@ -45,7 +45,7 @@ func filter[T any](all []T, keep func(*T) bool) []T {
 	return kept
 }
 
-// WithMissing adds the objects that only the older view has.
+// WithMissing returns s with the objects added that only the older Snapshot has.
 func (s Snapshot) WithMissing(older Snapshot) Snapshot {
 	s.Routes = withMissing(s.Routes, older.Routes, func(r Route) string { return r.Name })
 	s.Pods = withMissing(s.Pods, older.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })

@@ -5,12 +5,13 @@ import (
 	"slices"
 )
 
-// MissingAddrs describes the addresses of the routes' hostnames that a node does not steer, although pods may have resolved
-// them.
+// MissingAddrs describes the addresses of the routes' hostnames that a node's rules lack, although pods may have resolved them.
+// A connection to such an address would bypass the VIP.
 type MissingAddrs struct {
 	// Awaited are the hostnames whose addresses no holder has sent to the node yet, sorted.
 	Awaited []string
-	// Evicted has, for each hostname, the addresses that exceed the limits of package dnscache.
+	// Evicted has, for each hostname, the addresses that the DNS cache (package dnscache) has dropped to stay within its
+	// limits.
 	Evicted map[string][]netip.Addr
 }
 
@@ -21,17 +22,20 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 		return plan
 	}
 	plan.Routes = slices.Clone(plan.Routes)
+	// Make resolved replace each hostname by its evicted addresses. Names is keyed by VIP, but resolved merges all VIPs'
+	// entries, so any key will do.
 	view.Names = Names{{}: m.Evicted}
 	inside := view.IsInternalFunc()
 	evicted := map[string][]Destination{}
 	for _, r := range view.resolved() {
 		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !inside(d.CIDR.Addr()) })
 	}
-	rejecting := map[int]int{} // by the index of the route that it is for
+	rejecting := map[int]int{} // index of a route → index of the route added for its evicted addresses
 	for i, r := range plan.Routes {
 		plan.Routes[i].Awaits = len(m.awaitedBy(r)) > 0
 		if len(evicted[r.Name]) > 0 {
 			rejecting[i] = len(plan.Routes)
+			// With Blocks and Rejects, the node rejects the connections to these destinations that no other route matches.
 			plan.Routes = append(plan.Routes, PlannedRoute{
 				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, Blocks: true, Rejects: true,
 			})
@@ -69,9 +73,9 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	return found
 }
 
-// AddAwaiting adds to r the pods whose routes wait for a hostname's addresses, so that their traffic out of the cluster is
-// dropped. If there are any, it also adds the node's pod CIDRs, because a pod that is not known yet may have such a route. plan
-// must be of one address family.
+// AddAwaiting adds the pods whose routes wait for a hostname's addresses to r, the pods whose traffic out of the cluster the
+// node drops. If there are such pods, it also adds the node's pod CIDRs, because a pod that is not known yet may have the same
+// route. plan must be of one address family.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return

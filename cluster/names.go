@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Names maps partners' host names to their addresses, for each VIP: every VIP's holder resolves the names itself.
+// Names has the resolved addresses of the routes' hostnames, by VIP and then by hostname. It is by VIP because each VIP's
+// holder resolves the hostnames itself.
 type Names map[netip.Addr]map[string][]netip.Addr
 
 // Depth says how many DNS labels the wildcard of a hostname matches.
@@ -68,7 +69,7 @@ func (s Snapshot) resolved() []Route {
 		written := r.Destinations
 		r.Destinations = nil
 		for n, d := range written {
-			d.position = n + 1
+			d.position = n + 1 // its place in the spec, for messages; see field
 			if d.Host == "" {
 				r.Destinations = append(r.Destinations, d)
 				continue

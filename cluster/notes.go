@@ -15,7 +15,7 @@ const Unanswered Reason = "Unanswered"
 // PartnerFails is the reason of the problem that a route's destination has stopped answering.
 const PartnerFails Reason = "PartnerFails"
 
-// KeysDiffer is the reason of a note or a problem about a key rotation whose step is not complete.
+// KeysDiffer is the reason of a note or a problem about gateways whose gossip keys differ, as in the middle of a key rotation.
 const KeysDiffer Reason = "KeysDiffer"
 
 // Notes returns what may surprise the author of a route, about its address families, selectors and wildcards. Notes
@@ -25,9 +25,9 @@ func Notes(s Snapshot) []Problem {
 	dual := s.dualStack()
 	for i := range s.Routes {
 		r := &s.Routes[i]
-		var blocked []string
-		families := map[bool]bool{}
-		hosts, everything := false, false
+		var blocked []string              // the CIDRs of a family in which the route has no VIP
+		families := map[bool]bool{}       // of the route's CIDRs; the key is true for IPv6
+		hosts, everything := false, false // the route has an FQDN destination; it has 0.0.0.0/0 or ::/0
 		for _, d := range r.Destinations {
 			if hosts = hosts || d.Host != ""; d.Host != "" {
 				continue
@@ -57,7 +57,7 @@ func Notes(s Snapshot) []Problem {
 				found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
 					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 					has, lacks)
-			case len(addrsOfFamily(!families[true], r.VIPs)) == 0:
+			case len(addrsOfFamily(!families[true], r.VIPs)) == 0: // no VIP of the other family
 				found.add(routeObject(r.Name), "spec.destinations", OneFamily,
 					"all %s addresses imply all public %s addresses, which are blocked for the route's pods, because the route has no %[2]s VIP; dual-stack clients fall back to %[1]s at once",
 					has, lacks)
@@ -78,6 +78,7 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 	}
 	var ignored problems // Build reports these
 	sel := newSelection(byPrecedence(s.Routes, &ignored), s.Namespaces, &ignored)
+	// selects says of each route whether it selects a pod. A pod whose Namespace is unknown counts as permitted.
 	selects := make([]bool, len(sel.routes))
 	for i := range s.Pods {
 		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.podMatch(s.Pods[i].Labels)
@@ -86,7 +87,7 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 		}
 	}
 	for i, r := range sel.routes {
-		admits := sel.admits[i]
+		admits := sel.admits[i] // the route's namespaceSelector
 		switch {
 		case !admits.empty() && !slices.ContainsFunc(s.Namespaces, func(ns Namespace) bool { return admits.matches(ns.Labels) }):
 			found.bypass(routeObject(r.Name), "spec.namespaceSelector", UnknownNamespace,

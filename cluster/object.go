@@ -16,7 +16,7 @@ type Object struct {
 // Kind of an Object.
 type Kind string
 
-// Kinds of objects that the product tells apart.
+// The kinds that ObjectOf recognises.
 const (
 	KindRoute     Kind = "EgressRoute"
 	KindPod       Kind = "Pod"

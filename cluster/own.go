@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// CheckOwnNode checks that the view has a Node called node with the address addr, from which the program sends its tunnel
-// packets. It returns a Problem if not: other hosts accept tunnel packets only from peers, which are the addresses of all Nodes
+// CheckOwnNode checks that nodes has a Node called node with the address addr, from which the program sends its tunnel packets.
+// It returns a Problem if not, because other hosts accept tunnel packets only from peers, the addresses of all Nodes
 // (Plan.Peers). program is "agent" or "gateway".
 func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
 	var found problems
@@ -21,6 +21,7 @@ func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []n
 	case slices.ContainsFunc(nodes, own):
 		found.drop(nodeObject(node), "status.addresses", UnknownNode,
 			"%s, the --node-ip of this %s, is not among them, so other hosts drop its tunnel packets: add it as InternalIP, or correct --node-ip", addr, program)
+	// The installation has gateways outside the cluster, so this gateway is probably missing from their list.
 	case program == "gateway" && slices.ContainsFunc(nodes, func(n Node) bool { return n.Outside }):
 		found.drop(nodeObject(node), "", UnknownNode,
 			"this gateway is neither on a Node nor in %s, so other hosts drop its tunnel packets: add %s=%s there on all hosts, or correct --node-name", outsideFlag, node, addr)
@@ -29,6 +30,7 @@ func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []n
 			"there is no such Node, and none has %s, the --node-ip of this %s, so other hosts drop its tunnel packets: add the Node with that InternalIP, or correct --node-name", addr, program)
 	}
 	if len(found) > 0 && found[0].Reason == UnknownNode {
+		// A wrong node address breaks the traffic of all VIPs. With Harm, the election prefers other gateways as holders.
 		found[0].Harm = NodeAddress.OfAll()
 	}
 	return found

@@ -14,7 +14,7 @@ type Owners map[netip.Addr]Owner
 // Owner is the pod, or the pods, that an address belongs to. The zero Owner is nobody.
 type Owner struct {
 	namespace, name, uid string
-	allOwners            string // all owners, if there are several
+	allOwners            string // if several pods have the address, this lists them, and the other fields are empty
 }
 
 func (o Owner) String() string { return o.namespace + "/" + o.name + "/" + o.uid }
@@ -106,7 +106,7 @@ func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	return ended
 }
 
-// AddMissing adds the former owners of those addresses for which s has none yet. A nil s stays nil.
+// AddMissing copies to s the entries of former for the addresses that s lacks. A nil s stays nil.
 func (s Owners) AddMissing(former Owners) {
 	for addr, owner := range former {
 		if _, known := s[addr]; s != nil && !known {
@@ -131,8 +131,8 @@ func AddrsOf(pods []Pod) []netip.Addr {
 	return addrs
 }
 
-// Ended reports whether the address had an owner in before and no longer has the same one. If before is nil, it reports
-// whether the address has no owner now.
+// Ended reports whether the address had an owner in before and no longer has the same one. If before is nil, the earlier owners
+// are unknown, and Ended reports whether the address has no owner now.
 func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 	if before == nil {
 		return s[addr] == Owner{}

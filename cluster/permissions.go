@@ -14,7 +14,7 @@ type Permissions struct {
 	labels     map[string]map[string]string // by namespace
 }
 
-// Next returns the permissions of a later view, and whether a route may have stopped allowing a namespace.
+// Next returns the permissions of a later cluster state, and whether a route may have stopped allowing a namespace.
 func (p Permissions) Next(view Snapshot) (next Permissions, mayRevoke bool) {
 	if reflect.DeepEqual(p.routes, view.Routes) && reflect.DeepEqual(p.namespaces, view.Namespaces) { // quick for shared slices
 		return p, false
@@ -33,7 +33,8 @@ func (p Permissions) Next(view Snapshot) (next Permissions, mayRevoke bool) {
 	return next, mayRevoke
 }
 
-// Excludes reports whether the route does not permit the owner's namespace. It is false if the view lacks either.
+// Excludes reports whether the route does not permit the namespace of o. o is the pod that has a connection. The result is
+// false if the route or the namespace is unknown.
 func (p Permissions) Excludes(route string, o Owner) bool {
 	selector, hasRoute := p.selectors[route]
 	labels, hasNamespace := p.labels[o.namespace]

@@ -13,8 +13,8 @@ import (
 type podAddr struct {
 	addr     netip.Addr
 	pod      *Pod
-	set      *routeSet
-	podIndex int32 // in Snapshot.Pods
+	set      *routeSet // the pod's routes, as indexes; pods with the same routes share one set
+	podIndex int32     // in Snapshot.Pods
 }
 
 // routes returns the pod's routes that apply to the address's family.
@@ -28,6 +28,7 @@ func (c podAddr) routes() []int {
 // nonPodAddrs maps the addresses that can never be a pod's own to their owner: a Node, or "a VIP".
 type nonPodAddrs map[netip.Addr]string
 
+// newNonPodAddrs takes the VIPs that routes use, and the known ones, which the gateways are configured with.
 func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddrs {
 	f := nonPodAddrs{}
 	for _, v := range slices.Concat(vips, known) {
@@ -35,8 +36,8 @@ func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddr
 	}
 	for _, n := range nodes {
 		for _, a := range n.Addrs {
-			// nodesOf reports two nodes with one address. Here the lower name wins, so that the order of the map does
-			// not matter.
+			// If two nodes have one address, which nodesOf reports, the lower name wins, so that the order of the map does not
+			// matter.
 			if what := nodeObject(n.Name).String(); f[a] == "" || f[a] == "a VIP" || what < f[a] {
 				f[a] = what
 			}
@@ -58,7 +59,8 @@ func (f nonPodAddrs) describe(a netip.Addr) string {
 	return "an address of " + f[a]
 }
 
-// podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod.
+// podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod. It also reports
+// mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP.
 func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 	addrs := make([]podAddr, 0, len(pods))
 	for i := range pods {
@@ -66,12 +68,13 @@ func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 		if p.Ended {
 			continue
 		}
-		if p.MisspeltKey != "" {
+		if p.MisspeltKey != "" { // an annotation whose key resembles ours
 			s.reportMisspeltKey(podObject(p), p.MisspeltKey)
 		}
-		if p.Labels[annotation] != "" && !p.Annotated {
+		if p.Labels[annotation] != "" && !p.Annotated { // our annotation, written as a label
 			s.reportLabel(podObject(p))
 		}
+		// c.all are the pod's routes, and c.unusable the routes in its annotation that it cannot use.
 		c := s.class(p)
 		for _, w := range c.unusable {
 			s.report(podObject(p), p.Namespace, w)
@@ -117,8 +120,8 @@ func comparePods(a, b *Pod) int {
 	return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), strings.Compare(a.UID, b.UID))
 }
 
-// assignAddrs decides which pod each address belongs to, fills plan.Pods and plan.Members, and counts each route's
-// pods.
+// assignAddrs decides which pod each address belongs to, and counts each route's pods. It fills plan.Pods with the addresses that
+// have routes, and plan.Members with the tunnel endpoint of each address's node.
 func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*Node) {
 	selected := 0
 	for _, c := range addrs {
@@ -132,7 +135,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 		podIndex int32
 		route    int
 	}
-	counted := map[podRoute]bool{} // only pods with more than one address
+	counted := map[podRoute]bool{} // so that a pod with several addresses counts once for a route
 	for len(addrs) > 0 {
 		n := 1
 		for n < len(addrs) && addrs[n].addr == addrs[0].addr {
@@ -190,7 +193,8 @@ func liveClaimants(claimants []podAddr) []podAddr {
 }
 
 // resolveDispute handles an address that several pods report. It returns the pod to plan it for, the union of all their routes,
-// and whether the address is disputed. It is not if the pods have the same routes and node.
+// and whether the address is disputed. It is disputed if the pods differ in their routes or their node, and gateways then drop
+// its traffic.
 func (s *selection) resolveDispute(claimants []podAddr) (first podAddr, routes []int, disputed bool) {
 	first = claimants[0]
 	selected := slices.IndexFunc(claimants, func(c podAddr) bool { return len(c.routes()) > 0 })

@@ -7,20 +7,21 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The pod pool is the CIDR from which the CNI takes pod addresses. It can be far wider than the pods need, as Cilium's
-// 10.0.0.0/8 is, and so contain partners. A destination that is a small part of the pool is assumed to be such a partner. A
-// wider destination, such as 0.0.0.0/0, does not match the pool.
+// The pod pool is the CIDR from which the CNI takes pod addresses. It can be far wider than the pods need, as Cilium's 10.0.0.0/8
+// is, and so contain partners. A destination that is a small part of the pool is assumed to be such a partner. A wider
+// destination, such as 0.0.0.0/0, matches no address of the pool, so that it leaves pod-to-pod traffic alone.
 
 // mostPartnerHostBits is the size of the widest such destination: a /24 in IPv4, and a /120 in IPv6.
 const mostPartnerHostBits = 8
 
-// InternalRanges returns the CIDRs that no route matches: Internal, and the pod pool without the partners in it.
+// InternalRanges returns the CIDRs that no route matches: s.Internal (such as the Service CIDR), and the pod pool without the
+// partners in it.
 func (s Snapshot) InternalRanges() []netip.Prefix {
 	if len(s.PodPool) == 0 {
 		return s.Internal
 	}
 	var partners []netfilter.Target
-	for _, r := range s.resolved() {
+	for _, r := range s.resolved() { // the routes, with their hostnames replaced by addresses
 		for _, d := range r.Destinations {
 			inside := func(pool netip.Prefix) bool { return pool.Bits() < d.CIDR.Bits() && pool.Contains(d.CIDR.Addr()) }
 			if d.CIDR.Addr().BitLen()-d.CIDR.Bits() <= mostPartnerHostBits && slices.ContainsFunc(s.PodPool, inside) {
@@ -31,7 +32,7 @@ func (s Snapshot) InternalRanges() []netip.Prefix {
 	if partners == nil {
 		return slices.Concat(s.Internal, s.PodPool)
 	}
-	except := netfilter.Cover(partners)
+	except := netfilter.Cover(partners) // Cover turns CIDRs with exceptions into a plain list of CIDRs
 	pool := make([]netfilter.Target, len(s.PodPool))
 	for i, p := range s.PodPool {
 		pool[i] = netfilter.Target{CIDR: p, Except: except}

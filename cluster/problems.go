@@ -14,7 +14,7 @@ func (ps *problems) add(object Object, field string, reason Reason, format strin
 	*ps = append(*ps, Problem{Object: object, Field: field, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
-// note adds a Problem that may be intended: see Problem.Note.
+// note adds a Problem that may be intended, so that `sallyport check` prints it but does not fail.
 func (ps *problems) note(object Object, field string, reason Reason, format string, args ...any) {
 	ps.add(object, field, reason, format, args...)
 	(*ps)[len(*ps)-1].Note = true
@@ -32,8 +32,8 @@ func (ps *problems) drop(object Object, field string, reason Reason, format stri
 	(*ps)[len(*ps)-1].Effect = Drop
 }
 
-// SortProblems returns the problems sorted and without duplicates. If programs differ only about a problem's Effect, the
-// heaviest stays.
+// SortProblems returns the problems sorted and without duplicates. Two problems that differ only in their Effect, as when an
+// agent and a gateway report the same one, count as duplicates. The one with the greater Effect.Weight stays.
 func SortProblems(ps []Problem) []Problem {
 	slices.SortFunc(ps, func(a, b Problem) int {
 		return cmp.Or(

@@ -26,6 +26,8 @@ var alwaysReserved = []reservedRange{
 	{netip.MustParsePrefix("ff00::/8"), "the multicast range"},
 }
 
+// reservedRanges collects the reserved CIDRs. vips are the routes' VIPs, and known those that the gateways are configured to
+// hold.
 func reservedRanges(nodes map[string]*Node, vips, known []netip.Addr, internal []netip.Prefix) reserved {
 	all := slices.Clone(alwaysReserved)
 	single := func(a netip.Addr, what string) {
@@ -76,6 +78,8 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		advice := "remove it"
+		// A partner may have addresses inside the CNI's pod address pool, but a destination there may have 256 addresses at
+		// most.
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
 			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
 		}
@@ -117,8 +121,9 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	return kept
 }
 
-// fullyExcepted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range.
-// It stops at the first gap. A set of addresses, as in go4.org/netipx, would cost destinations times nodes.
+// fullyExcepted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range. It stops
+// at the first address that no exception covers. Building a set of addresses for each destination, as with go4.org/netipx,
+// would take time in proportion to destinations times nodes, because the exceptions include every node.
 func fullyExcepted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
 	for next := whole.Addr(); whole.Contains(next); {
 		in, excepted := rangeOf(next, lists...)
@@ -150,8 +155,8 @@ func unreserved(addrs []podAddr, own reserved) []podAddr {
 	return out
 }
 
-// firstInside returns the lowest of the sorted addresses that the destination takes, or nil. It skips each exception in
-// one step: thousands of pods may lie in one.
+// firstInside returns the lowest of the sorted addresses that the destination matches, or nil. It skips the addresses inside an
+// exception by binary search, because one exception may contain thousands of pods.
 func firstInside(d Destination, addrs []podAddr) *podAddr {
 	i := sort.Search(len(addrs), func(i int) bool { return !addrs[i].addr.Less(d.CIDR.Addr()) })
 	for i < len(addrs) && d.CIDR.Contains(addrs[i].addr) {

@@ -5,9 +5,10 @@ import (
 	"slices"
 )
 
-// DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
-// hostname. It leaves out the cluster's DNS pods and the pods at the given servers' addresses. The VIP's holder resolves names
-// through these pods, so their own lookups must not wait for the holder.
+// DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has
+// a hostname. It leaves out the cluster's DNS pods and the pods at the addresses in servers, which are further DNS servers. An
+// inspected response may wait for the VIP's holder, which itself resolves names through those DNS pods. Inspecting their
+// responses would make each wait for the other.
 func DNSInspectedPods(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
 	serves := map[netip.Addr]bool{}
 	for i := range pods {

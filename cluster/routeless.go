@@ -7,11 +7,12 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Routeless describes the pods of one node and address family whose annotation names a route that they cannot use.
-// Nobody knows that route's destinations, so the agent drops all their traffic out of the cluster.
+// Routeless describes the pods of one node and address family whose annotation names a route that they cannot use. The agent
+// cannot tell which destinations the pod meant to reach through a VIP, so it drops all their traffic out of the cluster.
 type Routeless struct {
 	Pods []netip.Addr // sorted
-	// Ranges are the node's pod CIDRs while such a pod has no address yet. Any unknown sender there may be that pod.
+	// Ranges are the node's pod CIDRs, and are set only while the address of such a pod is not known yet. Any unknown sender in
+	// them may be that pod.
 	Ranges []netip.Prefix
 	// Outside matches the addresses outside the cluster. Its Value is 1, because only the fact of a match counts. It is set
 	// only if Any is true.
@@ -26,8 +27,8 @@ type Routeless struct {
 // Any reports whether there is traffic to drop.
 func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
-// NewRouteless finds the routeless pods in one node's view. found are Build's Problems for that view, and podRanges must be of
-// the address family that v6 selects.
+// NewRouteless finds the routeless pods in s, one node's cached cluster state. found are the Problems that Build has returned
+// for s, and podRanges must be of the address family that v6 selects.
 func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
@@ -51,6 +52,8 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRang
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	r.Outside, r.InPool = outside(s, v6, podRanges), nil
+	// The exceptions of an InPool target are the cluster's own addresses, computed as if there were no pool. So remove the pool
+	// from the local copies of podRanges and s.
 	pools := s.PodPool
 	podRanges.Ranges = filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
 	s.PodPool = nil
@@ -63,6 +66,7 @@ func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRan
 
 // RoutelessPods returns those of the pods that are routeless, by the Problems that Build has found.
 func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
+	// wrong has the pods and namespaces whose annotation cannot be used.
 	wrong := map[Object]bool{}
 	for _, p := range found {
 		if p.Reason == UnknownRoute || p.Reason == NotAllowed || p.Reason == UnknownNamespace || p.Reason == UnknownAnnotation {
@@ -74,6 +78,7 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	}
 	for i := range pods {
 		p := &pods[i]
+		// The namespace's annotation applies, unless the pod has its own, or has a problem such as a misspelt key.
 		annotated := namespaceObject(p.Namespace)
 		if p.Annotated || wrong[podObject(p)] {
 			annotated = podObject(p)
@@ -91,7 +96,8 @@ func outside(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.Target {
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	own := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) }) // the pool may have partners
+	// A pod CIDR that is the CNI's whole pool may contain partners. InternalRanges has the pool without them.
+	own := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) })
 	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), own)) {
 		if r.Addr().Is6() == v6 {
 			t.Except = append(t.Except, r.Prefix)

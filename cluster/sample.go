@@ -19,12 +19,14 @@ func SampleAddr(p netip.Prefix) netip.Addr {
 	return p.Addr().Next()
 }
 
-// Samples returns one or two addresses of the destination that lie far apart, and outside its exceptions if possible.
-// One alone may have a kernel route of its own.
+// Samples returns one or two addresses of the destination that lie far apart, and outside its exceptions if possible. Callers
+// ask the kernel for the routes to them. A single sample could mislead, because that address may have a more specific route
+// than the rest.
 func (d Destination) Samples() []netip.Addr {
 	whole := d.CIDR.Masked()
 	samples := []netip.Addr{SampleAddr(whole)}
-	// The upper half of a very wide CIDR may begin with reserved or multicast addresses.
+	// The second sample is from the upper half of the CIDR. A /3 or wider gets none, because its upper half may begin with
+	// reserved or multicast addresses.
 	if bits := whole.Bits(); bits > 3 && !whole.IsSingleIP() {
 		upper := whole.Addr().AsSlice()
 		upper[bits/8] |= 0x80 >> (bits % 8)

@@ -9,15 +9,16 @@ import (
 
 // selection finds the routes of pods. A pod has a route if the route's namespaceSelector admits its namespace, and either an
 // annotation names the route or its podSelector matches. Pods share a class if they have the same namespace, the same
-// annotation and the same values of the labels that routes select by. Each class is evaluated once.
+// annotation and the same values of the labels that routes select by. Each class is evaluated once. A route is identified by
+// its index in routes.
 type selection struct {
 	routes []*Route
 	byName map[string]int
-	found  *problems
+	found  *problems // collects the problems
 
 	admits                 []matcher        // namespaceSelector of each route
 	routesByNamespaceLabel map[label][]int  // routes by the first of their namespaceSelector's labels
-	unlabelled             []verdict        // namespace.admits of a namespace that has none of those labels
+	unlabelled             []verdict        // by route: the initial verdict, notAdmitted if the route requires a namespace label
 	podSelectors           []matcher        // podSelector of each route that has one
 	routesByPodLabel       map[label][]int  // routes by the first of their podSelector's labels
 	routesWithoutPodLabel  []int            // routes whose podSelector requires no label's value
@@ -26,10 +27,10 @@ type selection struct {
 	matchedRoutes          [][]int          // routes whose podSelector matches, ascending
 
 	namespaces      map[string]*namespace
-	annotations     map[string]int32 // value → index into annotationNames
-	annotationNames [][]string
+	annotations     map[string]int32 // value of sallyport.dev/egress-routes → index into annotationNames
+	annotationNames [][]string       // the route names in each value
 	classes         map[classKey]*class
-	sets            map[string]*routeSet
+	sets            map[string]*routeSet // by the list of routes, as text
 
 	unknown map[string][]mention // the annotations that name a missing route, by that name
 
@@ -39,7 +40,7 @@ type selection struct {
 type namespace struct {
 	Namespace
 	index  int32
-	known  bool
+	known  bool      // the cluster state has the Namespace object, and so its labels
 	admits []verdict // by route
 }
 
@@ -52,6 +53,7 @@ const (
 	notAdmitted
 )
 
+// classKey identifies a class by three indexes: namespace.index, one into annotationNames, and one into matchedRoutes.
 type classKey struct{ namespace, annotation, podMatch int32 }
 
 // noAnnotation is the annotation of a pod that has none: its namespace's applies.
@@ -118,7 +120,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			s.reportMisspeltKey(namespaceObject(name), ns.MisspeltKey)
 		}
 		if !ns.Annotated {
-			if ns.Labels[annotation] != "" {
+			if ns.Labels[annotation] != "" { // the user has set a label instead of the annotation
 				s.reportLabel(namespaceObject(name))
 			}
 			continue
@@ -134,7 +136,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 func (s *selection) addNamespace(n Namespace) {
 	if other := s.namespaces[n.Name]; other != nil {
 		s.found.add(namespaceObject(n.Name), "", Duplicate, "there are two Namespaces %s, only one is used: remove one", n.Name)
-		if other.sortKey() > n.sortKey() {
+		if other.sortKey() > n.sortKey() { // so that all hosts choose the same one, in whatever order they read them
 			other.Namespace = n
 		}
 		return
@@ -151,7 +153,7 @@ func (n Namespace) sortKey() string {
 	return b.String() + strconv.FormatBool(n.Annotated) + n.Annotation
 }
 
-// namespace returns the named namespace. One that is not in the view has no known labels, so only a route for every
+// namespace returns the named namespace. One that is not in the cluster state has no known labels, so only a route for every
 // namespace admits it.
 func (s *selection) namespace(name string) *namespace {
 	ns := s.namespaces[name]
@@ -165,6 +167,8 @@ func (s *selection) namespace(name string) *namespace {
 // admitted reports whether the route admits the namespace's pods.
 func (s *selection) admitted(ns *namespace, route int) bool {
 	if ns.admits == nil {
+		// First use of the namespace. A route that requires labels needs evaluating only if the namespace has the first of
+		// them.
 		ns.admits = slices.Clone(s.unlabelled)
 		for key, value := range ns.Labels {
 			for _, r := range s.routesByNamespaceLabel[label{key, value}] {
@@ -233,6 +237,7 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 // podMatch returns the index into matchedRoutes of the routes whose podSelector matches the labels. The result is cached by the
 // values of the labels that any podSelector looks at.
 func (s *selection) podMatch(labels map[string]string) int32 {
+	// Build the cache key: LENGTH:VALUE for each label key that the pod has, and "-" for each that it lacks.
 	s.values = s.values[:0]
 	for _, key := range s.keys {
 		if value, ok := labels[key]; ok {
@@ -305,6 +310,7 @@ func (s *selection) set(routes []int) *routeSet {
 	if set == nil {
 		set = &routeSet{all: routes}
 		for _, r := range routes {
+			// A hostname may resolve to addresses of either family.
 			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(false, route.VIPs, route.Destinations) {
 				set.v4 = append(set.v4, r)
 			}

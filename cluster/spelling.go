@@ -14,10 +14,12 @@ import (
 // UnknownAnnotation is the reason of a Problem about a misspelt key of the annotation that names routes.
 const UnknownAnnotation Reason = "UnknownAnnotation"
 
-// mostSuggestions limits the unknown names that are compared with every route, because tenants choose their number.
+// mostSuggestions limits the unknown names that are compared with every route, because anybody who can annotate a pod can
+// create any number of them.
 const mostSuggestions = 32
 
-// MisspeltKey returns the key that was probably meant to name routes, or "" if there is none or the right key is there.
+// MisspeltKey returns the key that is probably a typo of sallyport.dev/egress-routes, the first in sorted order if there are
+// several. It returns "" if there is none, or if the right key is present too.
 func MisspeltKey(annotations map[string]string) (found string) {
 	if _, right := annotations[annotation]; right {
 		return ""
@@ -30,7 +32,8 @@ func MisspeltKey(annotations map[string]string) (found string) {
 	return found
 }
 
-// resemblesAnnotation compares the prefix and the name separately. Other software may have a key of the same name.
+// resemblesAnnotation reports whether the key is close to the annotation's. The parts before and after the slash must both be
+// close, because other software may have a key with the same name under its own prefix.
 func resemblesAnnotation(key string) bool {
 	prefix, name, _ := strings.Cut(key, "/")
 	product, _, _ := strings.Cut(prefix, ".")
@@ -41,12 +44,14 @@ func (s *selection) reportMisspeltKey(object Object, key string) {
 	s.found.drop(object, "metadata.annotations["+key+"]", UnknownAnnotation, "this key is unknown, and selects no route: did you mean %s?", annotation)
 }
 
-// reportLabel reports a label with the annotation's key, on an object without the annotation, unless a route selects by it.
+// reportLabel is called for an object that has sallyport.dev/egress-routes as a label, but not as an annotation. It reports
+// that mistake, unless a route really selects by that label.
 func (s *selection) reportLabel(object Object) {
 	selectsByIt := func(m matcher) bool {
 		return slices.ContainsFunc(m.labels, func(l label) bool { return l.key == annotation }) ||
 			slices.ContainsFunc(m.expressions, func(r Requirement) bool { return r.Key == annotation })
 	}
+	// s.keys are the label keys of all podSelectors, and s.admits are the namespaceSelectors.
 	if !slices.Contains(s.keys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
 		s.found.drop(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
 	}
@@ -58,7 +63,8 @@ type mention struct {
 	namespace string
 }
 
-// suggestRoutes adds the likely spelling to the Problems about unknown routes, unless that route is another team's.
+// suggestRoutes adds the likely spelling to the Problems about unknown routes, but only if the annotated object's namespace may
+// use the suggested route. The names of other teams' routes are not revealed.
 func (s *selection) suggestRoutes() {
 	if len(s.unknown) == 0 {
 		return

@@ -19,7 +19,8 @@ func (p *Pod) subnetOf(addr netip.Addr) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// addrAsWritten returns an address of the Pod as its manifest has it. A Problem with this text appears once for a subnet.
+// addrAsWritten returns the subnet of the Pod's manifest that contains addr, or else addr. Problems that use this text are equal
+// for all addresses of a subnet, and so appear only once.
 func (p *Pod) addrAsWritten(addr netip.Addr) string {
 	if subnet := p.subnetOf(addr); subnet.IsValid() {
 		return subnet.String()
@@ -39,11 +40,12 @@ func sharedAddrs(a, b podAddr) string {
 	}
 }
 
-// isHandWritten reports whether the Pod object represents any container with its addresses, rather than one sandbox. Such
-// a Pod was written by hand, so no API server will report a new pod at the address.
+// isHandWritten reports whether the Pod stands for whichever container has one of its addresses, rather than for one particular
+// pod. Such a Pod was written by hand, so no API server will report a new pod at the address.
 func (p *Pod) isHandWritten() bool { return p.UID == "" || len(p.Subnets) > 0 }
 
-// sampleAddrs returns the Pod's addresses, but of a subnet only the one that Docker and Podman assign first.
+// sampleAddrs returns the Pod's addresses, but of a subnet only the one that Docker and Podman assign first: the third, after
+// the network's address and the bridge's.
 func (p *Pod) sampleAddrs() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(p.Addrs), func(addr netip.Addr) bool {
 		subnet := p.subnetOf(addr)

@@ -14,13 +14,14 @@ type Connection struct {
 	Protocol Protocol
 	From     netip.Addr
 	To       netip.AddrPort
-	Source   netip.Addr // the address that the partner sees; zero for a callback
+	Source   netip.Addr // the egress IP that the partner sees; zero for an inbound connection (callback)
 }
 
 // Successor returns the ID of the route that admits a connection now, if there is one.
 func (p Plan) Successor(c Connection) (id uint16, exists bool) {
 	if c.Source.IsValid() {
 		pod, route, _ := p.RouteFrom(c.From, Packet{Dst: c.To.Addr(), Protocol: c.Protocol, Port: c.To.Port()})
+		// Disputed means that two different pods report the address. Gateways serve neither.
 		return route.ID, !pod.Disputed && slices.Contains(route.EgressIPs(), c.Source)
 	}
 	if callback := callbackAt(p.Callbacks, c.Protocol, c.To); callback != nil {
@@ -30,8 +31,9 @@ func (p Plan) Successor(c Connection) (id uint16, exists bool) {
 	return 0, false
 }
 
-// RouteFrom is like RouteOf for the pod with an address, and is cheap enough for every conntrack entry. It ignores
-// Excluded. The route has only the VIPs of the address's family, and the destinations that match.
+// RouteFrom returns the pod with the address from, and the route that matches its packet. Unlike RouteOf, it is cheap enough for
+// every conntrack entry, and it ignores Plan.Excluded, the cluster's own CIDRs. The returned route has only the VIPs of the
+// address's family, and only the destinations that match.
 func (p Plan) RouteFrom(from netip.Addr, packet Packet) (pod PlannedPod, route PlannedRoute, matched bool) {
 	i := sort.Search(len(p.Pods), func(i int) bool { return !p.Pods[i].Addr.Less(from) })
 	if i == len(p.Pods) || p.Pods[i].Addr != from {

@@ -27,8 +27,8 @@ type assignment struct {
 }
 
 // Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Update
-// on, the pod owns the addresses without waiting for ReturnAfter, and any other pod that the view still shows with one of them
-// loses it. It is safe to call Assigned during Update.
+// on, the pod owns the addresses, without the usual delay (ReturnAfter) for an address that has changed its interface, and any
+// other pod that the view still shows with one of them loses it. It is safe to call Assigned during Update.
 func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()

@@ -26,12 +26,13 @@ type NamespaceAddrs struct {
 	Addrs     []netip.Addr // sorted
 }
 
-// MaxCountedNamespaces limits the namespaces in UnknownPodRanges.CountedNamespaces. Each costs a counter, and a rule that
-// dropped packets must pass.
+// MaxCountedNamespaces limits the namespaces in UnknownPodRanges.CountedNamespaces. Each namespace costs an nftables counter,
+// and one more rule for every dropped packet to traverse.
 const MaxCountedNamespaces = 20
 
-// NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. If ranges has any of the
-// family, they replace those of the Node object.
+// NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. ranges are
+// pod CIDRs that the caller knows, as from --pod-cidr. If any is of this family, they are used instead of the Node object's
+// podCIDRs.
 func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix) UnknownPodRanges {
 	var h UnknownPodRanges
 	take := func(ranges []netip.Prefix) {
@@ -80,8 +81,8 @@ func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
 	return all
 }
 
-// Problems reports the pods outside all of the CIDRs. There, only the CNI plugin can keep a new pod's first packets
-// from leaking.
+// Problems reports pods whose addresses are outside the node's pod CIDRs. The node cannot drop the packets of an unknown pod at
+// such an address. Only the CNI plugin then keeps a new pod's first packets from leaving with the node's IP.
 func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Problem {
 	if !slices.ContainsFunc(routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIPs, r.Destinations) }) {
 		return nil
@@ -122,11 +123,13 @@ func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classi
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }
 
-// Exclusive returns a classifier for the packets to destinations of exclusive routes. Such a packet may leave only by
-// one of its pod's own routes.
+// Exclusive returns a classifier for the packets to destinations of exclusive routes. An exclusive route blocks its
+// destinations for all pods that have no route to them.
 func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
-	c.DefaultTargets = slices.DeleteFunc(c.DefaultTargets, func(t netfilter.Target) bool { return t.Tier == impliedTier }) // other pods cannot leak
+	// A route to all of one address family also gets the other family's public addresses, so that its own pods cannot bypass
+	// the VIP. Those implied destinations concern only the route's pods, so they are not blocked for others.
+	c.DefaultTargets = slices.DeleteFunc(c.DefaultTargets, func(t netfilter.Target) bool { return t.Tier == impliedTier })
 	return c
 }
 

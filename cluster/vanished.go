@@ -10,7 +10,7 @@ import (
 
 // Helm, Argo CD and editors replace a route by deleting it and creating it again, perhaps with another name. In between,
 // its pods would use the node's IP. A node therefore drops their new connections to the route's destinations for a while.
-// A route that stays deleted looks the same, and frees its pods that much later.
+// A route that stays deleted looks the same, so its pods get to use the node's IP only after that while.
 
 // DeletedRouteBlocksFor is how long a node blocks the destinations of a deleted route.
 const DeletedRouteBlocksFor = 30 * time.Second
@@ -18,30 +18,32 @@ const DeletedRouteBlocksFor = 30 * time.Second
 // DeletedRoutes has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it
 // can be saved like one:
 //
-//   - Routes have no VIPs, and addresses in place of hosts. Created is when the route was deleted. FailOpen means that
+//   - Routes have no VIPs, and addresses in place of FQDNs. Created is when the route was deleted. FailOpen means that
 //     DeletedRouteBlocksFor is over, and that the route still blocks the terminating pods in Pods.
-//   - Pods also has the hand-written Pods of that time, and Namespaces has their Namespaces. They may have been in the
-//     route's file.
+//   - Pods also has the hand-written Pods (those without a UID) from the time of the deletion, and Namespaces has their
+//     Namespaces. They are kept because they may have been deleted with the route's file.
 type DeletedRoutes Snapshot
 
-// Follow returns the state after the node's view has changed from before to now.
+// Follow returns the deleted routes after the node's cluster state has changed from before to now, at the time at.
 func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes {
+	// withMissing appends to its first list the items that only the second has.
 	gone := withMissing(now.Routes, before.Routes, func(r Route) string { return r.Name })[len(now.Routes):]
 	if len(v.Routes)+len(gone) == 0 {
 		return DeletedRoutes{}
 	}
+	// Add the newly deleted routes, and drop the terminating pods that have ended.
 	v = DeletedRoutes(Snapshot(deletedRoutesOf(gone, before, at)).WithMissing(Snapshot(v)))
 	v.Pods = filter(v.Pods, func(p *Pod) bool {
 		return !p.Terminating || slices.ContainsFunc(now.Pods, func(q Pod) bool { return comparePods(p, &q) == 0 && !q.Ended })
 	})
-	successors := now.resolved()
+	successors := now.resolved() // with addresses in place of FQDNs
 	var kept []Route
 	for _, r := range v.Routes {
 		if slices.ContainsFunc(successors, r.isReplacedBy) {
 			continue
 		}
 		if !r.FailOpen && at.Sub(r.Created) >= DeletedRouteBlocksFor {
-			r.FailOpen = true
+			r.FailOpen = true // the time is over: from now on it blocks only terminating pods
 			v.Pods = withMissing(r.terminating(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
 		}
 		if !r.FailOpen || len(r.terminating(v.Pods, now.Namespaces)) > 0 {
@@ -102,8 +104,9 @@ func (v DeletedRoutes) NextExpiry() (first time.Time) {
 	return first
 }
 
-// blocking returns the routes that can select a pod. A route without a podSelector needs an annotation for that, and a new pod
-// with that annotation is blocked (see Routeless) until the node knows it.
+// blocking returns the routes that can select a pod. A route without a podSelector selects only by annotation, so it is left out
+// unless a pod or a namespace names it. That leaves no gap: a new pod is blocked until the node knows it, and so is one that
+// names a missing route (see Routeless).
 func (v DeletedRoutes) blocking(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
@@ -113,13 +116,13 @@ func (v DeletedRoutes) blocking(now Snapshot) []Route {
 	})
 }
 
-// WithBlockingRoutes returns the plan of the node's view with the deleted and the invalid routes added. These have
+// WithBlockingRoutes returns base, the plan that b has built from now, with the deleted and the invalid routes added. These have
 // PlannedRoute.Blocks set, so the node drops their traffic. Only the node's rules are built from this plan.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
 	routes := v.blocking(now)
 	for _, r := range now.Invalid {
 		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
-			name := r.Name + " (invalid)" // it may have been deleted too
+			name := r.Name + " (invalid)" // a deleted route may have the plain name
 			routes = append(routes, Route{Name: name, NamespaceSelector: r.NamespaceSelector, PodSelector: &r.PodSelector, Destinations: r.Destinations})
 		}
 	}
@@ -127,6 +130,7 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 		return base
 	}
 	addrs := SortedAddrs(AddrsOf(now.Pods))
+	// A remembered pod is added only if no present pod has one of its addresses.
 	free := func(p *Pod) bool {
 		return !slices.ContainsFunc(p.Addrs, func(a netip.Addr) bool {
 			_, taken := slices.BinarySearchFunc(addrs, a, netip.Addr.Compare)
@@ -139,6 +143,7 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 	}
 	plan, _ := b.Build(now.WithMissing(more), nil)
 	plan.Callbacks = base.Callbacks
+	// A deleted route whose time is over (FailOpen) applies only to the remembered terminating pods. Take it from the others.
 	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
 		isKept := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
 		if !slices.ContainsFunc(v.Pods, isKept) {

@@ -2,18 +2,21 @@ package cluster
 
 import "slices"
 
-// MostWildcardRules limits the rules by which a node without a running agent recognises the DNS responses for wildcards.
-// Each takes the agent some kilobytes of memory. Beyond the limit, such a node drops all responses that it would inspect.
+// While a node's agent is down, nobody can inspect the DNS responses for a route's wildcard hostnames, so nftables rules must
+// recognise those responses by their query name. MostWildcardRules limits the number of those rules, because each takes the
+// agent some kilobytes of memory. Beyond the limit, a node without a running agent drops all responses that it would inspect,
+// whatever their name.
 const MostWildcardRules = 10_000
 
-// maxLabel and maxName are in bytes, with the length bytes (RFC 1035, 2.3.4).
+// maxLabel and maxName are the longest DNS label and name, in bytes, including the length bytes (RFC 1035, 2.3.4).
 const (
 	maxLabel = 64
 	maxName  = 255
 )
 
 // DomainOffsets returns a hostname without its wildcard, and the range of byte offsets at which that domain can begin in the
-// QNAME of a matching DNS query.
+// QNAME of a matching DNS query. The shortest label takes 2 bytes, and the domain itself takes len(domain)+2. For a hostname
+// without a wildcard, both offsets are 0.
 func DomainOffsets(host string) (domain string, first, last int) {
 	switch domain, depth := CutWildcard(host); depth {
 	case OneLabel:
@@ -34,7 +37,8 @@ func WildcardRules(hosts []string) (rules int) {
 	return rules
 }
 
-// TooManyWildcards returns a Problem of the route whose wildcards need the most rules, if all routes need too many.
+// TooManyWildcards returns a Problem if the wildcards of all routes together need more than MostWildcardRules. The Problem
+// names the route that needs the most.
 func TooManyWildcards(s Snapshot) []Problem {
 	var found problems
 	var all []string

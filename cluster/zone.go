@@ -11,7 +11,8 @@ type VIPZones map[netip.Addr]string
 // InZone returns the route with only the VIPs that pods in a zone choose from: those of the zone, or all if the zone has
 // none. The route must be of one address family (see Plan.Of).
 //
-// The configured zone decides and the present holder does not, so a failover changes no pod's source address.
+// A VIP's zone comes from the configuration, not from the node of its present holder, so a failover changes no pod's source
+// address.
 func (r PlannedRoute) InZone(zone string) PlannedRoute {
 	if zone == "" || len(r.Zones) == 0 || len(r.VIPs) < 2 {
 		return r

@@ -11,7 +11,7 @@ import (
 // This file implements `sallyport alone`, by which an operator lets one gateway hold the VIPs without a quorum while the others
 // are down.
 
-// discoveryTime is how long a member that has started may need to find the others.
+// discoveryTime is how long a member of the election (a gateway) may need after its start to find the others.
 const discoveryTime = 3 * time.Second
 
 // MayRunAlone returns why RunAlone would refuse, or nil.
@@ -20,6 +20,7 @@ func (m *Machine) MayRunAlone() error {
 		return fmt.Errorf("it has reached a quorum within the last %v (%s)", m.memberTimeout(), strings.Join(m.voters(), ", "))
 	}
 	for _, c := range m.vipStates {
+		// m.last is the current time. A foreign holder is a gateway that is configured with a different set of voters.
 		if c.stage != holding && (c.holder.id != "" || m.last < c.foreignHolderUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}
@@ -35,8 +36,9 @@ func (m *Machine) MayRunAlone() error {
 	return nil
 }
 
-// RunAlone makes this member's own vote enough for each VIP, until a quorum promises it that VIP or another member holds it.
-// Danger: the caller vouches that the missing members do not run, and will hear this one when they start.
+// RunAlone makes this member's own vote enough for each VIP, until a quorum votes for it or another member holds that VIP.
+// Danger: the caller vouches that the missing members are not running, and that they can reach this one when they start.
+// Otherwise a VIP can get two holders.
 func (m *Machine) RunAlone() error {
 	if err := m.MayRunAlone(); err != nil {
 		return err
@@ -52,7 +54,8 @@ func (m *Machine) Alone() bool {
 	return slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.alone })
 }
 
-// endAloneIfJoined ends the effect of RunAlone on this VIP once there is a quorum or another holder.
+// endAloneIfJoined ends the effect of RunAlone on this VIP once there is a quorum or another holder. For a holder, a quorum
+// counts only when it has granted a lease (promisedUntil).
 func (c *vipState) endAloneIfJoined(now time.Duration) {
 	if !c.alone {
 		return

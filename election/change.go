@@ -9,8 +9,11 @@ import (
 
 // This file changes the set of voters safely, like Raft's joint consensus. That takes two rollouts. In the first, each member
 // gets the new voters and Config.PreviousVoters. It then needs a majority of both lists, so its quorums overlap with those of
-// every other member. Once it has heard that no previous voter runs with the previous list any more, the new list is enough.
-// The second rollout removes Config.PreviousVoters.
+// every other member. Once it has heard that no previous voter runs with the previous list any more, the new list is enough. The
+// second rollout removes Config.PreviousVoters.
+//
+// A member is one gateway in the election. m.members.lists has the digests of this member's previous (From) and present (To)
+// voters, and m.members.named is true if its configuration names the voters.
 
 // Change identifies a change of the voters by the digests of the two lists. The zero value is no change.
 type Change struct {
@@ -18,6 +21,7 @@ type Change struct {
 	To   uint32 `cbor:"2,keyasint" json:"to"`
 }
 
+// digest returns a hash of a list of voters. It is 0 only for an empty list.
 func digest(voters []string) uint32 {
 	if len(voters) == 0 {
 		return 0
@@ -33,8 +37,8 @@ func (m *Machine) change() Change {
 	return m.members.lists
 }
 
-// Involves reports whether the change leads from this member's voters or to them. Pass a message with such a change to
-// Step, even if its sender has no vote.
+// Involves reports whether the change leads from this member's voters or to them, or is the reverse of this member's own change.
+// Pass a message with such a change to Step, even if its sender has no vote.
 func (m *Machine) Involves(c Change) bool {
 	own := m.members.lists
 	return m.members.named && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
@@ -63,7 +67,8 @@ func (m *Machine) isOutgoingVoter(id string) bool {
 	return len(m.cfg.PreviousVoters) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
-// noteChange records from a message whether its sender runs with the previous list of voters or with the new one.
+// noteChange records from a message whether its sender runs with the previous list of voters or with the new one. It sets
+// p.changedAt to the time from which the sender counts as changed, or to 0 if it does not.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.change = msg.Change
 	if len(m.cfg.PreviousVoters) == 0 {
@@ -77,13 +82,14 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	case msg.Leaving && len(m.cfg.PreviousVoters) == 1:
 		// A sole voter has no majority while it restarts. It has released its VIPs, and is expected back with the new list.
 		p.changedAt = now
-	case list == 0: // only the periodic hello message has the list
+	case list == 0: // this message does not say: only the periodic one lists the voters
 	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
-		// It has the new number of voters, but no names for them. So it has not gone back to the previous voters.
+		// The sender has another list than the new one, but not as many voters as the previous one. It runs with the new number
+		// of voters and no names for them. So it has not gone back to the previous voters, and nothing changes.
 	case list != m.members.lists.To:
 		p.changedAt = 0
 	case p.changedAt == 0:
-		p.changedAt = now + max(m.earlierPromise, msg.Timing.Lease) // its last run may have left the fence open
+		p.changedAt = now + max(m.earlierPromise, msg.Timing.Lease) // a lease from its last run may last that long
 	}
 }
 
@@ -92,6 +98,7 @@ func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
 		return p.changedAt == 0 || m.last < p.changedAt
 	}
+	// A voter that was never heard may, unless this member's previous run has already seen the first rollout end.
 	return id != m.cfg.ID && m.cfg.PreviousRun.Changed != m.change()
 }
 

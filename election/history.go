@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Period is a span of time in which a member knew one holder, or none.
+// Period is a span of time in which a VIP had one holder, or none, as far as this member of the election knew.
 type Period struct {
 	Holder string    `json:"holder"` // "": nobody was known to hold
 	Term   uint64    `json:"term"`
@@ -31,7 +31,7 @@ func NewHistory(vips []string, limit int, now time.Time) *History {
 	return c
 }
 
-// Enter records a transition. A newer term of the same holder does not start a new period.
+// Enter records a change of a VIP's holder to t.To. A newer election term of the same holder does not start a new period.
 func (c *History) Enter(t Transition, now time.Time) {
 	periods := c.periods[t.VIP]
 	if last := len(periods) - 1; last >= 0 {

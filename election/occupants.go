@@ -15,8 +15,8 @@ type addressReport struct {
 	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
 }
 
-// update stores the list from a message, and reports whether it has changed. Most messages have no list, so an empty one clears
-// the report only after expiry.
+// update stores the list from a message, and reports whether it has changed. Most messages have no list. So a message without
+// one clears the report only if no list has arrived for the time expiry.
 func (r *addressReport) update(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
 	if len(addrs) > 0 {
 		r.heard = now
@@ -29,15 +29,16 @@ func (r *addressReport) update(now time.Duration, addrs []string, expiry time.Du
 	return changed
 }
 
-// SetAddresses replaces Config.Own, and sets the addresses that other software has added to this member's host. The next
-// hello tells the other members.
+// SetAddresses sets the VIP addresses that this member's host has. own are the host's own addresses, and replace Config.Own.
+// floating are those that other software, such as keepalived, has added. The next hello tells the other members.
 func (m *Machine) SetAddresses(own, floating []string) {
 	m.cfg.Own = own
 	m.floating = floating
 }
 
-// Occupants returns the other members whose hosts have addr configured, or "". On own it is the host's own address. On
-// floating, other software has added it. The caller decides whether a floating address makes the gateways ineligible for a VIP.
+// Occupants returns two names of other members, each "" if there is none. own is a member whose host has addr as its own
+// address. floating is a member on whose host other software has added addr. The caller decides whether a floating address makes
+// the gateways ineligible for a VIP.
 func (m *Machine) Occupants(addr string) (own, floating string) {
 	return m.owner(addr), m.occupant(addr, func(p *member) addressReport { return p.floating })
 }
@@ -47,7 +48,8 @@ func (m *Machine) owner(vip string) string {
 	return m.occupant(vip, func(p *member) addressReport { return p.own })
 }
 
-// occupant returns the first member that reports the address. A silent member counts, because its host may still be up.
+// occupant returns the member with the lowest name whose report, as selected by of, has the address. A silent member counts,
+// because its host may still be up.
 func (m *Machine) occupant(addr string, of func(*member) addressReport) (first string) {
 	if !m.members.anyReport {
 		return ""

@@ -8,15 +8,17 @@ import (
 	"time"
 )
 
-// abstainReason returns why this member neither votes nor campaigns, or "" if it takes part.
+// abstainReason returns why this member neither votes nor campaigns, or "" if it takes part. m.last is the present time.
 func (m *Machine) abstainReason() string {
 	ms := &m.members
 	switch {
 	case m.leaving:
 		return "it has resigned"
-	case m.last < m.abstainEnds || m.mayHaveUnknownPromise():
+	case m.last < m.abstainEnds || m.mayHaveUnknownPromise(): // a restarted member has forgotten its promises
 		return "it waits for any votes that it cast before to expire"
 	case ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout(), m.last < m.nameTakenUntil:
+		// Either this member has received at least three messages from another process with its name, the last one recently, or
+		// the gossip layer has reported such a process (NameTaken).
 		return "another member has its name"
 	case !m.isVoter(m.cfg.ID):
 		return "there are more gateways than --replicas"
@@ -26,8 +28,8 @@ func (m *Machine) abstainReason() string {
 	return ""
 }
 
-// hasConfigMismatch reports whether p is alive and contradicts this member's configuration. The timeout allows for p's own
-// timing, which may be slower.
+// hasConfigMismatch reports whether p was heard recently and contradicts this member's configuration. p may have a slower
+// timing and so send less often. The timeout is therefore the longer of the two members' memberTimeouts, which are five leases.
 func (m *Machine) hasConfigMismatch(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
 	return p.mismatch != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
@@ -36,9 +38,9 @@ func (m *Machine) hasConfigMismatch(p *member) bool {
 // outnumbered reports whether more members contradict this member's configuration than share it. That keeps a member
 // with, say, Replicas 1 among many with 3 from holding every VIP by itself.
 func (m *Machine) outnumbered() bool {
-	against, with := 0, 1
+	against, with := 0, 1 // this member agrees with itself
 	for id, p := range m.members.known {
-		if m.isLive(id) {
+		if m.isLive(id) { // isLive implies a compatible configuration
 			with++
 		} else if m.hasConfigMismatch(p) {
 			against++
@@ -52,10 +54,10 @@ func (m *Machine) Problems() []string {
 	ms := &m.members
 	var problems []string
 	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
-	var surplus []string
+	var surplus []string // live members that have no vote, because there are more than --replicas
 	for _, id := range slices.Sorted(maps.Keys(ms.known)) {
 		p := ms.known[id]
-		if m.hasConfigMismatch(p) && p.change != (Change{}) {
+		if m.hasConfigMismatch(p) && p.change != (Change{}) { // p is in a change of the voters
 			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag", id, m.cfg.ID)
 		} else if m.hasConfigMismatch(p) && p.mismatch.replicas != m.cfg.Replicas {
 			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
@@ -67,7 +69,7 @@ func (m *Machine) Problems() []string {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",
 				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
-		if ms.settled && m.isLive(id) && !m.exchangesVotesWith(id) {
+		if ms.settled && m.isLive(id) && !m.exchangesVotesWith(id) { // settled: the voters (seats) have been chosen
 			surplus = append(surplus, id)
 		}
 	}

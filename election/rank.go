@@ -2,8 +2,8 @@ package election
 
 import "hash/fnv"
 
-// score orders the members for a VIP by rendezvous hashing: each VIP has its own
-// order, the same on every member, so that the VIPs of a group spread over it.
+// score ranks a member (a gateway) for a VIP by rendezvous hashing. Each VIP has its own order of the members, so the VIPs spread
+// over them. Every member computes the same order.
 func score(vip, id string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(vip))
@@ -29,11 +29,11 @@ func ranksBefore(vip, a, b string) bool {
 // each to the best ranked of the live members with the fewest VIPs. Ranks alone would often leave one of three members
 // without any of six VIPs.
 func (m *Machine) firstChoice(vip string) string {
-	given := map[string]int{}
+	given := map[string]int{} // how many VIPs each member has got so far
 	choice := ""
 	for _, c := range m.vipStates {
 		choice = ""
-		for _, id := range m.members.seats {
+		for _, id := range m.members.seats { // the voting members, sorted
 			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
 				choice = id
 			}

@@ -1,22 +1,22 @@
 package election
 
 // Reach says whether a VIP has been announced on its network, and whether a router has replied to it. Each heartbeat carries
-// the value, so a successor knows it too.
+// the value, so the next holder knows it too.
 type Reach uint8
 
 // The values of Reach.
 const (
-	// Unannounced means that no holder has announced the VIP yet, or that another host has its address. A holder must probe
-	// first.
+	// Unannounced means that no holder has announced the VIP yet, or that another host has its address. A holder must probe by
+	// ARP or NDP before it announces the VIP.
 	Unannounced Reach = iota
-	// Announced means that a successor announces the VIP without a probe.
+	// Announced means that a holder has announced the VIP, so the next holder may do so without a probe.
 	Announced
 	// Answered means Announced, and that a router has replied to pings from the VIP. Missing replies then indicate a fault.
 	Answered
 )
 
-// reachTexts encode a Reach in Entry.Successor of a heartbeat, because version 0.7.0 rejects a message with a new field. That
-// version leaves the field empty, which means Announced.
+// reachTexts encode a Reach as a string. A heartbeat carries it in Entry.Successor, which it does not otherwise use, because
+// Sallyport 0.7.0 rejects a message with a new field. That version leaves the field empty, which means Announced.
 var reachTexts = [...]string{Unannounced: "-", Announced: "", Answered: "+"}
 
 // SetReach sets the VIP's Reach. Call it on the holder, whose heartbeats overwrite the value on the other members.
@@ -29,6 +29,7 @@ func (m *Machine) SetReach(vip string, reach Reach) {
 func (c *vipState) learnReach(heartbeat Entry) {
 	for reach, text := range reachTexts {
 		if text == heartbeat.Successor && c.reach != Reach(reach) {
+			// addressesChanged tells the Machine's caller to read the VIP's state again (Ready.Occupants).
 			c.reach, c.m.out.addressesChanged = Reach(reach), true
 		}
 	}

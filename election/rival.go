@@ -21,7 +21,7 @@ type rival struct {
 	leadership
 	foreign bool          // it counts other voters
 	sent    time.Duration // Entry.Sent of its latest heartbeat
-	since   time.Duration
+	since   time.Duration // when the present series of its heartbeats began
 	until   time.Duration // when it counts as gone; 0 once that was handled
 }
 
@@ -29,13 +29,14 @@ type rival struct {
 func (m *Machine) StepNonVoter(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
+	// A gateway without a vote here counts other voters.
 	m.watchRivals(now, msg, true)
 	m.run(now)
 	return m.flush()
 }
 
 // NameTaken makes this member abstain for a lease, starting with the next Tick or Step, because an older member has the same
-// name. The others ignore such a member, but as a sole voter it would still elect itself.
+// name. The other members ignore the younger namesake. But if it is its own only voter, it would still elect itself.
 func (m *Machine) NameTaken() { m.nameTakenUntil = m.last + m.cfg.Timing.Lease }
 
 // hasOtherVoters reports whether a known member has a different set of voters than this one.
@@ -43,11 +44,14 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	ms := &m.members
 	p := ms.known[id]
 	switch {
+	// The two lists are the old and the new one of a planned change (see change.go).
 	case m.Involves(p.change):
 		return false
+	// The sender has no vote here. That is certain only once the seats, this member's list of voters, are settled.
 	case !m.isVoter(id):
 		return ms.settled
 	}
+	// The lists can be compared only if the configuration names the voters, and no change is under way.
 	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
@@ -58,6 +62,7 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 		return
 	}
 	for _, c := range m.vipStates {
+		// A new incarnation means that the rival has restarted, and so holds nothing.
 		if c.rival.id == msg.From && c.rival.incarnation != msg.Incarnation {
 			c.rival.until = min(c.rival.until, now)
 		}
@@ -70,6 +75,8 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 			c.onRival(now, msg, e, foreign)
 		case e.Kind == Release && c.rival.by(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
 			c.rival.until = min(c.rival.until, now)
+		// An objection is a Refuse that names its sender as Successor. It counts only if it answers a heartbeat that this run of
+		// the member (For) has sent since it became the holder (Sent).
 		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.since:
 			c.resign(now, reasonRival)
 		}
@@ -80,6 +87,7 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool) {
 	other := leadership{msg.From, msg.Incarnation, e.Term}
 	r := &c.rival
+	// Ignore a heartbeat that is late or replayed.
 	if c.isReleased(other) || (r.leadership == other && e.Sent <= r.sent) {
 		return
 	}
@@ -92,8 +100,10 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 	switch {
 	case c.stage != holding:
 		c.abandon(now, reasonRival)
+	// The rival has gone on holding for two leases, so it does not hear objections.
 	case foreign && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
 		c.resign(now, reasonRival)
+	// Precedence goes to the holder with more voters, then to the higher term, then to the lower ID.
 	case cmp.Or(cmp.Compare(c.m.cfg.Replicas, msg.Replicas), cmp.Compare(c.heldTerm, e.Term), cmp.Compare(msg.From, c.m.cfg.ID)) > 0:
 		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Successor: c.m.cfg.ID})
 	}

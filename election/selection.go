@@ -2,9 +2,10 @@ package election
 
 import "slices"
 
-// Selection has, for each VIP that only some members may hold, the names of those members. A member that has never been heard
-// is listed as "". A selection plays no part in votes and leases: it only tells a member for whom it need not wait before it
-// campaigns or spreads VIPs. To keep this member itself from holding a VIP, the caller uses SetEligible.
+// Selection has, for each VIP that only some members may hold, the names of those members. If this member has never heard from
+// one of them, it does not know the name, and the list has "" in its place. A selection plays no part in votes and leases: it
+// only shortens waits. Before a member campaigns for a VIP, or moves one to balance the VIPs among the members, it need not
+// wait for the members that cannot hold that VIP. To keep this member itself from holding a VIP, the caller uses SetEligible.
 type Selection map[string][]string
 
 // Admits reports whether the member may hold the VIP.
@@ -14,7 +15,7 @@ func (s Selection) Admits(vip, member string) bool {
 }
 
 // Select sets the selection. Conntrack entries of a VIP that this member may not hold are not replicated to it, so Select
-// undoes ConntrackSynced for such a VIP.
+// forgets that this member has received that VIP's entries.
 func (m *Machine) Select(s Selection) {
 	m.selection = s
 	for _, c := range m.vipStates {

@@ -2,11 +2,12 @@ package election
 
 // This file estimates encoded sizes, so that the election's messages can be split to fit into one UDP datagram each.
 
-// datagramRoom is how many bytes a datagram of 1,400 has for names and entries. The rest is for the encryption, the
+// datagramRoom is how many bytes a datagram of 1,400 bytes has for names and entries. The rest is for the encryption, the
 // gossip's frame and the other fields of a Message.
 const datagramRoom = 1240
 
-// room returns how many bytes a message has for entries and VIPs. The sender's name is also in the frame.
+// room returns how many bytes a message has for entries and VIPs. It subtracts the names of the voters (seats), and the
+// sender's name twice: that is both in the Message and in the gossip's frame.
 func (m *Machine) room() int {
 	return datagramRoom - 2*len(m.cfg.ID) - sizeOf(m.members.seats, textSize)
 }
@@ -33,7 +34,9 @@ func textSize(name string) int { return 2 + len(name) }
 
 // size returns the most bytes that the entry takes in CBOR.
 func (e Entry) size() int {
-	const fixed, number = 10, 10 // the map, the kind, the VIP's key and a term of 32 bits; a key and 64 bits
+	// fixed covers the CBOR map's header, the kind, the VIP's key, and a term of up to 32 bits with its key. number covers one
+	// key and a value of up to 64 bits.
+	const fixed, number = 10, 10
 	size := fixed + textSize(e.VIP)
 	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), uint64(e.Wait), e.For} {
 		if n != 0 {

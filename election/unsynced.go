@@ -2,10 +2,11 @@ package election
 
 import "time"
 
-// A member that has just started lacks the holder's conntrack entries, and would SNAT those connections to other source ports.
-// So it becomes a candidate later than the members that have the entries. This plays no part in votes and promises.
+// A gateway (member) that has just started lacks the holder's conntrack entries, and would SNAT those connections to other source
+// ports. So it becomes a candidate later than the members that have the entries. This plays no part in votes and promises.
 
-// unsyncedWait is how much longer such a member waits. It outlasts a stall that makes the other members late.
+// unsyncedWait is how much longer such a member waits. It is long enough that the members with the entries still come first if
+// their hosts stall briefly.
 const unsyncedWait = 500 * time.Millisecond
 
 // ConntrackSynced tells the machine that this member has received the VIP's conntrack entries.
@@ -24,5 +25,6 @@ func (c *vipState) unsyncedDelay() time.Duration {
 	if !c.m.cfg.Replicates || c.hasConntrack {
 		return 0
 	}
+	// The standbys become candidates one after the other, Timing.Spread apart. The second term outlasts all their turns.
 	return unsyncedWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread
 }

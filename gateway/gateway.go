@@ -55,7 +55,7 @@ type Gateway struct {
 	configured      []vip.VIP
 	log             *slog.Logger
 	metrics         *server.Metrics
-	applied         *apply.Applied // the result of the last apply
+	applied         *apply.Applied // the result of the last apply: writing the cluster state to the kernel
 	started         time.Time
 	priority        string      // describes the scheduling priority in effect
 	priorityRaised  bool        // false if the kernel refused the higher priority
@@ -84,11 +84,12 @@ type Gateway struct {
 	assess    *reconcile.Loop
 	assessing sync.Mutex
 	stale     staleView // times an outage of the API server
-	// outageSearch finds the routes whose traffic cannot pass at all. It runs only with a Reporter.
+	// outageSearch finds the routes whose traffic cannot pass at all. It runs only with Config.Reporter, which writes the status
+	// of the Kubernetes objects.
 	outageSearch *reconcile.Loop
 
 	mu             sync.Mutex         // guards the fields from plan to desired
-	plan           cluster.Plan       // built from the view by the last apply
+	plan           cluster.Plan       // the routes with their pods' addresses, built from the view by the last apply
 	problems       []cluster.Problem  // found in the view by the last apply
 	outcome        outcome            // of the last apply, for the Reporter
 	healthProblems []cluster.Problem  // found by the last run of the health checks
@@ -105,7 +106,7 @@ type Gateway struct {
 	// These parts also have a step in an apply, or in another sequence whose order matters.
 	agents    *agents.Probe         // checks and notifies the nodes' agents
 	allowlist *allowlistserver.List // serves the egress IPs that partners must allow
-	blocks    *blocks.Watch         // checks that routers deliver the blocks of egress IPs
+	blocks    *blocks.Watch         // checks that routers deliver each VIP's CIDR of further egress IPs
 	egress    *egress.Routes        // routes each VIP's packets out of the VIP's interface
 	fastPath  *offload.Path         // the BPF fast path
 
@@ -150,13 +151,16 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	a := &applier{Gateway: r, familyHasRules: map[bool]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
 	r.loop = reconcile.New("gateway", log, a.reconcile)
 	r.loop.RateLimited = true
-	cfg.Gossip.PeerAdded = r.loop.Kick // for snat.Config.Relays; the periodic apply removes former gateways
-	cfg.Gossip.Advert = cfg.blocks().Encode()
+	// The rules list the other gateways (snat.Config.Relays), so a new one needs an apply. The periodic apply removes former
+	// ones.
+	cfg.Gossip.PeerAdded = r.loop.Kick
+	cfg.Gossip.Advert = cfg.blocks().Encode() // what this gateway advertises to the others
 	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }
 	if r.gossip, err = gossip.New(cfg.Gossip); err != nil {
 		return nil, err
 	}
 	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
+	// A plan without an address and without pods only says which routing tables are the gateway's.
 	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.GatewayPlan(netip.Addr{}, nil)}
 	r.markConflicts = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
@@ -168,13 +172,14 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	r.view.AddOutside(cfg.Outside)
 	r.pods = podstore.New(cfg.NodeName)
 	r.view.UseRoster(r.pods)
+	// The DNS cache starts with the routes of the view that the last run has saved.
 	saved, _ := r.view.Saved()
 	r.arrivals = arrivals.New(r.loop.Hurry)
 	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), OnGateway: true, Changed: r.loop.Hurry, Log: log})
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
-	r.fence.Own()
+	r.fence.Own() // keeps other software from changing its tables
 	r.fence.SetBlocks(cfg.blocks(), cfg.SNAT.ReplyMark())
 	if r.mirror, err = replication.New(replication.Config{
 		Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
@@ -206,7 +211,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		r.notLockedReason = err.Error()
 		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLockedReason)
 	}
-	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP)
+	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP) // or the heartbeats' garbage would cause frequent collections
 	if r.priority, r.priorityRaised = priority.Raise(cfg.Priority); r.priorityRaised {
 		log.Info("priority", "in_force", r.priority)
 	} else {

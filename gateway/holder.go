@@ -25,7 +25,7 @@ import (
 // accessors through which replication and the HTTP server read the election's state.
 
 // addAnnouncers creates the Announcer for each kind of VIP: moved by ARP or NDP, routed by the network, or moved by a cloud's
-// API.
+// API. An Announcer makes the network send a VIP's packets to its holder. A cloud VIP is a routed VIP too.
 func (r *Gateway) addAnnouncers() (err error) {
 	r.arp, err = holder.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env holder.Env) (*arp.Announcer, error) {
@@ -42,6 +42,7 @@ func (r *Gateway) addAnnouncers() (err error) {
 	if slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
 		r.filter.AcceptPort(segment.Gateway.Port(r.cfg.NodeIP, r.cfg.SegmentPort))
 	}
+	// A mover is the helper program (--mover) that reassigns a VIP through the cloud's API.
 	movers := mover.Config{Command: r.cfg.Mover, Node: r.cfg.NodeName, StateDir: r.cfg.StateDir, Timing: r.cfg.Timing}
 	r.cloud, err = holder.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },
 		func(env holder.Env) (*cloud.Announcer, error) { return cloud.New(env, r.routed, movers), nil })
@@ -50,6 +51,8 @@ func (r *Gateway) addAnnouncers() (err error) {
 
 // routedConfig returns the settings for the routed VIPs, which live on the segment: the VXLAN network between the gateways.
 func (r *Gateway) routedConfig() routed.Config {
+	// With a mover, the cloud accepts a VIP's packets from one gateway only. Copies makes a new holder copy its outgoing
+	// packets to the other gateways, until the cloud has moved the VIP.
 	cfg := routed.Config{
 		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
 		Routes: r.tunnel, HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
@@ -57,7 +60,8 @@ func (r *Gateway) routedConfig() routed.Config {
 	for _, v := range r.cfg.VIPs {
 		if v.Routed {
 			resolved := r.owner.VIPs()[v.Addr.String()]
-			resolved.Interface = v.Interface // a gateway that only votes is on the segment too
+			// The owner may have no interface for the VIP on a gateway that only votes. Such a gateway is on the segment too.
+			resolved.Interface = v.Interface
 			cfg.VIPs = append(cfg.VIPs, resolved)
 		}
 	}
@@ -73,7 +77,9 @@ func (r *Gateway) Changed() <-chan struct{} { return r.owner.Changed() }
 // ExcludedByNodeSelector implements replication.Election. It reports whether the VIP's option node= keeps this gateway from
 // holding it. sure is false if that may only be because the labels of this gateway's Node are not known yet.
 func (r *Gateway) ExcludedByNodeSelector(addr netip.Addr) (excluded, sure bool) {
-	knowsLabels := r.owner.KnowsLabels() // first, because the labels may arrive in between
+	// Read this first. If the labels arrived between the two reads, the other order would call an exclusion sure that was
+	// decided without them.
+	knowsLabels := r.owner.KnowsLabels()
 	excluded = r.owner.ExcludedByNodeSelector(addr)
 	return excluded, knowsLabels || !excluded
 }
@@ -90,6 +96,7 @@ func (r *Gateway) MarkSynced(addr netip.Addr) { r.owner.MarkSynced(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
 func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
+	// An address of a block, a CIDR of further egress IPs, moves only with the block's VIP.
 	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
 		return status.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
 	}

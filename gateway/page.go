@@ -28,7 +28,8 @@ func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 			}
 		}
 		s := r.Status(ctx)
-		if r.cfg.Reporter != nil { // in a cluster
+		// Only a gateway in Kubernetes has a Reporter.
+		if r.cfg.Reporter != nil {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
@@ -37,7 +38,8 @@ func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 	return v
 }
 
-// pagePort returns the port at which other hosts can open the page, or 0 if they cannot.
+// pagePort returns the port at which other hosts can open the page, or 0 if they cannot. They need an address other than
+// loopback, and a token to present.
 func (c Config) pagePort() uint16 {
 	host, port, _ := net.SplitHostPort(c.HTTP)
 	number, _ := strconv.ParseUint(port, 10, 16)

@@ -8,11 +8,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// podMTU returns the pods' MTU if it is below the tunnel's, and 0 otherwise. The pod's own node would drop a larger packet, and
-// its ICMP error would be useless to the partner, which knows only the VIP. A cluster's network gives all pods the same MTU, so
-// it is read from a pod of this host. end is this host's VXLAN endpoint.
+// podMTU returns the pods' MTU if it is below the tunnel's, and 0 otherwise. The gateway must then enforce it before the
+// tunnel. Otherwise the pod's node would drop a larger packet, and that node's ICMP error would be useless to the partner,
+// which knows only the VIP.
+//
+// A cluster's network gives all pods the same MTU, so it is read from a pod of this host. If that is not possible, podMTU
+// returns its previous result. ownEndpoint is this host's VXLAN endpoint address.
 func (a *applier) podMTU(plan cluster.Plan, end netip.Addr) int {
-	for _, m := range plan.Members {
+	for _, m := range plan.Members { // each pod's address, with the VXLAN endpoint of its node
 		if m.Node != end {
 			continue
 		}
@@ -38,8 +41,9 @@ func (a *applier) tunnelMTU() int {
 	return device.MTU
 }
 
-// followTunnelMTU asks for another apply if the tunnel's MTU is no longer the one that podMTU compared with. The delay
-// slows a fight with other software that keeps setting the MTU.
+// followTunnelMTU asks for another apply (a run that writes the gateway's rules and routes) if the tunnel's MTU differs from
+// before, its value at the start of this apply: podMTU may have compared with the old value. The delay slows a fight with other
+// software that keeps setting the MTU.
 func (a *applier) followTunnelMTU(before int) {
 	if a.tunnelMTU() != before {
 		time.AfterFunc(200*time.Millisecond, a.loop.Kick)

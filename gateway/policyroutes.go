@@ -30,7 +30,8 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	}
 	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
 	for i, v := range c.VIPs {
-		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover gets the interface
+		// The mover, the helper program that calls the cloud's API, must be told an interface. Use that of the default route.
+		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil {
 			c.VIPs[i].DefaultUplink = true
 			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
 		}

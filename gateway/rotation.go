@@ -11,10 +11,12 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// The steps of a gossip key rotation reach the gateways at different times. A gateway therefore delays a step that would cut
-// another gateway off. A key file without any of the current keys is applied at once, because it means that a key has leaked.
+// The gateways encrypt their gossip with the first key of a key file, and accept all its keys. A rotation edits that file in
+// steps, which reach the gateways at different times. A gateway therefore delays a step that would cut another gateway off. A
+// key file without any of the current keys is applied at once, because it means that a key has leaked.
 
-// othersKeys returns, by name, what each live gateway has advertised about its keys.
+// othersKeys returns, by name, what each live gateway has advertised about its keys: the fingerprints of those in its file
+// (Keys), and of the one that it encrypts with (Encrypts).
 func (r *Gateway) othersKeys() map[string]news.News {
 	all := map[string]news.News{}
 	for _, m := range r.gossip.Members() {
@@ -41,10 +43,12 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 	}
 	keys = slices.Clone(file)
 	for name, other := range others {
+		// The other gateway cannot decrypt the file's new first key yet, so keep the current key first.
 		if !slices.Contains(other.Keys, inFile[0]) && other.Encrypts != inFile[0] && inFile[0] != gossip.Fingerprint(current[0]) {
 			keys = slices.Insert(slices.DeleteFunc(keys, func(key []byte) bool { return slices.Equal(key, current[0]) }), 0, current[0])
 			waitsFor = append(waitsFor, name)
 		}
+		// The other gateway still encrypts with a key that the file has lost, so keep accepting that key.
 		if i := slices.Index(fingerprints(current), other.Encrypts); i >= 0 && !slices.Contains(inFile, other.Encrypts) {
 			if !slices.Contains(fingerprints(keys), other.Encrypts) {
 				keys = append(keys, current[i])

@@ -16,8 +16,8 @@ import (
 // splitFailureEffect tells the user what missing tc filters cause.
 const splitFailureEffect = "relayed uploads lose the packets that GRO has merged"
 
-// splitter maintains the tc filters that split GRO-merged packets. The relays between gateways, for handovers and for routed
-// VIPs, need them.
+// splitter maintains the tc filters that split GRO-merged packets. A gateway needs them when it relays a VIP's packets to the
+// holder. It does that during a handover, and all the time for a routed VIP, which the network may deliver to any gateway.
 type splitter struct {
 	grosplit.Filters
 	loop *reconcile.Loop
@@ -26,7 +26,7 @@ type splitter struct {
 func newSplitter(log *slog.Logger) *splitter {
 	s := &splitter{}
 	s.loop = reconcile.New("split", log, func(context.Context) error { return s.Apply() })
-	s.loop.Debounce = 50 * time.Millisecond // bounds the cost of a fight with other software
+	s.loop.Debounce = 50 * time.Millisecond // bounds the cost if other software keeps removing the filters
 	s.loop.MaxRetry = 5 * time.Minute
 	s.loop.Failure = splitFailureEffect
 	s.loop.FailureLevel = slog.LevelWarn
@@ -39,7 +39,7 @@ func (r *Gateway) maintainSplitFilters(ctx context.Context) error {
 	return r.splitter.loop.RunOn(ctx, r.host.Changes(ctx, layer2.Settings))
 }
 
-// splitProblems reports missing filters only with routed VIPs. The relay of other VIPs carries traffic for milliseconds.
+// splitProblems reports missing filters only if a VIP is routed. Other VIPs are relayed only for the milliseconds of a handover.
 func (r *Gateway) splitProblems() []cluster.Problem {
 	err := r.splitter.loop.Err()
 	if err == nil || !slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
-// Target is what a client asks to be connected to: a name, or an address where Name is "".
+// Target is what a client asks to be connected to: a hostname or, if Name is "", an address.
 type Target struct {
 	Name string // in lower case, without a dot at its end
 	Addr netip.Addr

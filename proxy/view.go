@@ -36,6 +36,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}
 	// To find the CIDRs that no route may match (nodes, pods, VIPs), build a plan with an extra route to all addresses, and
 	// read what the plan excludes.
+	// The space in the name keeps it from colliding with a real route.
 	everything := cluster.Route{Name: "everything ", VIPs: view.Routes[i].VIPs, Destinations: []cluster.Destination{
 		{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0)},
 	}}
@@ -44,6 +45,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}, nil)
 	allowed := &Allowed{Route: route, Forbidden: plan.Excluded, KnownAddrs: knownAddrs(view)}
 	allowed.DeniedPods, allowed.DeniedPodStarting = deniedPods(view, view.Routes[i].NamespaceSelector)
+	// These are the namespaces of denied pods whose Namespace object is missing. Their labels may yet permit the pods.
 	allowed.UnknownNamespaces = map[string]bool{}
 	for _, name := range allowed.DeniedPods {
 		allowed.UnknownNamespaces[name] = true
@@ -58,22 +60,24 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}
 	for _, r := range plan.Routes {
 		if r.Name == route {
+			// The plan adds implied destinations, which follow from those of the other address family. Clients may reach only
+			// the listed ones.
 			allowed.Ranges = slices.DeleteFunc(r.Destinations, cluster.Destination.Implied)
 		}
 	}
 	return allowed, nil
 }
 
-// deniedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended
-// and hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
-// reports whether an excluded pod is scheduled and has no address yet.
+// deniedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended and
+// hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
+// reports whether a denied pod is scheduled and has no address yet.
 func deniedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
 	permitted := map[string]bool{}
 	for _, n := range view.Namespaces {
 		permitted[n.Name] = selector.Matches(n.Labels)
 	}
 	excluded = map[netip.Addr]string{}
-	for _, terminating := range []bool{true, false} {
+	for _, terminating := range []bool{true, false} { // terminating pods first, so that the others overwrite them
 		for i := range view.Pods {
 			p := &view.Pods[i]
 			if p.HostNetwork || p.Ended || p.Terminating != terminating {
@@ -111,8 +115,8 @@ func knownAddrs(view cluster.Snapshot) map[netip.Addr]bool {
 var ErrPodsUnknown = errors.New("clients could reach into the cluster: give all pod CIDRs with --internal-cidr (cluster.podCIDRs in the chart)")
 
 // CheckPodCIDRs checks that the proxy knows the cluster's pod CIDRs. It returns an error unless Forbidden covers the addresses
-// of the proxy's own pod. If it does not, clients could reach other pods too: many CNIs do not allocate from the Nodes'
-// podCIDRs.
+// of the proxy's own pod. If those are not covered, other pods' addresses are not either, and clients could reach those pods.
+// That happens because many CNIs do not allocate from the Nodes' podCIDRs.
 func (a *Allowed) CheckPodCIDRs(pod []netip.Addr) error {
 	for _, addr := range pod {
 		if !a.isForbidden(addr.Unmap()) {

@@ -9,9 +9,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// atAnchors returns copies of the callbacks and of the destinations that are short of source ports (crowded), with each VIP
-// replaced by its anchor, if it has one. An anchor is this host's private address that a cloud maps to the VIP, so the kernel
-// sees only the anchor.
+// atAnchors returns copies of the callbacks (inbound ports of the VIPs) and of the destinations that are short of source ports
+// (crowded), with each VIP replaced by its anchor, if it has one. An anchor is this host's private address that a cloud maps to
+// the VIP, so the kernel sees only the anchor.
 func atAnchors(vips []tunnel.PolicyRoute, callbacks []cluster.PlannedCallback, crowded []Crowded) ([]cluster.PlannedCallback, []Crowded) {
 	anchors := map[netip.Addr]netip.Addr{}
 	for _, w := range vips {

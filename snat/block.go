@@ -12,7 +12,8 @@ import (
 
 // blockRules are the parts of a table that exist only if a VIP has a block: a CIDR of further egress IPs that move with it.
 type blockRules struct {
-	// outer, before conntrack, marks the packets to a block as replies. unmatched, after it, drops those of no connection.
+	// The rules in outer run before conntrack, and give the packets to a block the fwmark of replies. The rules in unmatched
+	// run after conntrack, and drop those of these packets that belong to no connection.
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain
 	maps             []nf.AddrMap
@@ -31,13 +32,16 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 		sources := nf.AddrMap{Name: egressMap(w.VIP), Mask: RouteMask, To: map[uint32]netip.Addr{}}
 		for _, r := range plan.Routes {
 			if slices.Contains(r.VIPs, w.VIP) {
+				// The key is the route's ID as it is in the ct mark, and the value the route's egress IP.
 				sources.To[WithRoute(0, r.ID)] = r.Sources.Of(w.VIP)
 			}
 		}
 		b.maps = append(b.maps, sources)
 		replies := nf.Match{DstNet: block, NotIn: cfg.Tunnel.Device, Unicast: true}
-		// Other hosts may have the unused addresses of an on-link block, and this node's pods must reach them. A packet
-		// from the link is a reply at any address, because a connection keeps an address that its route has lost.
+		// This block is on-link: its addresses are resolved by ARP or NDP. Other hosts may have its unused addresses, and this
+		// node's pods must be able to reach those hosts. So in general only packets to addresses in use count as replies. But a
+		// packet that arrives from the link counts for any address of the block, because an open connection keeps its address
+		// even if its route no longer has it.
 		if link := cfg.BlockLinks[w.VIP]; link != "" {
 			b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
 			replies.DstSet = "in-use-" + w.VIP.String()
@@ -66,12 +70,16 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	return b
 }
 
-// sourceRules returns all SNAT rules of a VIP, beginning with those of reservePorts. With a block, a map has the address of
-// each route, so the number of rules does not depend on the addresses in use.
+// sourceRules returns all SNAT rules of a VIP, beginning with reserve, the rules that keep callbacks' ports free (see
+// reservePorts). With a block, the rules look each route's address up in a map, so the number of rules does not depend on the
+// addresses in use.
 func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
 	if _, has := plan.Blocks[w.VIP]; !has {
 		return slices.Concat(reserve, lowerRangeRules(cfg, w.Source(), plan.Callbacks), snatRules(cfg, w.Source()))
 	}
+	// A destination is crowded if it uses about half or more of an egress IP's upper range of source ports. Some of its
+	// connections then get ports from the lower range, below the NodePorts. c.VIP is that egress IP, which may be any address
+	// of the block.
 	var crowded []netip.Addr
 	for _, c := range cfg.Crowded {
 		if plan.Blocks.VIP(c.VIP) == w.VIP {
@@ -86,13 +94,15 @@ func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []
 		}
 	}
 	rules := slices.Concat(reserve, lowerRange, snatRules(cfg, w.VIP))
+	// Keep each rule's port range, but take the address from the map.
 	for i := range rules {
 		rules[i].Action = nf.SNAT{By: egressMap(w.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
 	}
 	return append(rules, nf.Rule{Count: RefusedVIP, Action: nf.Drop{}, Why: "the route has just gone"})
 }
 
-// fromSource narrows a match to the new connections that will get a source address. mark is that of the address's VIP.
+// fromSource narrows a match to the new connections that will be SNATed to source. mark is the ct mark of the VIP that source
+// moves with.
 func fromSource(cfg Config, plan cluster.Plan, m nf.Match, source netip.Addr, mark uint32) nf.Match {
 	m.ConnMark = &nf.Masked{Value: mark, Mask: cfg.Tunnel.Marks.Mask}
 	vip := plan.Blocks.VIP(source)
@@ -116,6 +126,7 @@ func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse
 		if !block.Contains(key.vip) {
 			continue
 		}
+		// c.used has a key for each port range, and Towards returns the fullest range. Add each destination only for that one.
 		if u, _ := c.Towards(key.vip, key.to); u.Range == c.portRanges[key.rangeIndex] {
 			u.Source = key.vip
 			uses = append(uses, u)

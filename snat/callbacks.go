@@ -15,7 +15,7 @@ import (
 const RefusedCaller = "refused_caller"
 
 const (
-	callersClassifier = "callers" // classifier: which callers may connect to which port
+	callersClassifier = "callers" // classifier (an nftables lookup): which callers may connect to which port
 	portsClassifier   = "ports"   // classifier: the callbacks' ports, for any caller
 	endpointPods      = "called"  // set of the endpoint pods, and the DNAT map to them
 	callChain         = "call"    // chain for new connections to one of those ports
@@ -27,7 +27,7 @@ const (
 type callbacks struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
-	spreads     []nf.LoadBalancer
+	spreads     []nf.LoadBalancer // the DNAT maps to the endpoint pods
 	counters    []string
 	chains      []nf.Chain
 
@@ -38,26 +38,29 @@ type callbacks struct {
 	keepSource []nf.Rule // preserve the caller's source address
 }
 
-// callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark; routes is the action that counts
-// packets by their connection's mark.
+// callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark. countByRoute is the action that counts
+// packets by their ct mark.
 //
 // Until the pod has answered, packets carry the VIP's mark. That gives them the VIP as the tunnel's outer source, which
 // tells the pod's node which VIP the connection belongs to. Later packets carry the replies' fwmark (down), as those
 // of outbound connections do, so that a connection survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, routes nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
+	// down is the fwmark of the packets that arrive at a VIP and go down to a pod: replies, and the packets of callbacks.
 	noMark, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
 		return c
 	}
+	// An allowed caller's connection gets a ct mark with the route's ID in the upper 16 bits, and with the VIP's mark.
 	in := cluster.CallerClassifier(callersClassifier, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
 		return uint32(b.RouteAllowing(from))<<16 | marks[b.VIP]
 	})
+	// This classifier yields 1 for a packet from any address to a callback's port.
 	anyone := nf.Target{CIDR: netip.PrefixFrom(planned[0].VIP, 0).Masked(), Value: 1}
 	at := nf.Classifier{Name: portsClassifier, Inbound: true, Classes: [][]nf.Target{{anyone}}}
 	var pods []netip.Addr
-	admitted := map[uint32]string{}
+	admitted := map[uint32]string{} // by a VIP's mark, the chain for the allowed connections to that VIP
 	for _, b := range planned {
 		if mark := marks[b.VIP]; admitted[mark] == "" {
 			m := nf.Masked{Value: mark, Mask: mask}
@@ -71,6 +74,7 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	}
 	c.sets = []nf.Set{{Name: endpointPods, Addrs: cluster.SortedAddrs(pods)}}
 	c.classifiers, c.spreads, c.counters = []nf.Classifier{in, at}, []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}, []string{RefusedCaller}
+	// A hairpin is a connection from one of this node's pods to a VIP. The node's agent DNATs it.
 	if h := cfg.Hairpin; len(h.Callbacks) > 0 {
 		c.sets = append(c.sets, nf.Set{Name: localPods, Addrs: h.Pods})
 		c.hairpin = []nf.Rule{{Match: nf.Match{SrcSet: localPods}, Action: nf.Return{}, Why: "the agent DNATs callbacks from this node's pods"}}
@@ -84,7 +88,9 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	}
 	c.atVIP = []nf.Rule{
 		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
+		// A packet that would create a conntrack entry (Unconfirmed) at any other port belongs to no connection.
 		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
+		// Count and pass the packets of known connections.
 		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: routes},
 		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: nf.Return{}},
 	}

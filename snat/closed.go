@@ -6,18 +6,21 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback.
+// unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback (an inbound connection
+// for a LoadBalancer Service).
 const unmatched = "unmatched"
 
-// closedRules close a VIP's other ports: they keep unmatched packets from the host's DNAT rules. Published ports and NodePorts
-// match every local address, and would take a packet past the input chain.
+// closedRules drop such packets before the host's DNAT rules see them. Published container ports and NodePorts match every local
+// address, including a VIP. After DNAT a packet is forwarded, so a rule in the input chain could not drop it.
 type closedRules struct {
-	// restore sets the replies' fwmark again if the host has overwritten it, and inner leads to the chain unmatched. Both are
-	// for the prerouting chain after conntrack. forward drops health checks that the host has DNATed.
+	// Partners' packets to a VIP get the fwmark cfg.ReplyMark. restoreMark sets it again if the host has overwritten it, and
+	// toUnmatched sends the packets that have it to the chain unmatched. Both are for the prerouting chain after conntrack.
+	// forward drops health checks that the host has DNATed.
 	restore, inner, forward []nf.Rule
 	chains                  []nf.Chain
 }
 
+// closedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
 func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c closedRules) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	replyMark := cfg.ReplyMark()

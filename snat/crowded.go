@@ -22,8 +22,10 @@ type Crowded struct {
 }
 
 // crowdedFrom is the fraction of the upper range in use from which a destination is crowded. It leaves room for the connections
-// that begin before the ports are next counted. A lower fraction would do harm: a pod that reuses its own port frees the VIP's
-// port early, and if that port was another one, the next pod to get it may meet the partner's TIME_WAIT.
+// that begin before the ports are next counted.
+//
+// A lower fraction would do harm, because a moved connection has another port at the VIP than at its pod. When the pod reuses its
+// own port, conntrack frees the VIP's port early. The next pod to get that port may then meet the partner's TIME_WAIT.
 const crowdedFrom = 0.5
 
 // lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. both is false if
@@ -37,6 +39,7 @@ func lowerAndUpper(ranges []nf.Ports) (lower, upper int, both bool) {
 func (c *PortCount) Crowded() []Crowded {
 	lower, upper, both := lowerAndUpper(c.portRanges)
 	var all []Crowded
+	// The two tallies count the destination's used ports in the ranges above and below the NodePorts.
 	for key, above := range c.used {
 		if !both || key.rangeIndex != upper {
 			continue
@@ -62,8 +65,9 @@ func (c *PortCount) Crowded() []Crowded {
 // full, because kernels before 6.5 cannot reuse them.
 const closedPerFree = 32
 
-// weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next
-// count, times the fraction that they are of the range. Without that factor, a range that is ahead would stay ahead.
+// weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next count,
+// times the fraction that they are of the range. Without that factor, the fuller range would stay fuller. t.lasting counts the
+// used ports whose entries will not expire before the next count.
 func weight(portRange nf.Ports, t tally) float64 {
 	free := max(float64(size(portRange)-t.lasting), float64(t.timeWait)/closedPerFree)
 	return free * free / float64(size(portRange))
@@ -81,6 +85,7 @@ func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCall
 		from := nf.Ports{First: ranges[lower].Last + 1, Last: ranges[upper].Last} // a pod's port among the NodePorts gets the upper range too
 		ports := usableLowerPorts(ranges[lower], c.To, cfg.Tunnel.Port)
 		rules = append(rules, nf.Rule{
+			// A Percent of 0 matches all packets, so 100 becomes 0.
 			Match:  nf.Match{Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()}, SrcPorts: from, DstPort: c.To.Port, Percent: c.Percent % 100},
 			Action: nf.SNAT{To: vip, Ports: ports}, Why: "the destination is crowded",
 		})
@@ -88,9 +93,9 @@ func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCall
 	return rules
 }
 
-// mayUseLowerRange reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP has
-// callbacks in that protocol. Their endpoints must keep their source ports, and other pods must not get those ports (see
-// reservePorts). A TCP client does not connect from its listening port.
+// mayUseLowerRange reports whether connections may be moved to the lower port range. It is false for UDP and SCTP if the VIP
+// accepts inbound connections (callbacks) in that protocol. The pods that serve them must keep their source ports, and other pods
+// must not get those ports (see reservePorts). A TCP client does not connect from its listening port.
 func mayUseLowerRange(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
 	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol })
 }
@@ -98,7 +103,7 @@ func mayUseLowerRange(vip netip.Addr, protocol cluster.Protocol, callbacks []clu
 // usableLowerPorts returns the part of the lower range to which connections to the destination can be moved.
 func usableLowerPorts(lower nf.Ports, to Destination, tunnelPort uint16) nf.Ports {
 	if cluster.Protocol(to.Protocol) == cluster.UDP {
-		_, lower = widestGap(lower, []uint16{tunnelPort}) // see portRangesOf
+		_, lower = widestGap(lower, []uint16{tunnelPort}) // the widest part without the tunnel's port; see portRangesOf
 	}
 	return lower
 }

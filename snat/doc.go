@@ -1,35 +1,34 @@
-// Package snat builds the gateway's nftables rules. They accept a node's packet only if a route allows it, SNAT it to
-// the VIP, and send the replies back. Every gateway has all of these rules in its kernel before it holds a VIP. The
-// package is pure. Table lists the paths of a packet.
+// Package snat builds the gateway's nftables rules. They accept a node's packet only if a route allows it, SNAT it to the VIP,
+// and send the replies back. Every gateway has all of these rules in its kernel before it holds a VIP. The package is pure. The
+// comment on the function Table lists the paths of a packet.
 //
-// A connection's ct mark has its VIP and its route's ID, for which the fwmark has no room. If other software erases
-// that mark, the gateway cannot choose the source address, and drops the connection. For a block, one nftables map
-// gives SNAT the address by the route's ID.
+// A connection's ct mark has its VIP and its route's ID, for which the fwmark has no room. If other software erases that mark,
+// the gateway cannot choose the source address, and drops the connection. A VIP can have a "block", a CIDR of further egress IPs.
+// One nftables map then gives SNAT the source address by the route's ID.
 //
 // # Source ports
 //
-// An SNAT rule has one range of ports, and the NodePorts split the usable ports into two ranges. When a destination has
-// used much of the upper range, one more rule sends a random share of its new connections to the lower range. The
-// gateway sets that share after each count of the ports. Other destinations have no such rule, so their connections
-// keep the pod's port.
+// An SNAT rule has one range of ports, and the NodePorts split the usable ports into two ranges. When a destination has used much
+// of the upper range, one more rule sends a random share of its new connections to the lower range. The gateway sets that share
+// each time that it has counted the ports in use. Other destinations have no such rule, so their connections keep the pod's port.
 //
 // # Callbacks
 //
-// A callback is an inbound connection to a VIP. The gateway checks the caller before any NAT. A hash map translates
-// VIP, protocol and port to a list of callers, and an interval map translates that list and the source address to the
-// route. Ports with the same callers share a list, so a Service costs the sum of its ports and CIDRs, not their
-// product.
+// A callback is an inbound connection to a VIP. The gateway DNATs it to a pod of a LoadBalancer Service, but first checks the
+// caller, which is the connection's source. A hash map translates VIP, protocol and port to a list of callers, and an interval
+// map translates that list and the source address to the route. Ports with the same callers share a list, so a Service costs the
+// sum of its ports and CIDRs, not their product.
 //
-// The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore
-// have the VIP as their outer source, and the agent needs no Services to choose the return path. Later packets reach
+// The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore have the VIP
+// as their outer source. The agent learns the return path from that source, and needs no list of Services. Later packets reach
 // the pod like replies to its outbound connections, whether or not the pod is ready.
 //
 // A TCP packet is dropped if it neither opens a connection nor belongs to a known one. A pod would answer it with an
 // RST, although another gateway may know the connection.
 //
-// A new connection to a Service without an endpoint is dropped and not rejected, so that the caller's retransmission
-// succeeds as soon as a pod is ready. A UDP flow leaves a pod that is no longer ready, because its sender would not
-// notice that the datagrams are lost.
+// A new connection to a Service without an endpoint is dropped and not rejected, so that the caller's retransmission succeeds as
+// soon as a pod is ready. A UDP flow is moved away from a pod that is no longer ready, because its sender would not notice that
+// the datagrams are lost.
 //
 // For session affinity, each endpoint has a set of its clients, which the rules fill and which is deleted with the
 // endpoint. These sets are not replicated. Instead, a consistent hash chooses the endpoint for a client that is in no

@@ -22,10 +22,10 @@ const (
 func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 
 // Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the smallest number of new
-// connections with which another pod could reach its limit, and so says when to count again.
+// connections with which a pod that is not restricted yet could reach its limit. The caller must count again after that many.
 func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	room = math.MaxInt
-	limited := map[uint16]Restriction{}
+	limited := map[uint16]Restriction{} // by route ID; Size is the limit
 	for _, r := range plan.Routes {
 		if limit := r.Limits.ConnectionsPerPod; limit > 0 && r.Pods > 0 {
 			limited[r.ID] = Restriction{Route: r.Name, Size: limit}
@@ -35,8 +35,10 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	if len(limited) == 0 {
 		return nil, room
 	}
+	// Count by route and pod. entries includes the connecting ones: TCP connections that have had no answer yet.
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
+		// A Brief flow, such as a DNS lookup, does not count, because its conntrack entry outlives its socket.
 		if r, has := limited[c.Route]; has && !c.Closed && !c.Brief && !c.To.isICMP() && pod != (Pod{}) {
 			r.Pod = pod
 			entries[r] += n
@@ -48,7 +50,7 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	for r, n := range entries {
 		open := n - connecting[r]
 		if open < r.Size {
-			room = min(room, max(0, r.Size-n)) // an answer opens a connection without a new entry
+			room = min(room, max(0, r.Size-n)) // n, not open: a connecting entry opens as soon as it is answered
 			continue
 		}
 		r.PodHolds = open
@@ -61,12 +63,13 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 }
 
 // bandwidthChains returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
-// and VIP has its own chain, because a rule's token bucket is refilled when its chain is rewritten.
+// and VIP has its own chain. Rewriting a chain refills its rules' token buckets, and a change of one route must not do that to
+// the others. Each direction has its own bucket.
 func bandwidthChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains []nf.Chain) {
 	routes := nf.GotoByConnMark{Mask: RouteMask | cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
 	for _, r := range plan.Routes {
 		for _, vip := range r.VIPs {
-			if r.Limits.Megabits == 0 || marks[vip] == 0 || cfg.WithoutRates {
+			if r.Limits.Megabits == 0 || marks[vip] == 0 || cfg.WithoutRates { // WithoutRates: the kernel lacks rate limits
 				continue
 			}
 			name := fmt.Sprintf("bandwidth-%d-%s", r.ID, vip)

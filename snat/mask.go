@@ -8,7 +8,7 @@ import (
 )
 
 // MaskProblems returns a Problem if --mark-mask overlaps RouteMask, the bits of the ct mark that hold the route's ID. A gateway
-// still starts with such a mask, because a route whose ID has none of the shared bits works.
+// still starts with such a mask, because some routes may still work: those whose ID has none of the overlapping bits set.
 func MaskProblems(marks tunnel.Marks) []cluster.Problem {
 	shared := marks.Mask & RouteMask
 	if shared == 0 {

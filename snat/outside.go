@@ -7,14 +7,16 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// OutsideChains returns the chains that only a gateway outside the cluster needs. Unlike a node, it has no agent to drop
-// packets that were tunnelled to the host's own address, so the host would forward those for any sender. It also lacks the
-// CNI's routes to the pods, by which ICMP errors such as "fragmentation needed" reach them.
+// OutsideChains returns the chains that only a gateway outside the cluster needs. It returns nil for any other gateway.
+//
+// On a node, the agent drops packets that were tunnelled to the host's own address instead of a VIP. An outside host has no
+// agent, and would forward those for any sender. It also lacks the CNI's routes to the pods, so its ICMP errors, such as
+// "fragmentation needed", can reach a pod only through the tunnel.
 func OutsideChains(cfg Config, v6 bool) []nf.Chain {
 	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
 		return nil
 	}
-	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask} // a packet that was tunnelled to a VIP has that VIP's fwmark
 	return []nf.Chain{
 		{Name: "outside-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
 			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},

@@ -10,11 +10,15 @@ import (
 // because an agent on this host would take it for a steered packet.
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
-	// This fwmark bit tells the gateway's ICMP errors to a partner from an agent's, which enter the tunnel.
+	// The gateway sets this further fwmark bit on its own ICMP errors to a partner. With only the VIP's fwmark, they would match
+	// the ip rule of an agent on this host, and enter the tunnel.
 	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
+	// mark leads to the chain that sets a VIP's fwmark before routing, and unmark to the one that clears it afterwards.
 	mark := nf.GotoByConnMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	unmark := nf.GotoByMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
+		// cfg.Outward has the VIPs with a routing table of their own, each with the interface that its packets must leave by, or
+		// "" for any.
 		only, has := cfg.Outward[v.VIP]
 		if !has {
 			continue
@@ -39,7 +43,9 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 		nf.Chain{Name: "routed", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{
 			{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: unmark},
 		}},
-		// This host tells a partner that its packet is too large for the tunnel.
+		// The remaining chains do the same for this host's own ICMP errors, such as those that tell a partner that its packet is
+		// too large for the tunnel. An error goes to the partner if it travels in the reply direction of an inbound (DNATed)
+		// connection, or in the original direction of an outbound one.
 		nf.Chain{Name: "errors", Hook: nf.OutputRouteLate, Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone}, Action: nf.Goto{Chain: "error"}},
 		}},

@@ -10,6 +10,15 @@ import (
 // This file builds the main chains of the gateway's nftables table. A pod's packet arrives in a tunnel packet (outerPacket,
 // checkSender), is decapsulated (innerPacket), must match an EgressRoute (admit), and is SNATed to the VIP (chooseSource). A
 // partner's reply gets the replies' fwmark (replies), which routes it back into the tunnel (forward).
+//
+// Each VIP has its own mark value, for both the fwmark and the ct mark. b.noMark matches a mark in which Sallyport's bits are
+// zero, so NotMark or NotConnMark with it means "is marked". b.device and b.port are the tunnel's. Other files add the rules of
+// four features to these chains:
+//
+//   - b.callbackRules: inbound connections to a VIP ("callbacks").
+//   - b.names: the holder's TCP port, at which agents fetch the addresses of FQDN destinations.
+//   - b.blocks: CIDRs of further egress IPs that move with a VIP.
+//   - b.closed: keeps the host's own DNAT rules from taking packets for a VIP.
 
 // withVIPs returns the rules, or none if the gateway has no VIP of this address family.
 func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
@@ -27,8 +36,9 @@ func (b *builder) outerPacket() nf.Chain {
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
 		),
+		// callbackRules.down exempts the packets that the tunnel brings to a callback's endpoint on this node.
 		b.blocks.outer, b.callbackRules.down,
-		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}},
+		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}}, // marked by checkSender
 	)}
 }
 
@@ -45,29 +55,32 @@ func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 // innerPacket sorts marked packets after conntrack: those of pods go to admit, and replies are counted.
 func (b *builder) innerPacket() nf.Chain {
 	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
-		b.closed.restore,
+		b.closed.restore, // sets the replies' fwmark again if the host has overwritten it
 		[]nf.Rule{{Match: nf.Match{Mark: &b.noMark}, Action: nf.Return{}}},
 		b.callbackRules.down,
 		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.noMark.Mask, To: b.toAdmit}}),
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark, Direction: nf.Reply, NotConnMark: &b.noMark}, Action: countRoute}},
 		b.blocks.unmatched, b.callbackRules.atVIP, b.closed.inner,
 		[]nf.Rule{
+			// What remains is neither a pod's packet to admit nor a reply on a known connection, so clear its fwmark.
 			{Match: nf.Match{Mark: &b.replyMark}, Action: nf.SetMark(b.noMark)},
 			{Match: nf.Match{In: b.device}, Action: nf.SetMark(b.noMark)},
 		},
 	)}
 }
 
-// admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection.
-// pooled has the rules for the routes that have the VIP in a pool.
+// admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection. pooled has
+// the rules for the routes that have this VIP among several. countRoute counts a packet for its route and accepts it.
 func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
 	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
 		{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
 		{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
+		// The entry belongs to another VIP. Mark a UDP entry for deletion, or a sender with a fixed port would never recover.
 		{Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
+		// From here on the connection has no ct mark. Only a new one may get one, from the route that the classifier finds.
 		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Action: nf.Classify{By: classifier}},
 	}, pooled, []nf.Rule{
@@ -81,6 +94,8 @@ func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 // chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
 func (b *builder) chooseSource() nf.Chain {
 	unmarked := RefusedUnmarked
+	// Occupied: a VIP was left out because it is a machine's own address. Its packets get no mark, which is not the fault of
+	// other software.
 	if b.cfg.Occupied {
 		unmarked = RefusedVIP
 	}
@@ -133,7 +148,8 @@ func (b *builder) forward() nf.Chain {
 }
 
 // input keeps packets for a VIP from the host's sockets, except tunnel packets, ICMP and those for the gateway's own ports.
-// It runs before the counters of the table sally_wall, which would take its drops for those of the host's firewall.
+// health has the rules that accept a load balancer's health checks. The chain runs before the counters of package hostfirewall,
+// which would otherwise blame its drops on the host's firewall.
 func (b *builder) input(health []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "input", Hook: nf.InputBefore, Early: true, Rules: slices.Concat(
 		dhcpRules(b.vips), health, b.names.input,
@@ -145,7 +161,9 @@ func (b *builder) input(health []nf.Rule) nf.Chain {
 	)}
 }
 
-// output keeps the host's tunnel packets, and its answers to pings of a VIP, out of conntrack.
+// output keeps the host's tunnel packets, and its answers to pings of a VIP, out of conntrack. health has the rules for the
+// answers to a load balancer's health checks. ownAddress has those for the replies to pods that connect to an address of this
+// host.
 func (b *builder) output(health, ownAddress []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "outer-out", Hook: nf.OutputRaw, Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{Protocol: b.udp, DstPort: b.port, DstSet: peers}, Action: nf.NoTrack{}}},

@@ -13,9 +13,9 @@ import (
 
 // This file divides a VIP's source ports into the ranges that SNAT may use, and counts how many of each are in use.
 
-// portRanges returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges are split at the
-// NodePorts and at 1024. A connection is SNATed within the range of its original port, because some servers demand a privileged
-// source port (RFC 1813, section 4.4).
+// portRanges returns the ranges of source ports for SNAT, or nil to leave the choice to the kernel. The ranges leave out the
+// NodePorts, and are split at 1024. A connection is SNATed within the range of its original port, because some servers demand a
+// privileged source port (RFC 1813, section 4.4).
 func (c Config) portRanges() []nf.Ports {
 	if c.NodePorts == (nf.Ports{}) {
 		return nil
@@ -36,8 +36,9 @@ func (c Config) portRanges() []nf.Ports {
 // kernelPortRanges approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
 var kernelPortRanges = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
 
-// portRangesOf is like portRanges, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port
-// would be taken for a forged tunnel packet. Any other socket of the host gets only packets that belong to no translated flow.
+// portRangesOf is like portRanges, for one protocol. For UDP they also leave out the tunnel's port, because a reply to that port
+// would be taken for a forged tunnel packet. The ports of the host's other sockets need no exception: a reply on a SNATed flow
+// never reaches such a socket.
 func (c Config) portRangesOf(protocol cluster.Protocol) (parts []nf.Ports) {
 	portRanges, port := c.portRanges(), c.Tunnel.Port
 	if protocol != cluster.UDP {
@@ -84,7 +85,8 @@ type PortUse struct {
 	Range        nf.Ports
 	Used, Usable int
 	TimeWait     int // the part of Used that closed TCP connections still hold
-	// Source is the address whose ports these are, if it is in the VIP's block.
+	// Source is the address whose ports these are, if that is not the VIP but one of the further egress IPs that move with it
+	// (its block).
 	Source netip.Addr
 }
 
@@ -98,7 +100,8 @@ type PortCount struct {
 	used       map[rangeKey]*tally
 }
 
-// tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that are not Port.Expiring.
+// tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that will still be in use at the next
+// count (lasting).
 type tally struct{ all, timeWait, lasting int }
 
 // Port is the source port of a translated connection.
@@ -165,7 +168,7 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 	return uses[:min(n, len(uses))]
 }
 
-// Towards returns the use of the VIP's ports for one destination, or false if no port is in use.
+// Towards returns the use of the VIP's ports for one destination, in the fullest range, or false if no port is in use.
 func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
 	for i, p := range c.portRanges {
 		used := c.used[rangeKey{vip, to, i}]

@@ -7,9 +7,10 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// reservePorts returns the SNAT rules that reserve a callback's port on the VIP for the Service's own endpoints, and the set of
-// those endpoints. Any other pod that sends from that port number gets another one. Otherwise, if a partner also uses a fixed
-// port, as in SIP, its inbound packets would be taken for replies to that pod.
+// reservePorts returns the SNAT rules that reserve each port at which a Service answers inbound connections to the VIP
+// (callbacks). Only the Service's own endpoints may keep it as their source port. It also returns the set of those endpoints.
+// Any other pod that sends from that port number gets another one. Otherwise, if a partner also uses a fixed port, as in SIP,
+// the partner's inbound packets would be taken for replies to that pod.
 func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule, sets []nf.SocketSet) {
 	own := nf.SocketSet{Name: "endpoints-" + vip.String()}
 	taken := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are
@@ -27,7 +28,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 	if len(taken) > 0 {
 		sets = []nf.SocketSet{own}
 	} else {
-		own.Name = ""
+		own.Name = "" // no set exists for a rule to name
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP, cluster.SCTP} {
 		ranges := cfg.portRangesOf(protocol)
@@ -35,6 +36,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 			ranges = kernelPortRanges
 		}
 		for _, portRange := range ranges {
+			// A pod that sends from a Service's port is SNATed to a port in the widest part of the range that has no Service.
 			inside, gap := widestGap(portRange, taken[protocol])
 			if len(inside) == 0 {
 				continue
@@ -43,7 +45,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: own.Name},
 				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
-			if gap == (nf.Ports{}) { // Services have the whole range
+			if gap == (nf.Ports{}) { // Services have every port of this range, so fall back to the last range
 				rule.Action = nf.SNAT{To: vip, Ports: ranges[len(ranges)-1]}
 			}
 			rules = append(rules, rule)

@@ -16,7 +16,8 @@ import (
 // entries.
 const RefusedShare = "refused_share"
 
-// Restriction rejects new connections: those of a pod on a Route, or else those of a namespace that need a Resource.
+// Restriction rejects new connections. If Route is set, it rejects those of one pod on that route. Otherwise it rejects those of
+// a namespace that need the Resource: a VIP's source ports towards one destination or, if it is zero, the conntrack table.
 type Restriction struct {
 	Route    string   // the EgressRoute whose connectionsPerPod Pod has reached, or ""
 	Resource Resource // what the namespace holds too much of, if Route is ""
@@ -42,7 +43,8 @@ func (r Restriction) compare(s Restriction) int {
 	return cmp.Or(cmp.Compare(r.Route, s.Route), cmp.Compare(r.Resource.String(), s.Resource.String()), r.Pod.compare(s.Pod))
 }
 
-// Covers reports whether the restriction applies to a pod's new connection on the route, which needs one of the ports.
+// Covers reports whether the restriction applies to a pod's new connection on the route. ports is the Resource from which that
+// connection would take its source port.
 func (r Restriction) Covers(namespace, pod, route string, ports Resource) bool {
 	if r.Route != "" {
 		return r.Pod.Namespace == namespace && r.Pod.Name == pod && r.Route == route
@@ -68,11 +70,14 @@ func (r Restriction) Problem() cluster.Problem {
 
 // restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They
 // then stay, because removing a base chain empties all NFQUEUEs, and with them the DNS responses that an agent holds.
+//
+// marks has each VIP's ct mark. replyMark is the fwmark that routes a packet into the tunnel to its pod, and noMark clears it.
 func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, noMark, replyMark nf.Masked) ([]nf.Chain, []nf.Set) {
 	if !cfg.EverRestricted {
 		return nil, nil
 	}
 	rules, sets := restrictionRules(cfg, plan, marks)
+	// own has the selected pods on this gateway's node.
 	own := nf.Set{Name: "own-pods"}
 	for i := range plan.Pods {
 		if plan.Pods[i].Node == cfg.Node {
@@ -119,7 +124,7 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 			rules = append(rules, nf.Rule{Match: m, Count: counter, Action: nf.Goto{Chain: "rejection"}})
 		}
 	}
-	limited := map[string][]netip.Addr{}
+	limited := map[string][]netip.Addr{} // by route: the pods that have reached its connectionsPerPod
 	for _, r := range cfg.Restrictions {
 		pods := addrs[r.Scope().Pod]
 		m := nf.Match{Above: nf.Rate{PerSecond: uint64(r.PerSecond)}}
@@ -127,10 +132,11 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 		switch to := r.Resource.To; {
 		case r.Route != "":
 			limited[r.Route] = append(limited[r.Route], pods...)
-		case r.PerSecond > 0 && cfg.WithoutRates:
-		case r.Resource == Resource{}:
+		case r.PerSecond > 0 && cfg.WithoutRates: // the kernel has no rate limits
+		case r.Resource == Resource{}: // the conntrack table
 			reject(m, pods, RefusedShare)
 		case mark != 0: // the VIP is of this table's family
+			// Match the connections that need these source ports: the same egress IP, destination and protocol.
 			m = fromSource(cfg, plan, m, r.Resource.VIP, mark)
 			m.Dst = to.Addr
 			m.Protocol = nf.Protocols{cluster.Protocol(to.Protocol).String()}

@@ -16,16 +16,17 @@ const RefusedNode = "refused_node"
 
 const (
 	innerPods = "inner-pods" // set: the same addresses as podSet, to match the inner source
-	podSet    = "pods"       // set: the selected pods, and those that answer callbacks
+	podSet    = "pods"       // set: the selected pods, and those that serve inbound connections (callbacks)
 	senders   = "pod-nodes"  // set: each of those pods, paired with each address of its node
-	relays    = "relays"     // set: the other gateways, which may relay for any pod
+	relays    = "relays"     // set: the other gateways, which pass on any pod's packets in a handover
 )
 
 // refuseOtherNodes drops a tunnel packet whose inner source is a known pod, unless it comes from that pod's node or from a
 // relay. Later rules handle other inner sources, and have their own counters.
 var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet: innerPods, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{}}
 
-// sendersOf returns the sets of refuseOtherNodes. A node may send from any of its addresses, as --node-ip chooses.
+// sendersOf returns the sets that refuseOtherNodes uses. A pod is paired with all addresses of its node, because the agent's
+// --node-ip may be any of them.
 func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 	siblings := map[netip.Addr][]netip.Addr{} // the other addresses of the same node and family, which few nodes have
 	for i := range cfg.Nodes {
@@ -38,6 +39,7 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 		}
 	}
 	pods := make([]netip.Addr, 0, len(plan.Pods))
+	// A disputed address is one that two different pods report. Gateways serve neither of them.
 	for _, p := range plan.WithoutDisputed().Pods {
 		pods = append(pods, p.Addr)
 	}
@@ -50,6 +52,7 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 		pods = cluster.SortedAddrs(pods)
 	}
 	pairs := nf.SenderSet{Name: senders, Senders: make([]nf.Sender, 0, len(pods))}
+	// plan.Members pairs each pod address with its node's tunnel address. Both it and pods are sorted, so one pass joins them.
 	members := plan.Members
 	for _, pod := range pods {
 		for len(members) > 0 && members[0].Addr.Less(pod) {

@@ -13,6 +13,8 @@ import (
 //
 // A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
 func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf.Table {
+	// In a cloud, the kernel may see only a private address that the cloud maps to the VIP (an anchor). The rules for callbacks
+	// (inbound connections to a VIP) and for destinations that are short of source ports must use that address.
 	plan.Callbacks, cfg.Crowded = atAnchors(vips, plan.Callbacks, cfg.Crowded)
 	b := newBuilder(cfg, v6, plan, vips)
 
@@ -63,10 +65,10 @@ type builder struct {
 
 	device             string    // the tunnel's
 	port               uint16    // the tunnel's UDP port
-	noMark, replyMark  nf.Masked // no mark of Sallyport, and Config.ReplyMark
+	noMark, replyMark  nf.Masked // noMark matches if Sallyport's bits are zero; replyMark is that of replies to pods
 	tcp, udp           nf.Protocols
-	marks              map[netip.Addr]uint32 // by VIP, and by its source address
-	addrs, tunnelAddrs []netip.Addr          // the VIPs with their source addresses, and their tunnel addresses
+	marks              map[netip.Addr]uint32 // each VIP's mark, by the VIP and by its anchor
+	addrs, tunnelAddrs []netip.Addr          // the VIPs with their anchors, and the addresses that nodes tunnel to
 	routes             nf.CountConnMark      // counts a packet for the route in its ct mark
 
 	// These lead to a VIP's chains: by a tunnel packet's destination, or by the VIP's mark.
@@ -74,10 +76,10 @@ type builder struct {
 	toAdmit, toSNAT map[uint32]string
 
 	// These features have rules in several chains.
-	callbackRules callbacks
-	names         nameRules
-	blocks        blockRules
-	closed        closedRules
+	callbackRules callbacks   // inbound connections to a VIP
+	names         nameRules   // the holder's TCP port for agents
+	blocks        blockRules  // the CIDRs of further egress IPs that move with a VIP
+	closed        closedRules // keep a VIP's other ports from the host's DNAT rules
 }
 
 func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) *builder {
@@ -103,7 +105,8 @@ func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRout
 
 func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: b.noMark.Mask} }
 
-// connMarkOf returns the ct mark that the classifier gives to a route's new connections.
+// connMarkOf returns the ct mark that the classifier gives to a route's new connections: the route's ID in the upper 16 bits
+// (RouteMask), and the VIP's mark in the lower. A route with several VIPs (a pool) gets a placeholder for the VIP's mark.
 func (b *builder) connMarkOf(r cluster.PlannedRoute) uint32 {
 	if len(r.VIPs) > 1 {
 		return poolMark(r, b.replyMark)

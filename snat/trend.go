@@ -14,8 +14,8 @@ const TrendOver = 10 * time.Minute
 // minSamples is the fewest samples from which a trend is computed.
 const minSamples = 4
 
-// Trend estimates from earlier counts how fast ports are being used up. It remembers only the
-// destinations of the last call to Note.
+// Trend estimates from earlier counts how fast a VIP's SNAT source ports are being used up, for each destination. It forgets a
+// destination as soon as a call to Note leaves it out.
 type Trend struct{ seen map[trendKey][]sample }
 
 type trendKey struct {
@@ -25,7 +25,8 @@ type trendKey struct {
 
 type sample struct {
 	at time.Duration
-	// share is of the fullest range. Unlike a number of ports, it does not jump when another range becomes the fullest.
+	// share is the used fraction of the fullest range of source ports. Unlike a number of ports, it does not jump when another
+	// range becomes the fullest.
 	share float64
 }
 
@@ -38,7 +39,7 @@ type Forecast struct {
 	Left time.Duration
 }
 
-// Never is the Left of ports that are not being used up.
+// Never is the value of Forecast.Left if the use of ports is not growing.
 const Never = time.Duration(-1)
 
 // Note records the counts of each VIP at the time now, on the caller's clock, and returns their forecasts.
@@ -46,6 +47,7 @@ func (t *Trend) Note(now time.Duration, uses map[netip.Addr][]PortUse) map[netip
 	seen, out := map[trendKey][]sample{}, make(map[netip.Addr][]Forecast, len(uses))
 	for vip, list := range uses {
 		for _, u := range list {
+			// u.Source is set if the ports are those of a further egress IP that moves with the VIP.
 			key := trendKey{cmp.Or(u.Source, vip), u.Destination}
 			samples := slices.Concat(t.seen[key], []sample{{now, u.Share()}})
 			for samples[0].at < now-TrendOver {
@@ -76,7 +78,7 @@ func slope(samples []sample) float64 {
 	if len(samples) < minSamples {
 		return 0
 	}
-	var t float64
+	var t float64 // the mean time of the samples
 	for _, c := range samples {
 		t += c.at.Seconds()
 	}
@@ -84,7 +86,8 @@ func slope(samples []sample) float64 {
 	var rise, run float64
 	for _, c := range samples {
 		dt := c.at.Seconds() - t
-		rise, run = rise+dt*(c.share-samples[0].share), run+dt*dt // exactly 0 for equal shares
+		// Subtracting the first share does not change the slope, but makes it exactly 0 if all shares are equal.
+		rise, run = rise+dt*(c.share-samples[0].share), run+dt*dt
 	}
 	if run == 0 {
 		return 0

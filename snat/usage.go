@@ -27,13 +27,13 @@ type Connection struct {
 	Connecting bool
 	// Brief is a UDP flow that conntrack does not treat as a stream, such as a DNS lookup. Its entry outlives its socket.
 	Brief bool
-	// InLower means that the port after SNAT is in Config.LowerRange. NeedsLower means that the pod's original port is in it
-	// too, so the connection could not have used another range.
+	// InLower means that the port after SNAT is in Config.LowerRange, the unprivileged ports below the NodePorts. NeedsLower
+	// means that the pod's original port is in it too, so the connection could not have used another range.
 	InLower, NeedsLower bool
 }
 
-// Usage counts the conntrack entries of a gateway's outbound connections. The limits, the fair shares of namespaces and the
-// list of top users are computed from it.
+// Usage counts the conntrack entries of a gateway's outbound connections. The limits, the fair shares of namespaces and the list
+// of top users are computed from it. The value is the number of entries that have the same Connection.
 type Usage map[Connection]int
 
 // each visits the counts. The pod is zero for an address that no route selects any more.
@@ -65,7 +65,8 @@ func (u User) Compare(v User) int {
 // TopPods is how many pods Users returns for each VIP.
 const TopPods = 10
 
-// Users returns all namespaces that have connections, and each VIP's pods with the most. Both lists are sorted.
+// Users returns all namespaces that have connections, and for each VIP the pods with the most connections. Both lists are
+// sorted.
 func (u Usage) Users(plan cluster.Plan) (namespaces, pods []User) {
 	index := map[User]int{}
 	var all []User
@@ -73,7 +74,7 @@ func (u Usage) Users(plan cluster.Plan) (namespaces, pods []User) {
 		if pod == (Pod{}) {
 			return
 		}
-		for _, name := range []string{"", pod.Name} {
+		for _, name := range []string{"", pod.Name} { // count for the namespace, and for the pod
 			user := User{Namespace: pod.Namespace, Pod: name, VIP: c.VIP}
 			i, known := index[user]
 			if !known {
@@ -90,6 +91,7 @@ func (u Usage) Users(plan cluster.Plan) (namespaces, pods []User) {
 	slices.SortFunc(all, User.Compare)
 	listed := map[netip.Addr]int{}
 	for _, user := range all {
+		// An egress IP in a VIP's block (a CIDR that moves with the VIP) counts towards that VIP's TopPods.
 		switch vip := plan.Blocks.VIP(user.VIP); {
 		case user.Pod == "":
 			namespaces = append(namespaces, user)

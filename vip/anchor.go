@@ -9,10 +9,10 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop filled in, or with the reason in
-// NoAnchor. An anchor is the private address that a cloud maps the VIP to. The node's own address is never an anchor: all of
-// its masqueraded traffic would use the VIP, and the VIP's traffic would leave with the node's public address while the VIP is
-// elsewhere.
+// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop filled in, or with the reason in NoAnchor.
+// An anchor is the private address that a cloud maps the VIP to. Each gateway has its own, within the CIDRs of the option anchor=
+// (AnchorRanges). The node's own address is never an anchor: all of its masqueraded traffic would use the VIP, and the VIP's
+// traffic would leave with the node's public address while the VIP is elsewhere.
 func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 	vips = slices.Clone(vips)
 	for i, v := range vips {
@@ -30,8 +30,9 @@ func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 	return vips
 }
 
-// sharesAnchors reports whether an address could be an anchor of both VIPs, on any host. A gateway finds the VIP of the
-// holder's copies by these CIDRs alone.
+// sharesAnchors reports whether an address could be an anchor of both VIPs, on any host. That must not be: until the cloud has
+// moved a VIP, its holder sends copies of its packets through the other gateways. Those tell a copy's VIP only by the CIDR that
+// contains the holder's anchor.
 func (v VIP) sharesAnchors(other VIP) bool {
 	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) })
 }
@@ -58,6 +59,7 @@ func resolveAnchor(v VIP, nodeIP netip.Addr, ifaces []Interface) (VIP, error) {
 		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink", describeInterfaces(ifaces))
 	}
 	v.Anchor, v.Uplink = found[0], uplink.Name
+	// v.Gateway is the next hop. Unless the option gateway= gives it, it is the first host address of the anchor's subnet.
 	if v.Gateway.IsValid() {
 		return v, nil
 	}

@@ -15,9 +15,10 @@ import (
 // them, pace= addresses per second.
 
 const (
-	// BlockHostBits limits a block to 4,096 addresses. The fast path has a map entry for each.
+	// BlockHostBits limits a block to 4,096 addresses. The limit exists because the BPF fast path needs a map entry for each
+	// address.
 	BlockHostBits = 12
-	// MaxBlocks is how many blocks fit into the datagram in which a gateway advertises them.
+	// MaxBlocks is how many blocks fit into the datagram in which a gateway tells the other gateways its blocks.
 	MaxBlocks = 32
 
 	defaultPace = 1000 // announcements per second
@@ -107,11 +108,13 @@ func checkBlocks(vips []VIP) (errs []error) {
 // CheckBlock returns an error if the block conflicts with the addresses or subnets of a host's interfaces. taken are the
 // host's node IP and its routers.
 func (v VIP) CheckBlock(ifaces []Interface, taken []netip.Addr) error {
-	placed, _ := Resolve(v, ifaces) // a VIP without an interface has its own problem
+	// Resolve fills in the VIP's interface. If there is none, that is reported elsewhere.
+	placed, _ := Resolve(v, ifaces)
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			switch {
-			case p.IsSingleIP(): // may be a former VIP that a killed gateway has left
+			// A /32 or /128 is no conflict: it may be a former VIP that a killed gateway has left.
+			case p.IsSingleIP():
 			case v.Block.Contains(p.Addr()):
 				return fmt.Errorf("--vip %q: the block contains %s, this host's address on %s: choose unused addresses", v, p.Addr(), i.Name)
 			case v.Block.Overlaps(p) && placed.Interface != "" && !placed.BlockIsOnLink(ifaces):
@@ -125,7 +128,8 @@ func (v VIP) CheckBlock(ifaces []Interface, taken []netip.Addr) error {
 	return nil
 }
 
-// BlockIsOnLink reports whether neighbours look for the block's addresses by ARP or NDP. v.Interface must be set (see Resolve).
+// BlockIsOnLink reports whether neighbours look for the block's addresses by ARP or NDP. That is so if the block overlaps a
+// subnet of the VIP's interface, or if the option onlink says so. v.Interface must be set (see Resolve).
 func (v VIP) BlockIsOnLink(ifaces []Interface) bool {
 	return v.OnLink || slices.ContainsFunc(ifaces, func(i Interface) bool {
 		return i.Name == v.Interface && slices.ContainsFunc(i.Prefixes, v.Block.Overlaps)

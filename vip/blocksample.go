@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// sampleSize keeps the ARP frames that a sample causes below the usual limit of ARP inspection.
+// sampleSize is how many addresses are probed at a time. It keeps the ARP frames that the probes cause below the usual rate
+// limit of a switch's dynamic ARP inspection.
 const sampleSize = 5
 
 // BlockSampler chooses which addresses of a block (a CIDR of further egress IPs that moves with a VIP) the holder probes next.

@@ -12,15 +12,18 @@ import (
 // counts of the connections.
 const keepUnusedFor = time.Minute
 
-// BlockUse tracks which addresses of a block (a CIDR of further egress IPs that moves with a VIP) are in use, and so need ARP
-// or NDP. An address is in use while an EgressRoute has it as its egress IP, or while it has connections. A connection keeps
-// its address when its route gets another.
+// BlockUse tracks which addresses of a block (a CIDR of further egress IPs that moves with a VIP) are in use, and so need ARP or
+// NDP. An address is in use while an EgressRoute has it as its egress IP, or while it has connections. A connection keeps its
+// source address when its route gets another egress IP.
+//
+// All times are readings of one monotonic clock, as durations.
 type BlockUse struct {
 	routeAddrs []netip.Addr                 // the routes' egress IPs, sorted
 	connected  map[netip.Addr]time.Duration // when each last had connections, or may have had
 }
 
-// SetRouteAddrs sets the addresses that routes use, which must be sorted. It reports whether they have changed.
+// SetRouteAddrs sets the addresses that routes use, which must be sorted. It reports whether they have changed. An address that
+// no route uses any more is assumed to have connections still.
 func (u *BlockUse) SetRouteAddrs(addrs []netip.Addr, now time.Duration) bool {
 	before := u.routeAddrs
 	u.routeAddrs = addrs

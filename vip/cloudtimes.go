@@ -5,15 +5,17 @@ import "time"
 // CloudTimes are the intervals at which a gateway runs the mover for a cloud VIP (see Delivery). The mover is the helper
 // program that calls the cloud's API: a check asks where the cloud delivers the VIP, and a move reassigns the VIP to this host.
 type CloudTimes struct {
-	// FirstPause is the first pause between two checks. The pause doubles up to Unsettled on a new holder. On a holder that the
-	// cloud reliably delivers to, it doubles up to Settled times the number of VIPs. Standby is the pause on other gateways.
+	// These are pauses between two checks. A holder begins with FirstPause, and doubles the pause after each check. On a new
+	// holder, the pause grows up to Unsettled. Once the cloud reliably delivers to the holder, it grows up to Settled
+	// multiplied by the number of VIPs. Standby is the pause on the other gateways.
 	FirstPause, Unsettled, Settled, Standby time.Duration
 	// Settle is how long the cloud must deliver to a holder before that counts as reliable. It outlasts a former holder's last
-	// call, and the time by which a cloud's packets lag behind its API.
+	// API call, which could still move the VIP away, and the time by which a cloud's packets lag behind its API.
 	Settle time.Duration
 	// GiveUpAfter is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
 	GiveUpAfter time.Duration
-	// ReportFor is how long a failed move or a contested address is reported.
+	// ReportFor is how long a failed move or a contested address is reported. An address is contested if the holder has had to
+	// move it back several times.
 	ReportFor time.Duration
 	// CallCost is the least average time between two runs of the mover on one gateway, for all VIPs together. Three
 	// gateways with four requests in a run stay below Hetzner's 3,600 requests an hour, the lowest of the limits.
@@ -39,10 +41,12 @@ const totalBurst, minBurst, maxBurst = 280, 20, 40
 // budget limits the rate of one VIP's calls, as a token bucket does.
 type budget struct {
 	cost  time.Duration // of one call
-	burst time.Duration // how far spent may be ahead of the time
-	spent time.Duration // the time up to which the calls so far have used the budget
+	burst time.Duration // the cost of the calls that may be made in advance
+	spent time.Duration // each call adds cost to it; a call may run once it is at most burst ahead of the clock
 }
 
+// newBudget returns the budget of one of that many VIPs. They share the gateway's rate, so each call costs that many times
+// more. The first call of a burst needs no advance, hence the -1.
 func newBudget(now, cost time.Duration, vips int) budget {
 	cost *= time.Duration(vips)
 	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), spent: now}

@@ -8,8 +8,8 @@ const (
 	// TakeoverGrace is how long after this host has added a VIP another host's announcement may still be the last holder's. A
 	// busy network or machine reorders frames.
 	TakeoverGrace = time.Second
-	// ProbeAfter is how long after a claim the holder probes for another owner. Until then, a switch that suppresses ARP
-	// may still answer with the last holder's MAC.
+	// ProbeAfter is how long a new holder waits before it probes whether another host has the address. Until then, a switch
+	// that suppresses ARP may still answer with the last holder's MAC.
 	ProbeAfter = 3 * time.Second
 )
 
@@ -21,8 +21,9 @@ type Defence struct {
 	announced bool          // there has been one, so last is valid
 }
 
-// OnConflict judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became the
-// holder. It reports whether the packet is a real conflict, not a late one of the last holder, and whether to announce the VIP.
+// OnConflict judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became
+// the holder. foreign is true for a real conflict, and false for what may be a late packet of the last holder. announce says
+// whether to announce the VIP now.
 func (d *Defence) OnConflict(now, since time.Duration) (foreign, announce bool) {
 	if now-since < TakeoverGrace {
 		return false, false

@@ -35,10 +35,10 @@ const (
 // runs the mover, and what follows from the answers. It does no I/O. It never asks to detach the address, because that call
 // could land after the next holder's move.
 //
-// All times are of one monotonic clock. At most one call runs at a time.
+// All times are of one monotonic clock. A "call" is one run of the mover, and at most one runs at a time.
 type Delivery struct {
 	times  CloudTimes
-	budget budget
+	budget budget // limits the rate of calls
 
 	next    Verb          // of the next call
 	due     time.Duration // of the next call, if the budget allows it
@@ -51,7 +51,8 @@ type Delivery struct {
 
 	lease    *leaseState // nil on a standby
 	stopping bool        // Stop was called
-	// drained is when a gateway that had the address may stop. It is unset until the cloud delivers elsewhere.
+	// drained is the time from which this gateway may stop without losing packets. It is unset while the cloud may still deliver
+	// here.
 	drained   optionalTime
 	movedAway []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
 }
@@ -61,9 +62,9 @@ type leaseState struct {
 	began             time.Duration
 	checked           time.Duration // when the last check ended
 	confirmed         bool          // a check has answered Yes
-	settled           bool          // the cloud has delivered here for CloudTimes.Settle
+	settled           bool          // the cloud has delivered here for at least CloudTimes.Settle
 	relayed           bool          // another gateway has relayed a packet since the last check
-	lastRelay         optionalTime  // of such a packet
+	lastRelay         optionalTime  // when another gateway last relayed a packet
 	hereSince         optionalTime  // since when all checks answer Yes and nothing is relayed
 	undeliveredSince  optionalTime  // since when the cloud is not known to deliver here
 	contradictedSince optionalTime  // since when packets are relayed although the checks answer Yes
@@ -134,8 +135,8 @@ func (d *Delivery) runNoLaterThan(due time.Duration) {
 	d.due, d.pause = min(d.due, due), d.times.FirstPause
 }
 
-// Relayed says that another gateway has relayed packets from the cloud to this one. That proves that the cloud
-// delivered them elsewhere, whatever its API says.
+// Relayed records that another gateway has received the VIP's packets and forwarded ("relayed") them to this holder. That proves
+// that the cloud delivered them elsewhere, whatever its API says.
 func (d *Delivery) Relayed(now time.Duration) {
 	l := d.lease
 	if l == nil {
@@ -144,7 +145,7 @@ func (d *Delivery) Relayed(now time.Duration) {
 	if l.settled {
 		d.runNoLaterThan(now)
 	}
-	if l.lastRelay.olderThan(now, d.times.GiveUpAfter) {
+	if l.lastRelay.olderThan(now, d.times.GiveUpAfter) { // after so long a pause, a new series of relayed packets begins
 		l.contradictedSince = optionalTime{}
 	}
 	if d.answer == Yes {
@@ -173,7 +174,7 @@ func (d *Delivery) Start(now time.Duration) Verb {
 func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	verb := d.running
 	d.running, d.next = "", Check
-	if verb == Move && answer == Elsewhere {
+	if verb == Move && answer == Elsewhere { // only a check may answer that
 		answer = Failed
 	}
 	if answer == Failed || answer == Unsafe {
@@ -224,12 +225,13 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 		l.undeliveredSince.setOnce(now)
 	}
 	l.relayed, l.checked = false, now
-	// If the API does not answer, the address stays where it is. A move is then only worth a try if that is not here.
+	// If the API does not answer, the address stays where it is. So a failed check leads to a move only if the cloud is not
+	// known to deliver here.
 	return answer == Elsewhere || answer == Failed && l.undeliveredSince.set
 }
 
-// noteMovedAway records that the address was moved away from this holder. It ignores a report that closely follows a move,
-// because the API's reads may be stale for that long.
+// noteMovedAway records that the address was moved away from this holder. It ignores a report within CloudTimes.Settle of the
+// lease's start or of the last such record, because the API's reads may be stale for that long.
 func (d *Delivery) noteMovedAway(now time.Duration) {
 	d.movedAway = slices.DeleteFunc(d.movedAway, func(at time.Duration) bool { return now-at > d.times.ReportFor })
 	last := d.lease.began
@@ -241,6 +243,7 @@ func (d *Delivery) noteMovedAway(now time.Duration) {
 	}
 }
 
+// longestPause returns the limit up to which the pause between checks doubles.
 func (d *Delivery) longestPause() time.Duration {
 	switch {
 	case d.lease != nil && !d.lease.settled, d.stopping:
@@ -258,14 +261,16 @@ func (d *Delivery) Settled() bool { return d.lease != nil && d.lease.settled }
 // outage of the API must not leave the VIP without a holder.
 func (d *Delivery) Eligible() bool { return d.eligible }
 
-// GiveUp reports whether to hand the VIP over now, because the cloud does not follow this holder, or contradicts its
-// own API. The next holder's call is a real move. After true, the answer is false for a while.
+// GiveUp reports whether to hand the VIP over now, because the cloud has not moved the VIP to this holder, or delivers it
+// elsewhere although its API says otherwise. In the latter case a move to this host would change nothing, but one to the next
+// holder does. After it has returned true, GiveUp returns false for CloudTimes.GiveUpAfter.
 func (d *Delivery) GiveUp(now time.Duration) bool {
 	l := d.lease
 	if l == nil || l.retry.set && now < l.retry.at {
 		return false
 	}
-	// Only answers count, not time: a holder that waits for its budget would otherwise use up that of the others.
+	// The ages are measured up to the last check, and not up to now. Otherwise a holder that merely waits for its budget of
+	// calls would hand over, and use up the next gateway's budget too.
 	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.undeliveredSince.olderThan(l.checked, d.times.GiveUpAfter)
 	contradicted := d.answer == Yes && l.undeliveredSince.set && l.contradictedSince.olderThan(min(l.lastRelay.at, l.checked), d.times.GiveUpAfter)
 	if !unconfirmed && !contradicted {

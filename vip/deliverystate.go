@@ -17,23 +17,28 @@ const (
 // CloudStates lists every CloudState.
 var CloudStates = []CloudState{CloudMoving, CloudHere, CloudSettled, CloudElsewhere, CloudUnknown}
 
-// contestedAfter is how often an address must have been moved back to count as contested.
+// contestedAfter is how often a holder must have found its address elsewhere before the address counts as contested, which means
+// that something else assigns it too. Fewer times are normal: a former holder's API call can take effect late.
 const contestedAfter = 3
 
 // DeliveryReport tells an operator how moving a cloud VIP to its holder goes. A "run" is one call of the mover, the helper
 // program that checks or changes the VIP's assignment through the cloud's API.
 type DeliveryReport struct {
 	State CloudState
-	// Verb and Error are those of the failed run that explains most; "": none.
+	// Verb and Error are those of the last failed check or move; "": none. If both have failed, they are the check's, unless that
+	// was a single failure.
 	Verb  Verb
 	Error string
-	// Failing is true if that failure is more than a single one, which any API has now and then.
+	// Failing is true if that verb has failed more than once in a row, or if this gateway is not eligible for the VIP. A single
+	// failure does not count, because any API has one now and then.
 	Failing bool
-	// Undelivered is how long the holder has waited for the cloud. It is 0 unless that is longer than a move takes.
+	// Undelivered is how long the holder has waited for the cloud. It is 0 during the first half of CloudTimes.GiveUpAfter,
+	// because a normal move takes time too.
 	Undelivered time.Duration
 	// Contradicted is true if packets arrive at another gateway although the API says that they arrive here.
 	Contradicted bool
-	// Contested is how often the address was moved back lately. It is 0 unless late calls cannot explain that.
+	// Contested is how often the holder has found the address elsewhere within CloudTimes.ReportFor. It is 0 below
+	// contestedAfter.
 	Contested int
 }
 
@@ -41,7 +46,8 @@ type DeliveryReport struct {
 func (d *Delivery) Report(now time.Duration) DeliveryReport {
 	r := DeliveryReport{State: d.state()}
 	for _, verb := range []Verb{Check, Move} {
-		// A standby runs no move that could succeed, so it forgets a failed one.
+		// A failed move is reported only for ReportFor. A gateway that has become a standby runs no further move, so no success
+		// would ever clear the failure.
 		if f, failed := d.failures[verb]; failed && (verb == Check || now-f.at <= d.times.ReportFor) && !r.Failing {
 			r.Verb, r.Error, r.Failing = verb, f.output, f.count > 1 || !d.eligible
 		}
@@ -60,6 +66,8 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 	return r
 }
 
+// state derives the CloudState. d.answer is the result of the last check, or "" before the first, and d.lease is nil on a
+// standby.
 func (d *Delivery) state() CloudState {
 	switch {
 	case d.Settled():

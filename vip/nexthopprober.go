@@ -21,16 +21,19 @@ const RefusalLasts = 5 * time.Minute
 // A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, so a stall does not count as missed
 // replies.
 const (
-	steadyTicks  = 4 // between two requests that are answered
+	steadyTicks  = 4 // between two repetitions of a request, while all is well
 	refusalTicks = int(RefusalLasts / ProbeTick)
-	// A standby reports a silent next hop sooner than a holder, and for recoveryTicks longer. An outage that all gateways
-	// share therefore neither begins nor ends with a standby that seems better than the holder.
+	// A next hop counts as Silent after this many missed replies in a row. A standby reports that sooner than a holder, and
+	// goes on reporting it for recoveryTicks after the next answer. An outage that all gateways share therefore neither begins
+	// nor ends with a standby that seems better than the holder.
 	standbyMisses = 4
 	holderMisses  = 6
 	recoveryTicks = 12
-	// refusalStrikes is how often a VIP must go unanswered while the next hop answers other addresses.
+	// A strike is a request from a VIP that goes unanswered while the next hop answers other addresses. After refusalStrikes of
+	// them, the verdict is Refused.
 	refusalStrikes = 3
-	// After a few answers to the host's own address were lost, the path counts as lossy for lossyTicks. Loss is no refusal.
+	// If answers to the host's own address get lost too, the path loses packets at random. For lossyTicks after that, an
+	// unanswered VIP gets no strike.
 	lossyTicks = 20
 )
 
@@ -63,8 +66,8 @@ type NextHopProber struct {
 type hop struct {
 	addr            netip.Addr
 	probes          []*probe // the host's own address first
-	needed          bool     // the kernel must resolve it, from one address or another
-	heard           bool     // it has answered once
+	needed          bool     // a holder's traffic needs this next hop, so it must answer at least one of the holder's addresses
+	heard           bool     // it has answered at least once
 	asked           int      // the tick of the last request
 	misses          int      // since the last answer to any address
 	missedAt        int      // the tick of the last miss
@@ -78,19 +81,20 @@ type probe struct {
 	hop      *hop
 	expected bool // a missing answer is a fault
 	checked  int  // the tick at which it was last asked or answered
-	answered bool // since this host added the VIP; for its own address, ever
+	answered bool // it has been answered since this host added the VIP; for the host's own address, at any time
 	missed   bool // unanswered since the next hop's last reply to any address
 	strikes  int  // misses while the next hop answered other addresses
 }
 
-// NewNextHopProber returns a NextHopProber without next hops. Holds reports whether this host may now send from a VIP's address.
+// NewNextHopProber returns a NextHopProber without next hops. The function holds reports whether this host may now send from a
+// VIP's address.
 func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 	return &NextHopProber{holds: holds, now: steadyTicks, refused: map[Request]int{}}
 }
 
-// Set replaces the requests, and keeps the state of those that stay. The value says whether a working next hop is certain
-// to answer. If it is not, the request's misses count only after its first answer. The needed next hops are certain to
-// answer at least one address of a holder.
+// Set replaces the requests, and keeps the state of those that stay. A request's value in the map is true if a working next hop
+// is certain to answer that request. Otherwise its missing answers count only after it has been answered once. needed lists the
+// next hops that, if they work, answer at least one of a holder's addresses.
 func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
 	for _, o := range h.hops {
 		o.probes = slices.DeleteFunc(o.probes, func(l *probe) bool { _, stays := requests[l.Request]; return !stays })
@@ -147,6 +151,8 @@ func (h *NextHopProber) Answered(r Request) {
 		return
 	}
 	o := l.hop
+	// The next hop was not silent, but has missed a request from the host's own address, which it has answered before. That is
+	// packet loss.
 	if o.misses < standbyMisses && slices.ContainsFunc(o.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
 		o.lossyUntil = h.now + lossyTicks
 	}
@@ -156,6 +162,8 @@ func (h *NextHopProber) Answered(r Request) {
 	if h.pending == l {
 		h.pending = nil
 	}
+	// This answer shows that the next hop works. So each VIP that it has left unanswered gets a strike, unless the next hop was
+	// silent altogether or the path is lossy.
 	for _, other := range o.probes {
 		if other.missed && other.expected && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossyUntil {
 			h.strike(other)
@@ -179,7 +187,8 @@ func (h *NextHopProber) strike(l *probe) {
 	if l.strikes++; l.strikes < refusalStrikes {
 		return
 	}
-	// A switch port that drops one VIP may drop 30, and there is no time to test each as thoroughly.
+	// Also count as refused every other held VIP that this next hop should answer and has not answered yet. A switch port that
+	// drops one VIP may drop all 30, and collecting strikes for each would take too long.
 	for _, other := range l.hop.probes {
 		if other == l || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
 			h.refused[other.Request] = h.now + refusalTicks
@@ -241,8 +250,8 @@ func (h *NextHopProber) missCounts(l *probe) bool {
 // usable reports whether this host may send from the request's source address now.
 func (h *NextHopProber) usable(l *probe) bool { return !l.From.IsValid() || h.holds(l.From) }
 
-// silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts, because
-// a host whose own address never gets a reply could not disprove them.
+// silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts. Some
+// next hops answer only VIPs, so a host that has lost its VIPs could never get the answer that clears the misses.
 func (h *NextHopProber) silent(o *hop, misses int) bool {
 	return o.misses >= misses && h.now-o.missedAt < refusalTicks
 }
@@ -266,7 +275,8 @@ func (h *NextHopProber) InDoubt(r Request) bool {
 	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.probes, func(l *probe) bool { return l.strikes > 0 && h.usable(l) }))
 }
 
-// Undecided reports whether a next hop must answer this host's own address, and has neither done so nor long been Silent.
+// Undecided reports whether a next hop must answer this host's own address, but has neither answered yet nor missed
+// holderMisses replies.
 func (h *NextHopProber) Undecided(addr netip.Addr) bool {
 	own := h.probe(Request{Hop: addr})
 	return own != nil && own.expected && !own.answered && own.hop.misses < holderMisses

@@ -5,14 +5,15 @@ import "time"
 const (
 	// RecheckEvery is how often a holder probes whether another host still has a VIP's address.
 	RecheckEvery = 10 * time.Second
-	// VacantAfter is how long that host must be silent before the VIP is announced. A host that reboots must find its
-	// address free, or its duplicate address detection fails (RFC 5227, section 2.1.1; RFC 4862, section 5.4.5).
+	// VacantAfter is how long that host must be silent before the VIP is announced. The wait is long because the host may only
+	// be rebooting. It must then find its address free, or its duplicate address detection fails (RFC 5227, section 2.1.1; RFC
+	// 4862, section 5.4.5).
 	VacantAfter = 10 * time.Minute
 )
 
 // Occupancy decides from ARP or NDP probes whether another host has a VIP's address, and so whether the VIP may be announced.
 type Occupancy struct {
-	answers int
+	answers int           // how many probes were answered
 	last    time.Duration // of the last answer
 }
 
@@ -25,12 +26,13 @@ func (o *Occupancy) Probed(now time.Duration, answered bool) (next time.Duration
 	switch {
 	case o.Confirmed() && now-o.last < VacantAfter:
 		return RecheckEvery
-	case answered:
+	case answered: // the first answer: probe again to confirm it
 		return ProbeAfter
 	}
 	*o = Occupancy{}
 	return 0
 }
 
-// Confirmed reports whether another host has the address. One answer may be a switch's, for the last holder.
+// Confirmed reports whether another host has the address. That takes two answers, because the first may come from a switch that
+// still answers for the VIP's last holder.
 func (o *Occupancy) Confirmed() bool { return o.answers > 1 }

@@ -10,14 +10,14 @@ import (
 // This file has what the built-in movers (packages aws and hetzner) share. A mover is the helper program that reassigns a VIP
 // to this host through a cloud's API.
 
-// UnsafeError says why this host's packets could leave the cloud with another source than the VIP. The mover then answers
-// Unsafe.
+// UnsafeError says why this host's packets could leave the cloud with another source than the VIP. The mover then gives the
+// gateway the answer Unsafe.
 type UnsafeError struct{ error }
 
 // Unsafef formats an UnsafeError.
 func Unsafef(format string, args ...any) error { return UnsafeError{fmt.Errorf(format, args...)} }
 
-// APIError is a request to a cloud's API that has failed, and so says nothing about the cloud's state.
+// APIError is the failure of a request to a cloud's API. It says nothing about the cloud's state.
 type APIError struct{ Err error }
 
 func (e APIError) Error() string { return e.Err.Error() }
@@ -49,9 +49,9 @@ func IsPublic(addr netip.Addr) bool {
 // CoversSourcePorts reports whether a firewall's range has all unprivileged ports that SNAT may choose.
 func CoversSourcePorts(first, last int) bool { return first <= 1024 && last >= 65535 }
 
-// CheckSources returns an error if a cloud's stateful firewall, which allows these CIDRs to reach the SNAT ports, allows
-// no partner of the VIP. Such a firewall has no state for the connections that a new holder takes over, so it drops the
-// partner's packets until the pod sends.
+// CheckSources checks a cloud's stateful firewall. cidrs are the sources that the firewall allows to reach the SNAT ports.
+// CheckSources returns an error if none of them can be a partner: none is public and of the VIP's family. The firewall has no
+// state for the connections that a new holder takes over, so it drops the partner's packets until the pod sends.
 func CheckSources(vip netip.Addr, firewall string, cidrs []string) error {
 	for _, cidr := range cidrs {
 		if p, err := netip.ParsePrefix(cidr); err == nil && p.Addr().Is4() == vip.Is4() && IsPublic(p.Addr()) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// MaxRangeSize limits the addresses of one range. The default fwmark mask has room for far fewer.
+// MaxRangeSize limits the addresses of one range. Each VIP needs its own fwmark, and the default mask has room for far fewer.
 const MaxRangeSize = 256
 
 // parseRange reads one value of --vip, whose address may be a range FIRST-LAST. The interface and the options apply to each
@@ -16,7 +16,7 @@ func parseRange(s string) ([]VIP, error) {
 	end := strings.IndexAny(s+"@", "@,")
 	from, to, isRange := strings.Cut(s[:end], "-")
 	first, _, err := parseAddrAndInterface(from)
-	if !isRange || err != nil { // such as a host name
+	if !isRange || err != nil { // the hyphen may be part of a host name, which Parse reports
 		v, err := Parse(s)
 		return []VIP{v}, err
 	}

@@ -16,10 +16,10 @@ type Interface struct {
 }
 
 // Resolve fills in the interfaces that v leaves open. It picks the interface whose subnet contains the address; as in
-// routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a
-// segment may carry a VIP although its hosts have no addresses in that subnet.
+// routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a layer 2 network
+// may carry a VIP although its hosts have no addresses in that subnet.
 func Resolve(v VIP, ifaces []Interface) (VIP, error) {
-	if v.Routed {
+	if v.Routed { // it moves by BGP or a cloud's API, and needs no subnet
 		return v, checkRouted(v, ifaces)
 	}
 	var err error
@@ -50,9 +50,9 @@ func (v VIP) LacksSubnet(ifaces []Interface) (lacks bool) {
 	return lacks
 }
 
-// MayBeElsewhere reports whether a VIP without node= seems to belong to a network that only other gateways are on. That is so
-// if this host is neither in the VIP's subnet nor in the subnet of some gateway. It proves nothing, because one layer 2 network
-// may carry several subnets.
+// MayBeElsewhere reports whether a VIP without a node selector (node= in --vip) seems to belong to a network that only other
+// gateways are on. That is so if this host is not in the VIP's subnet, and at least one of the gateways is outside all of this
+// host's subnets. It proves nothing, because one layer 2 network may carry several subnets.
 func (v VIP) MayBeElsewhere(ifaces []Interface, gateways []netip.Addr) bool {
 	offLink := func(addr netip.Addr) bool {
 		return !slices.ContainsFunc(ifaces, func(i Interface) bool {
@@ -73,6 +73,7 @@ func lacks(ifaces []Interface, name string) bool {
 }
 
 // checkRouted returns an error if a routed VIP's uplink or anchor is missing, or if neighbours would look for the VIP by ARP.
+// The anchor is the private address of this host that a cloud maps the VIP to.
 func checkRouted(v VIP, ifaces []Interface) error {
 	if v.NoAnchor != "" {
 		return fmt.Errorf("--vip %q: %s", v, v.NoAnchor)
@@ -81,7 +82,8 @@ func checkRouted(v VIP, ifaces []Interface) error {
 		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(ifaces))
 	}
 	for _, i := range ifaces {
-		// The cloud's API still says that it delivers here, so a mover cannot notice an expired DHCP lease.
+		// The anchor vanishes if its DHCP lease expires. The cloud's API then still says that it delivers here, so only this
+		// check notices.
 		if i.Name == v.Uplink && v.Anchor.IsValid() && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == v.Anchor }) {
 			return fmt.Errorf("--vip %q: %s no longer has the anchor %s: add the address again", v, v.Uplink, v.Anchor)
 		}
@@ -130,8 +132,8 @@ func interfaceFor(addr netip.Addr, name string, ifaces []Interface) (string, err
 	return found[0], nil
 }
 
-// CheckGateway returns an error if the VIP's gateway= is an address that the kernel refuses as a next hop. floating are the
-// VIPs' addresses.
+// CheckGateway returns an error if the VIP's router (gateway= in --vip) is an address that the kernel refuses as a next hop.
+// floating are the VIPs' addresses.
 func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 	wrong := func(what string) error {
 		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
@@ -150,7 +152,8 @@ func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 			if p.Addr() == v.Gateway && !v.Gateway.IsLinkLocalUnicast() {
 				ownOn = i.Name
 			}
-			// Another interface may be in a VRF, and some routers have the first address of a subnet.
+			// Only the subnets of the VIP's own interface count, because another interface may be in a VRF. A subnet's first
+			// address is allowed, because some routers have it.
 			if why := reservedRole(v.Gateway, p); why != "" && i.Name == v.Outside() && v.Gateway != p.Masked().Addr() {
 				return wrong(why)
 			}

@@ -2,7 +2,7 @@ package vip
 
 import "net/netip"
 
-// Zones returns the zone of each VIP that has one.
+// Zones returns the availability zone (zone=) of each VIP that has one.
 func Zones(vips []VIP) map[netip.Addr]string {
 	zones := map[netip.Addr]string{}
 	for _, v := range vips {

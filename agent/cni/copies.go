@@ -12,10 +12,12 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Software that chains itself to the node's CNI, as Cilium and Istio can, copies the first configuration file in the directory.
-// That file is Sallyport's, so their lists can contain our plugin. This file handles such copies.
+// The agent adds its CNI plugin to a node by writing a copy of the CNI's configuration list (.conflist), with the plugin
+// appended, under a name that sorts first. Other software that chains itself to the CNI, as Cilium and Istio can, copies the
+// first file in the directory. That file is now Sallyport's, so their lists can contain our plugin. This file handles such lists.
 
-// listsIn yields the valid configuration lists of other software, also those that Cilium has renamed.
+// listsIn yields the valid configuration lists of other software, with their paths, also those that Cilium has disabled by
+// renaming them.
 func listsIn(dir string) iter.Seq2[string, confList] {
 	return func(yield func(string, confList) bool) {
 		entries, _ := os.ReadDir(dir) // firstList reports an unreadable directory
@@ -46,6 +48,7 @@ func (c confList) name() string {
 // plugins appended.
 func readSource(dir, source string) ([]byte, error) {
 	text, err := safefile.Read(filepath.Join(dir, source), maxListSize)
+	// The thick Multus plugin writes a single plugin's configuration, which must be wrapped in a list.
 	if list, is := listOfThickMultus(text); is {
 		return list, err
 	}
@@ -61,7 +64,8 @@ func readSource(dir, source string) ([]byte, error) {
 	return text, err
 }
 
-// unchainCopies removes our plugin from the lists of other software. Without Sallyport, no pod would start with such a list.
+// unchainCopies removes our plugin from the lists of other software. Once Sallyport is uninstalled, no pod would start with such
+// a list.
 func unchainCopies(dir string) error {
 	var errs []error
 	for path, c := range listsIn(dir) {

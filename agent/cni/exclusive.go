@@ -10,14 +10,16 @@ import (
 
 // This file keeps Cilium from disabling Sallyport's CNI configuration file, and removes that file when it is not needed.
 
-// renamedSuffix is what Cilium appends to the name of our configuration to disable it, unless its cni.exclusive is false. That
-// setting exists to keep pods from starting without Cilium, and our copy of Cilium's own list still calls Cilium. So we create
-// a directory with the new name: the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).
+// renamedSuffix is what Cilium appends to the name of our configuration file to disable it. Cilium does that while its setting
+// cni.exclusive is true, so that no pod starts without Cilium. Our file is a copy of Cilium's own list and still calls Cilium,
+// so it is safe to keep. We therefore create a directory with the suffixed name: the rename then fails, and Cilium ignores the
+// failure (Cilium's daemon/cmd/cni/config.go).
 const renamedSuffix = ".cilium_bak"
 
 func isCilium(plugin json.RawMessage) bool { return typeOf(plugin) == "cilium-cni" }
 
-// keepFromRenaming creates the directory that blocks Cilium's rename if the list has Cilium's plugin, and otherwise removes it.
+// keepFromRenaming creates the directory that blocks Cilium's rename if the list has Cilium's plugin, and otherwise removes
+// that directory. list is the content of file.
 func keepFromRenaming(file string, list []byte) error {
 	path := file + renamedSuffix
 	if c, _ := parse(list); !slices.ContainsFunc(c.plugins, isCilium) {
@@ -29,7 +31,8 @@ func keepFromRenaming(file string, list []byte) error {
 	return errors.Join(remove(path), os.Mkdir(path, 0o755))
 }
 
-// removeOurFiles removes our configuration under all names but keep, also where Cilium has renamed it.
+// removeOurFiles removes our configuration file under each name that it can have, except keep. It also removes whatever has
+// such a name with renamedSuffix.
 func removeOurFiles(confDir, keep string) error {
 	var errs []error
 	for _, name := range ourFiles {
@@ -40,7 +43,8 @@ func removeOurFiles(confDir, keep string) error {
 	return errors.Join(errs...)
 }
 
-// removeConfiguration removes our configuration, and our plugin from the copies that others have made.
+// removeConfiguration removes our configuration, and our plugin from the copies that other software, such as Multus, has made
+// of it.
 func removeConfiguration(confDir string) error {
 	if err := repairMultus(confDir); err != nil {
 		return err // Multus may still read our file

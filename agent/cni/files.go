@@ -11,7 +11,7 @@ import (
 
 // Helpers for the files that this package writes to the CNI's directories.
 
-// modeOf returns the permissions of a file, or the owner's alone if the file has just been removed.
+// modeOf returns the permissions of a file, or 0600 if it cannot read them, as when the file has just been removed.
 func modeOf(file string) fs.FileMode {
 	info, err := os.Stat(file)
 	if err != nil {

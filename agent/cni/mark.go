@@ -17,7 +17,8 @@ import (
 // waits for it. It contains the boot ID, so it is valid for one boot.
 type MarkerFile string
 
-// RunDir is the directory of the marker file. A boot usually empties it, and the boot ID in the file covers the other cases.
+// RunDir is the directory of the marker file. A reboot usually empties it. Where the file survives, its boot ID shows that it
+// is stale.
 const RunDir = "/run/sallyport"
 
 func markerFileIn(dir string) MarkerFile { return MarkerFile(filepath.Join(dir, "steering")) }

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// The CNI plugin can delay pods after a boot only if its binary and its configuration survive the reboot. This file checks
-// that.
+// After a boot, Sallyport's CNI plugin delays new pods until the agent's rules are in place. It can do so only if its binary and
+// its configuration survive the reboot. This file checks that.
 
 // inMemory reports whether a reboot is certain to empty the directory. An overlay does not count: statfs does not say
 // where its upper layer is, and that is usually a disk.

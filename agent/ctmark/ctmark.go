@@ -19,8 +19,9 @@ import (
 type Reader func(*conntrack.Entry) uint32
 
 // Marks keeps the node's steer.Marked: the pods whose connections can have the agent's ct mark. Those are the selected pods
-// (Senders), and the pods that can receive callbacks (Callees). A pod is added before the rules can mark its connections, and
-// removed after package sweep has deleted them. Only the goroutine that applies the view changes it.
+// (Senders), and the pods that can receive callbacks, which are inbound connections to a VIP (Callees). A pod is added before
+// the rules can mark its connections, and removed after package sweep has deleted them. Only the goroutine that applies the view
+// (the cached cluster state) changes a Marks.
 type Marks struct {
 	Layout tunnel.Marks // which bits of the mark are the agent's
 
@@ -46,7 +47,9 @@ func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	}
 	m := c.Get()
 	known := slices.Contains(m.Values, mark)
+	// With an unknown value, a selected pod's connection counts only if this node has not masqueraded it.
 	steered := m.IsSender(e.Original.Src) && (known || e.Reply.Dst == e.Original.Src)
+	// A callback was DNATed by the gateway. A connection that this node has DNATed is therefore no callback.
 	called := known && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
 	if steered || called {
 		return mark
@@ -70,7 +73,8 @@ func (c *Marks) KnownMark(e *conntrack.Entry) uint32 {
 	return 0
 }
 
-// Forget removes the pods that have ended, unless the plan selects their addresses again.
+// Forget removes the addresses of the pods that have ended. It removes the senders for which ended is true, unless the plan
+// selects their addresses again. It removes the callees that no pod in owners has.
 func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan cluster.Plan) {
 	m := c.Get()
 	m.Senders = slices.DeleteFunc(slices.Clone(m.Senders), ended)
@@ -83,7 +87,7 @@ func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan clu
 // source.
 func (c *Marks) HadCallbacks() bool { return c.called }
 
-// View is a node's part of the cluster state, with its plan.
+// View is a node's part of the cluster state, with its plan: the routes and the pods that they select.
 type View struct {
 	cluster.Snapshot
 	Plan cluster.Plan
@@ -91,7 +95,7 @@ type View struct {
 	PodRanges func() []netip.Prefix
 }
 
-// Follow adds the connections that the view's rules will mark.
+// Follow adds the pods and the ct mark values that the view's rules will use. policyRoutes has the mark of each VIP.
 func (c *Marks) Follow(v View, policyRoutes []tunnel.PolicyRoute) {
 	m := c.Get().With(c.Layout, v.Plan, policyRoutes)
 	c.called = c.called || hasCallbacks(v.Routes)
@@ -109,9 +113,10 @@ func hasCallbacks(routes []cluster.Route) bool {
 // Initialized reports whether Inherit or Follow has been called.
 func (c *Marks) Initialized() bool { return c.marked.Load() != nil }
 
-// Inherit initialises the Marks from the first view, and adds the connections that the previous agent has marked. inherited has
-// that agent's fwmark slots. No view says which pods were once selected, so Inherit looks for their conntrack entries: those
-// have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump fails, it trusts the ct marks of all pods.
+// Inherit initialises the Marks from the first view v, and adds the connections that the previous agent has marked. saved is
+// that agent's last view, and inherited says which fwmark it gave to each VIP. No view says which pods were once selected, so
+// Inherit looks for their conntrack entries: those have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump
+// fails, it trusts the ct marks of all pods.
 func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inherited tunnel.Marks) error {
 	var m steer.Marked
 	for _, slot := range inherited.Given {
@@ -127,7 +132,7 @@ func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inheri
 	for _, n := range v.Nodes {
 		internal = append(internal, n.PodCIDRs...)
 	}
-	local, _ := check.LocalAddrs() // without them, more pods count
+	local, _ := check.LocalAddrs() // after an error, more addresses merely count as former senders
 	found := map[netip.Addr]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		from := e.Original.Src

@@ -42,7 +42,8 @@ type Plane struct {
 	cfg   Config
 	Catch *cilium.Catcher // the BPF programs for Cilium; nil without --bpf-dir
 
-	// These belong to the apply that is running.
+	// An apply is one pass in which the agent updates the kernel: it calls Begin, Adapt and Apply. Only that pass uses these
+	// fields.
 	caught           *steer.Caught // the packets that the BPF programs must return to netfilter
 	loaded           bool          // the BPF programs are loaded
 	noBlockingRoutes bool          // the kernel is known to have no blocking routes
@@ -72,7 +73,7 @@ func HasDevice(name string) bool {
 
 // AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. Cilium has no kernel route for each
 // pod that would show it. AddPodLinks reports whether one of those interfaces is gone. Such an interface is still added this one
-// time, in case cluster.OwnerTracker has not seen it yet.
+// time. cluster.OwnerTracker, which decides from n whether a pod still has its address, may not have seen the interface yet.
 func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
@@ -84,7 +85,7 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 		if n.Interfaces[index] {
 			continue
 		}
-		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // newer than n
+		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // created after n was read
 			n.Interfaces[index] = true
 		} else if d.Catch.ForgetPodInterface(addr) == nil {
 			gone = true
@@ -117,17 +118,18 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 	if d.loaded {
 		d.caught.Add(t.IPv6, plan, h, hairpin, r)
 		d.caught.AddRouteless(routeless)
-		steer.AddInlets(t, d.cfg.Tunnel)
+		steer.AddInlets(t, d.cfg.Tunnel) // accept the devices by which the BPF programs return packets
 	}
-	if d.marksClash() { // the steering rules would drop the packets of all pods
+	if d.marksClash() { // the steering rules would drop all pods' packets, so use a table that only fails closed
 		fallback := steer.Fallback(*t, d.cfg.Tunnel.Device)
 		fallback.Name, fallback.VIPs = t.Name, t.VIPs
 		*t = fallback
 	}
 }
 
-// NeedsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. Beside Cilium nothing else may be
-// tracking the pods' connections, and the first route would steer them midway.
+// NeedsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. With Cilium, these rules may be all that
+// turns conntrack on for IPv6. Without them, the first IPv6 route would take the pods' open connections for new ones, and break
+// them by steering them.
 func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.loaded {
 		return false
@@ -252,7 +254,8 @@ func (d *Plane) RouteProblems() (problems []cluster.Problem) {
 	return problems
 }
 
-// VIPsWithProblems returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
+// VIPsWithProblems returns the first VIPs of the routes that have a problem. The holder of a route's first VIP writes the route's
+// conditions, and so must be told.
 func (d *Plane) VIPsWithProblems() (vips []netip.Addr) {
 	problems := d.RouteProblems()
 	d.mu.Lock()

@@ -14,9 +14,10 @@ import (
 // An alias is a DNS name that no route lists, but whose CNAME chain leads to a route's hostname. This file keeps the known
 // aliases over a restart of the agent.
 
-// restoreAliases reads the aliases (see inspector.Aliases) that the previous agent has saved. Without them, the first apply
-// would remove their nftables rules.
+// restoreAliases reads the aliases (see inspector.Aliases) that the previous agent has saved. Without them, this agent would
+// remove the aliases' nftables rules when it first writes its own.
 func (s *Service) restoreAliases() {
+	// The file has the same size limit as the saved cluster state.
 	text, err := safefile.Read(s.cfg.AliasFile, savedview.Most)
 	if err == nil {
 		err = json.Unmarshal(text, &s.savedAliases)
@@ -27,6 +28,7 @@ func (s *Service) restoreAliases() {
 	s.inspector.Aliases.Restore(s.savedAliases)
 }
 
+// saveAliases writes the file if the aliases have changed, or if the last write has failed.
 func (s *Service) saveAliases() {
 	aliases := s.inspector.Aliases.List()
 	if slices.Equal(aliases, s.savedAliases) && !atomicfile.Failed(s.cfg.AliasFile) {

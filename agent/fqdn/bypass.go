@@ -16,17 +16,18 @@ import (
 // The pause between two scans of conntrack starts at firstBypassScan, and doubles up to lastBypassScan.
 const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 
-// dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The sign is that
-// pods with FQDN destinations open connections to external addresses while no DNS response has ever been queued.
+// dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The sign is that pods with
+// FQDN destinations open connections to external addresses while no DNS response has ever reached the agent's NFQUEUE. A
+// connection is "unsteered" if no route has matched it, so that it does not go to a gateway.
 type dnsBypass struct {
-	firstPod chan struct{} // receives when the node gets its first such pod
-	markOf   ctmark.Reader
+	firstPod chan struct{} // receives when the node gets its first pod with FQDN destinations
+	markOf   ctmark.Reader // returns the agent's bits of a ct mark; 0: unsteered
 
 	mu        sync.Mutex
 	inside    func() func(netip.Addr) bool // returns the test for the cluster's own addresses
 	pods      []netip.Addr                 // the pods whose DNS responses are inspected, sorted
 	sender    netip.Addr                   // one of them that has opened an unsteered external connection
-	rescanDue bool                         // such a connection was observed since the last scan
+	rescanDue bool                         // observe has seen an unsteered external connection since the last scan
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
@@ -55,7 +56,7 @@ func (b *dnsBypass) setPods(view cluster.Snapshot, pods []netip.Addr) {
 	b.pods = pods
 }
 
-// observe requests a scan if the entry is an unsteered external connection of such a pod.
+// observe requests a scan if the entry is an unsteered external connection of one of b.pods.
 func (b *dnsBypass) observe(e *conntrack.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,6 +91,7 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 		b.mu.Lock()
 		inside := b.inside
 		pods := b.pods
+		// A new connection is worth a scan only while none of the pods is known as a sender.
 		due := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.sender))
 		b.rescanDue = false
 		b.mu.Unlock()
@@ -100,7 +102,8 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 				now = b.unsteeredConnections(inside(), pods)
 			}
 			for connection := range now {
-				// A connection that is older than the pod's rules proves nothing.
+				// The pod may have resolved the address before its DNS responses were inspected. So a connection counts only if
+				// it has begun since the last round, in which the pod was already inspected.
 				if !before[connection] && slices.Contains(podsBefore, connection.Src) {
 					b.mu.Lock()
 					b.sender = connection.Src
@@ -133,6 +136,8 @@ func (b *dnsBypass) unsteeredConnections(inside func(netip.Addr) bool, pods []ne
 	return found
 }
 
+// isUnsteered reports whether the entry is a connection to an external address that no route has matched. It leaves out other
+// conntrack zones, such as a gateway's, protocols without ports, DNS itself, and connections to a Service.
 func (b *dnsBypass) isUnsteered(e *conntrack.Entry, inside func(netip.Addr) bool) bool {
 	o := e.Original
 	toService := e.Reply.Src != o.Dst

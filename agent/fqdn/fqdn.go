@@ -1,4 +1,5 @@
-// Package fqdn copies the addresses of FQDN destinations from the VIPs' holders, and inspects pods' DNS responses.
+// Package fqdn copies the addresses of FQDN destinations from the VIPs' holders, and inspects pods' DNS responses. A response
+// is held back until the node's rules steer its addresses, that is, send them through the VIP.
 package fqdn
 
 import (
@@ -37,9 +38,9 @@ type Config struct {
 	Port     uint16          // the holders' TCP port for agents, and the number of the NFQUEUE
 	Resolver lookup.Resolver // the gateways' DNS servers
 	Store    store.Config
-	// AliasFile keeps the aliases over a restart.
+	// AliasFile keeps the aliases over a restart: the names that no route lists, but whose CNAMEs lead to a route's hostname.
 	AliasFile string
-	Tables    *nft.TableReconciler // of the queue
+	Tables    *nft.TableReconciler // maintains the nftables table with the NFQUEUE rule
 	MarkOf    ctmark.Reader
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *holderapi.Client
@@ -54,16 +55,16 @@ type Service struct {
 	inspector *inspector.Inspector
 	listener  *nfqueue.Listener
 	listening *reconcile.Loop // restarts the listener after an error
-	bypass    dnsBypass
+	bypass    dnsBypass       // detects a CNI whose DNS traffic bypasses netfilter
 
 	needed       chan struct{} // closed once a route has a hostname
-	hadLive      bool          // AddToView has seen a live view, not only the saved one
-	savedAliases []string
+	hadLive      bool          // AddToView has had state from the source, not only from disk
+	savedAliases []string      // the content of AliasFile
 
 	mu       sync.Mutex
 	routes   []cluster.PlannedRoute
 	clients  map[netip.Addr]*holderapi.Client
-	queued   map[bool]bool // by family: whether table sally_dns is there; missing: not known
+	queued   map[bool]bool // by family (true: IPv6): the queue's table may exist; no key: unknown
 	tableErr error
 }
 
@@ -83,11 +84,13 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// AddToView adds the addresses of the routes' hostnames to a node's view, and keeps the destinations that new hostnames are
-// about to replace. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may call it.
+// AddToView adds the addresses of the routes' hostnames to local, the node's view of the cluster state. live is false while
+// that view is the one saved on disk. If an edit has replaced a route's destinations with hostnames, AddToView keeps the old
+// destinations for a while. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may
+// call it.
 func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLive {
-		s.Await(local.Routes)
+		s.Await(local.Routes) // marks the hostnames that have no lookup result yet
 		s.hadLive = live
 	}
 	local.Routes = s.SetRoutes(local.Routes)
@@ -101,7 +104,7 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 	if len(plan.Hosts()) == 0 {
 		return r
 	}
-	servers, _ := s.cfg.Resolver.Addrs() // without any, the labels of the DNS pods still count
+	servers, _ := s.cfg.Resolver.Addrs() // after an error, DNS pods are still known by their labels
 	r.Pods, r.Aliases = cluster.DNSInspectedPods(plan, local.Pods, servers), s.inspector.Aliases.List()
 	return r
 }
@@ -116,7 +119,8 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	select {
 	case <-s.needed:
 	default:
-		if hosts { // an inspector without routes would pass everything
+		// Closing needed starts the listener. Give the inspector its routes first, or it would pass every response.
+		if hosts {
 			s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 			close(s.needed)
 		}
@@ -126,12 +130,14 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 		if hosts && family != nil {
 			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
 		} else if there, known := s.queued[v6]; there || !known {
+			// nil removes the table. If that fails, queued stays true, and the next apply tries again.
 			s.queued[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
 		}
 	}
 }
 
 // AfterApply records that a plan is now in the kernel, with the hostnames' addresses that AddToView has supplied for it.
+// inspected are the pods whose DNS responses go to the queue.
 func (s *Service) AfterApply(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
 	s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
@@ -169,13 +175,14 @@ func (s *Service) holderClient(vip netip.Addr) *holderapi.Client {
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
 		s.clients[vip] = s.cfg.Client(vip)
+		// While this VIP has no holder, the holders of its routes' other VIPs stand in, and resolve the hostnames.
 		s.clients[vip].StandIns = func() (clients []*holderapi.Client) {
 			for _, other := range s.StandIns(vip) {
 				clients = append(clients, s.cfg.Client(other).ForVIP(vip))
 			}
 			return clients
 		}
-		s.clients[vip].Problems = func() []cluster.Problem { return s.RouteProblems(vip) }
+		s.clients[vip].Problems = func() []cluster.Problem { return s.RouteProblems(vip) } // reported to the holder
 	}
 	return s.clients[vip]
 }

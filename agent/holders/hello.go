@@ -17,13 +17,14 @@ import (
 // holder, which then need no hello of their own.
 const helloHeadStart = 100 * time.Millisecond
 
-// SendHellos periodically sends the holders a hello, which lists the VIPs and blocks in this node's rules, until the context
-// ends. The holders would otherwise find that out by pings, which the node's firewall may drop. A hello also reports the faults
-// for which the node drops its pods' traffic, because no holder can see those.
+// SendHellos periodically sends the holders a hello, until the context ends. A hello lists the VIPs in this node's rules, and
+// their blocks (CIDRs of further egress IPs that move with a VIP). Without it a holder has to probe the node with pings, which
+// the node's firewall may drop. A hello also reports the faults for which the node drops its pods' traffic (Hello.Stopped),
+// because no holder can see those.
 func (r *Reporter) SendHellos(ctx context.Context) {
-	var mu sync.Mutex
-	due := map[netip.Addr]time.Time{}
-	var stopped map[netip.Addr]cluster.Faults
+	var mu sync.Mutex                         // guards due
+	due := map[netip.Addr]time.Time{}         // by VIP, when its holder wants the next hello
+	var stopped map[netip.Addr]cluster.Faults // Hello.Stopped of the previous round
 	var greetings sync.WaitGroup
 	defer greetings.Wait()
 	reconcile.Every(ctx, holderapi.HelloEvery, func(ctx context.Context) {
@@ -31,9 +32,11 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 		now := time.Now()
 		hello := r.hello(plan)
 		vips := vipsNeedingHello(plan)
+		// While the node has faults, and in the round after they end, the holders of all used VIPs need a hello.
 		if len(stopped)+len(hello.Stopped) > 0 {
 			vips = cluster.SortedAddrs(append(vips, usedVIPs(plan)...))
 		}
+		// A change of the faults is reported at once.
 		if !maps.Equal(stopped, hello.Stopped) {
 			mu.Lock()
 			clear(due)
@@ -58,7 +61,9 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, held := range welcome.Held {
-					due[held] = now.Add(welcome.Again() - holderapi.HelloEvery/2) // ticks are not exact
+					// Again is the interval that the holder asks for. Half a tick is taken off, so that a tick that comes
+					// slightly early does not delay the hello by a whole tick.
+					due[held] = now.Add(welcome.Again() - holderapi.HelloEvery/2)
 				}
 			})
 			<-headStart.Done()
@@ -75,6 +80,7 @@ func (r *Reporter) sendHello(ctx context.Context, vip netip.Addr, hello holderap
 }
 
 func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
+	// Leave out the VIPs of an address family whose rules could not be installed.
 	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.RulesError(vip.Is6()) != nil })
 	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
 }
@@ -88,6 +94,7 @@ func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults 
 	stopped := map[netip.Addr]cluster.Faults{}
 	for _, o := range r.Outages() {
 		for _, vip := range vips {
+			// Stale means that the evidence of the outage is old.
 			if o.Affects(vip) && !o.Stale {
 				stopped[vip] |= o.Fault
 			}
@@ -106,10 +113,11 @@ func usedVIPs(plan cluster.Plan) (vips []netip.Addr) {
 	return vips
 }
 
-// vipsNeedingHello returns the VIPs with blocks or callbacks. Their holders need to know whether an agent's rules are ready for
-// those.
+// vipsNeedingHello returns the VIPs whose block is used by pods of this node, and those with callbacks (inbound connections to
+// a VIP). Their holders need to know whether this node's rules are ready for those features.
 func vipsNeedingHello(plan cluster.Plan) (vips []netip.Addr) {
 	for _, r := range plan.Routes {
+		// Sources is set only if the route is SNATed to an address of a block.
 		if r.Sources != nil && r.Pods > 0 {
 			vips = append(vips, r.VIPs...)
 		}

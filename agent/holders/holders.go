@@ -1,5 +1,6 @@
-// Package holders sends an agent's reports to the holders of its VIPs. The reports list the VIPs and blocks in the
-// agent's rules, its new pods, the problems of its routes, and the connections that its node has lost.
+// Package holders sends an agent's reports to the holders of its VIPs. The reports list the VIPs in the agent's rules, with
+// their blocks (CIDRs of further egress IPs). They also list the node's new pods, the problems of its routes, and the
+// connections that the node has lost.
 package holders
 
 import (
@@ -31,8 +32,8 @@ type Reporter struct {
 	tickets    sync.Map // by VIP; see StoreTicket
 }
 
-// StoreTicket stores the ticket that a VIP's holder has sent to this node's address. The agent presents it to prove that it owns
-// that address. A forged ticket only makes one request fail.
+// StoreTicket stores a ticket: a secret value that a VIP's holder has sent to this node's address. The agent presents it to
+// prove that it owns that address. The ticket is not verified here, because a forged one only makes one request fail.
 func (r *Reporter) StoreTicket(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
 
 // clientWithTicket returns a new client that presents the ticket, and so may list and delete this node's connections at the
@@ -50,8 +51,9 @@ func (r *Reporter) clientWithTicket(vip netip.Addr) *holderapi.Client {
 // reportEvery is how often a new pod is reported, so that the next holder hears of it after a failover.
 const reportEvery = time.Second
 
-// NewPod reports a pod to the holders of its VIPs for as long as unconfirmed is true. It calls ready once the holders have
-// had their first report.
+// NewPod reports a pod to the holders of its VIPs for as long as unconfirmed is true. Until the API server shows the pod's
+// addresses, these reports are the holders' only source for them. It calls ready after each round of reports, whether or not
+// the holders have answered.
 func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)
@@ -95,7 +97,7 @@ func (r *Reporter) ReportProblems(ctx context.Context, problemVIPs func() []neti
 	})
 }
 
-// each calls all holders at once, so that a silent one delays no other. It returns when all calls have.
+// each calls all holders at once, so that a silent one delays no other. It waits for all calls.
 func (r *Reporter) each(vips []netip.Addr, call func(vip netip.Addr, holder *holderapi.Client)) {
 	var calls sync.WaitGroup
 	for _, vip := range vips {

@@ -18,7 +18,7 @@ const firstRetry = 100 * time.Millisecond
 func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
 	trying, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	holder := r.clientWithTicket(vip)
+	holder := r.clientWithTicket(vip) // the ticket proves to the holder that the caller is a node, and not a pod
 	defer holder.Close()
 	asked := make([]holderapi.Connection, len(open))
 	for i := range open {

@@ -26,15 +26,16 @@ import (
 // A connection that merely closes during a comparison looks lost too. So two comparisons in a row must find it.
 
 const (
-	// compareTimeout is how long an agent tries to reach a holder, which lists for one node at a time.
+	// compareTimeout is how long an agent keeps trying to compare. It is long because a holder lists connections for only one
+	// node at a time.
 	compareTimeout = 10 * time.Minute
-	// roundInterval is the pause between two rounds, and the longest before another try.
+	// roundInterval is the pause between two rounds, and the longest wait before a failed round is tried again.
 	roundInterval = 5 * time.Second
 )
 
 // comparison is the state of the search for one VIP's lost connections.
 type comparison struct {
-	next, until time.Time
+	next, until time.Time              // when the next round is due, and when to give up
 	suspects    []holderapi.Connection // the connections that the first round found lost; nil before it
 }
 
@@ -42,12 +43,12 @@ type comparison struct {
 func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
 
 // ReportLost makes the holders delete their entries of lost connections, until the context ends. It compares after each
-// failover, and with the holders of all VIPs if booted is true. prompt must make the pods send a packet on the given
-// connections, so that the holder learns them again.
+// failover, and with the holders of all VIPs if booted is true, which means that the node has just booted. prompt must make the
+// pods send a packet on the given connections, so that the holder recreates entries that it has deleted by mistake.
 func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
 	due := map[netip.Addr]*comparison{}
 	began := time.Now()
-	compared := map[netip.Addr]bool{}
+	compared := map[netip.Addr]bool{} // the VIPs that have had a complete comparison
 	reconcile.Every(ctx, time.Second, func(ctx context.Context) {
 		until := time.Now().Add(compareTimeout)
 		for vip := range r.failedOver.Range {
@@ -68,20 +69,20 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
-			welcome, err := r.sendHello(ctx, vip, r.hello(plan))
+			welcome, err := r.sendHello(ctx, vip, r.hello(plan)) // the answer lists all VIPs of that holder
 			if err == nil {
 				err = r.compare(ctx, vip, c, prompt)
 			}
 			if err != nil {
 				r.Log.Debug("cannot compare this node's connections with the holder's", "vip", vip, "error", err)
-				c.next = time.Now().Add(rand.N(roundInterval)) // all nodes have heard of a failover at once
+				c.next = time.Now().Add(rand.N(roundInterval)) // random, because all nodes ask at once after a failover
 				continue
 			}
 			c.next = time.Now().Add(roundInterval)
 			for _, held := range append(welcome.Held, vip) { // one listing covers all VIPs of a holder
 				switch other := due[held]; {
 				case other != nil && other.until.After(c.until): // a later failover needs its own rounds
-				case c.suspects == nil:
+				case c.suspects == nil: // no further round is needed
 					compared[held] = true
 					delete(due, held)
 				default:
@@ -92,10 +93,10 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 	})
 }
 
-// compare does one round, and leaves suspects if it needs another. It reads the holder's connections before the node's,
-// so one that opens meanwhile cannot seem lost.
+// compare does one round, and leaves c.suspects non-nil if another round is needed. It reads the holder's connections before the
+// node's, so a connection that opens meanwhile cannot seem lost.
 func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, prompt func(context.Context, []conntrack.Entry) error) error {
-	holder := r.clientWithTicket(vip)
+	holder := r.clientWithTicket(vip) // the ticket authorizes it to list and delete this node's connections
 	defer holder.Close()
 	atHolder, err := holder.Connections(ctx)
 	if err != nil {
@@ -152,13 +153,14 @@ func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connect
 	return slices.Collect(maps.Keys(lacking)), open, err
 }
 
-// connectionOf reads the reply tuple, which has the addresses after the node's NAT. In the entry of a gateway on this
-// node, it has the VIP.
+// connectionOf returns the connection as it appears in the tunnel. It reads the reply tuple, which has the addresses after the
+// node's own NAT. If a gateway runs on this node too, the reply tuples of its entries have the VIP in place of the pod, so those
+// entries match no connection that a holder lists.
 func connectionOf(e *conntrack.Entry) holderapi.Connection {
 	t := e.Reply.Inverse()
 	src, dst := t.Ports()
 	c := holderapi.Connection{Pod: netip.AddrPortFrom(t.Src, src), Partner: netip.AddrPortFrom(t.Dst, dst)}
-	if t.Protocol != unix.IPPROTO_TCP {
+	if t.Protocol != unix.IPPROTO_TCP { // the zero Protocol stands for TCP
 		c.Protocol = t.Protocol
 	}
 	return c

@@ -3,8 +3,10 @@
 // from expiring idle connections early.
 //
 // An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
-// the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0. An agent that starts prompts only if
-// it has missed a failover, or was down for so long that it cannot tell. That takes about 30 seconds
+// the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0.
+//
+// A new holder tells the nodes of a failover by an ICMP "notice". After its own start, an agent prompts only if conntrack shows
+// a notice that it has missed, or if it was down for longer than conntrack remembers one. That is about 30 seconds
 // (nf_conntrack_icmp_timeout).
 package keepalive
 
@@ -31,26 +33,26 @@ const promptPause = 2 * time.Second
 
 // Prompter makes the pods of one node send an ACK on their TCP connections after a failover.
 type Prompter struct {
-	// Wanted returns the plan and the policy routes of the last apply.
+	// Wanted returns the plan that the agent last applied to the kernel, and each VIP's fwmark and addresses.
 	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
 	// OnFailover is told of each VIP whose holder has failed. It must not block.
 	OnFailover func(vip netip.Addr)
 	// OnTicket gets the tickets with which holders authenticate this node. They arrive on the same ICMP socket as the failover
 	// notices. It must not block.
 	OnTicket func(vip netip.Addr, ticket []byte)
-	// Applied is closed after the first apply.
+	// Applied is closed once the agent has first applied its rules.
 	Applied          <-chan struct{}
 	TimeoutRefresher *TimeoutRefresher
 	StateDir         string
 	Log              *slog.Logger
 
-	stale sync.Map // see FoundStaleVIP
+	stale sync.Map // the addresses that a dead gateway had left on this host; see FoundStaleVIP
 }
 
 // Run listens for the holders' failover notices until ctx ends. After each, it prompts the connections that the new holder may
-// lack. The code calls those young.
+// lack. The code calls those "young", because a connection that began just before the failure may not have been replicated.
 func (p *Prompter) Run(ctx context.Context) error {
-	var failedOver sync.Map // the marks of VIPs
+	var failedOver sync.Map // the fwmarks of the VIPs that have failed over since the last round
 	rounds := reconcile.New("young connections", p.Log, func(ctx context.Context) error {
 		marks := map[uint32]bool{}
 		for mark := range failedOver.Range {
@@ -64,7 +66,8 @@ func (p *Prompter) Run(ctx context.Context) error {
 		return p.promptYoung(ctx, marks)
 	})
 	rounds.Failure = "cannot recover young connections after a failover"
-	onNotice := func(inside netip.Addr) { // the zero address stands for all VIPs
+	// inside is the notice's source: the address to which nodes send a VIP's tunnel packets. The zero Addr stands for all VIPs.
+	onNotice := func(inside netip.Addr) {
 		_, policyRoutes := p.Wanted()
 		for _, policyRoute := range policyRoutes {
 			if policyRoute.Inside == inside || !inside.IsValid() {
@@ -97,6 +100,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 		if err != nil {
 			p.Log.Warn(rounds.Failure, "error", err)
 		}
+		// Wait until a dead gateway's VIP is gone from this host, or the pods' ACKs would be delivered locally.
 		if !reconcile.Pause(ctx, staleVIPRemovedWithin) {
 			return
 		}
@@ -106,7 +110,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 		for _, inside := range missed {
 			onNotice(inside)
 		}
-		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
+		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() }) // tells the next agent how long none has run
 		p.markAlive()
 	})
 	return rounds.Run(ctx)
@@ -114,7 +118,8 @@ func (p *Prompter) Run(ctx context.Context) error {
 
 // promptYoung prompts the connections of the marks' VIPs that the new holder may lack.
 // The kernel does not record a connection's age, and an outage of any length may lie between a failure and the next
-// holder. So it skips only the connections that have been idle since the prompts of an earlier failover.
+// holder. So any connection may be young. promptYoung skips only those that are not Promptable: the closed ones, and those that
+// have had two prompts since the partner last sent.
 func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
 	plan, _ := p.Wanted()
 	pods := leaks.Selected(plan)

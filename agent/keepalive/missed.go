@@ -15,18 +15,19 @@ import (
 
 // After a failover, the agent makes its pods send an ACK on their connections, so that the new holder learns them. The holder
 // announces the failover by a ping (the notice), which may come while no agent runs. Conntrack remembers a ping for 30 seconds
-// by default, so the next agent can find it there. The modification time of a file tells that agent whether it was down for
-// longer.
+// by default, so the next agent can find it there. The modification time of aliveFile tells that agent how long no agent ran,
+// and so whether conntrack can still have every notice.
 
-// aliveEvery is how often an agent touches that file, so that its time is recent after a crash too.
+// aliveEvery is how often an agent touches aliveFile, so that its time is recent after a crash too.
 const aliveEvery = 10 * time.Second
 
 // staleVIPRemovedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs
 // would be delivered to that local address and be lost.
 const staleVIPRemovedWithin = 500 * time.Millisecond
 
-// FoundStaleVIP records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
-// the kernel drops a packet whose source is one of its own addresses.
+// FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as
+// a missed notice. The new holder's notice comes from that address, and the kernel drops a packet whose source is one of its
+// own addresses.
 func (p *Prompter) FoundStaleVIP(inside netip.Addr) { p.stale.Store(inside, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
@@ -42,23 +43,26 @@ func (p *Prompter) markAlive() {
 	}
 }
 
-// missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for
-// all VIPs. A missing file counts as a short gap.
+// missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for all VIPs.
+// If aliveFile is missing, all notices that conntrack still has count.
 func (p *Prompter) missedNotices() ([]netip.Addr, error) {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err != nil {
 		return nil, err
 	}
+	// remembered is how long conntrack keeps a ping, and gap is how long no agent has run.
 	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
 	gap := remembered
 	if alive, err := os.Stat(p.aliveFile()); err == nil {
-		// The last agent may have stopped in the pause before a round, and the kernel rounds timeouts down.
+		// Add a margin. The last agent may have received a notice and stopped while it waited promptPause to act on it. The
+		// second is for the kernel, which rounds timeouts down.
 		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
 	}
 	if gap > remembered {
-		return []netip.Addr{{}}, nil
+		return []netip.Addr{{}}, nil // conntrack may have forgotten a notice
 	}
 	notices, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		// The full timeout minus the time left is the ping's age.
 		return e.Original.ICMPID == nodeprobe.NoticeID && remembered-e.Timeout <= gap
 	})
 	sources := make([]netip.Addr, len(notices))

@@ -19,21 +19,24 @@ import (
 // the table instead.
 const maxRefreshed = 32_768
 
-// TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). That can happen to
-// connections that have used the fast path, or whose pod was made to send an ACK after a failover.
+// TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). Conntrack uses a short
+// timeout if it believes that data is unacknowledged or being retransmitted. That can happen to connections whose packets it
+// has missed on the fast path, or whose pod was made to send an ACK after a failover.
 //
-// It also learns of connections from two other readers of conntrack. The first sweep (package sweep) finds those that an
-// earlier agent has left. The leak search's sample finds those whose timeout was shortened by other repeated ACKs.
+// Callers register such connections with Add. Two other readers of conntrack also pass their entries to Observe. One is the
+// first sweep, the pass over the entries that follows each apply (package sweep): it finds the connections that an earlier
+// agent has left. The other is the search for connections that bypass the VIP (package leaks/search): its samples find entries
+// whose timeout was shortened by other repeated ACKs.
 type TimeoutRefresher struct {
-	mask   uint32 // of the VIPs' marks
-	markOf ctmark.Reader
+	mask   uint32        // of the VIPs' marks
+	markOf ctmark.Reader // returns 0 for a connection that does not go through a VIP
 	log    *slog.Logger
 	swept  chan struct{} // closed after the first sweep
 
 	mu         sync.Mutex
-	marks      []uint32 // nil before the first sweep
-	tuples     map[conntrack.Tuple]bool
-	incomplete bool // tuples may lack connections, so the next pass dumps the table
+	marks      []uint32                 // the VIPs' ct marks; nil before the first sweep
+	tuples     map[conntrack.Tuple]bool // the connections that the next pass refreshes
+	incomplete bool                     // tuples may lack connections, so the next pass dumps the table
 }
 
 // NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.
@@ -41,7 +44,7 @@ func NewTimeoutRefresher(mask uint32, markOf ctmark.Reader, log *slog.Logger) *T
 	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 
-// Follow records the VIPs' policy routes after a sweep.
+// Follow records the marks of the VIPs. Call it after each sweep. The first call lets Run begin.
 func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,7 +68,7 @@ func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) {
 	}
 }
 
-// Observe refreshes an entry if it may expire early.
+// Observe adds the entry's connection to the next pass if the entry may expire early.
 func (t *TimeoutRefresher) Observe(e *conntrack.Entry) {
 	if t.markOf(e) != 0 && e.MayExpireEarly() {
 		t.Add(e.Original)
@@ -83,7 +86,8 @@ func (t *TimeoutRefresher) Run(ctx context.Context) {
 	}
 }
 
-// RefreshOnce refreshes the entries once, and returns the time until the next pass.
+// RefreshOnce refreshes the entries once, and returns the time until the next pass. beforeExit says that the agent is about to
+// stop. Busy entries are then prolonged too, because the agent may stay away for longer than the short timeouts last.
 func (t *TimeoutRefresher) RefreshOnce(last bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()

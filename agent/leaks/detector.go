@@ -15,19 +15,22 @@ type Config struct {
 	// StartedWithoutRules means that the node had no rules: it is new, has rebooted, or has lost them while the agent was down.
 	StartedWithoutRules bool
 	Booted              time.Time
-	// Saved is this node's part of the previous agent's view. It is empty if there was none.
+	// Saved is this node's part of the cluster state (the view) that the previous agent has saved. It is empty if there was
+	// none.
 	Saved cluster.Snapshot
-	// Interrupted means that the previous agent has ended while MayHaveOlderConnections was true.
+	// Interrupted means that the previous agent has ended before it had dealt with all connections that are older than a route's
+	// hostname (see MayHaveOlderConnections).
 	Interrupted bool
 }
 
-// View is a node's part of the cluster state, with its plan.
+// View is a node's part of the cluster state, with its plan: the routes and the pods that they select.
 type View struct {
 	cluster.Snapshot
 	Plan cluster.Plan
-	// Networks are the host's container networks whose published ports are not steered.
+	// Networks are the host's container networks. A connection that the host DNATs into one of them goes to a published port. It
+	// is not steered (sent through a gateway), and is no leak.
 	Networks []netip.Prefix
-	Live     bool // it is not the saved view
+	Live     bool // the view is the current state, and not the one that the previous agent has saved
 	// Applied means that the plan's rules are in the kernel. Without them, ending a connection would not help.
 	Applied bool
 }
@@ -39,22 +42,24 @@ type Detector struct {
 
 	mu   sync.Mutex
 	view View
-	next cluster.Plan // may be in the kernel already
+	next cluster.Plan // the plan that is being applied, and may be in the kernel already; see Expect
 	// pods has every pod of the view, selected or not. Follow replaces the map, and never changes it.
 	pods map[netip.Addr]*podHistory
-	// lastUsed has the time at which each address was last seen with a pod, for closedFor.
+	// lastUsed has the time at which each address was last seen with a pod. An entry is dropped after closedFor.
 	lastUsed map[netip.Addr]time.Time
 	// resolvedBy is the time by which a node that started without rules should have the addresses of the routes' hostnames.
-	resolvedBy   time.Time
-	hostnames    hostnameHistory
-	needFullScan map[netip.Addr]int // pods whose destinations have changed since the last search, with the plan's number
+	resolvedBy time.Time
+	hostnames  hostnameHistory
+	// needFullScan has the pods whose destinations have changed since the last search, which must then read all their
+	// connections. The value is the sequence number (hostnameHistory.plans) of the plan with the change.
+	needFullScan map[netip.Addr]int
 
-	destinations map[string][]cluster.Destination // that each route has had during a search
+	destinations map[string][]cluster.Destination // by route: the destinations that it has had during any search
 	wasInside    func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
 	hadNetworks  []netip.Prefix                   // View.Networks at the last search
-	searchedPlan int                              // hostnameHistory.plans at the last search
+	searchedPlan int                              // the sequence number of the plan at the last search
 	known        map[uint64]verdict               // earlier searches' verdicts, by Connection.ID
-	graceEnds    time.Time                        // when the next Grace ends; zero if none is running
+	graceEnds    time.Time                        // when the next grace period (see Grace) ends; zero if none is running
 	reports      map[podID]*Report
 	total        uint64 // connections that were ever reported
 }
@@ -66,7 +71,7 @@ type podHistory struct {
 	pod podID
 	// searchedRoutes are the routes that the pod has had during a search.
 	searchedRoutes []string
-	// routesAppliedLate are the routes that applied to the pod before the agent knew it.
+	// routesAppliedLate are the routes that selected the pod before the agent had rules for the pod.
 	routesAppliedLate []string
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
@@ -107,6 +112,7 @@ func (d *Detector) Expect(plan cluster.Plan) {
 func (d *Detector) Follow(v View, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// The node had no rules, and no live view has been recorded yet. So any pod may have sent unsteered packets.
 	startsBare := d.cfg.StartedWithoutRules && !d.view.Live
 	switch {
 	case startsBare:
@@ -123,12 +129,15 @@ func (d *Detector) Follow(v View, now time.Time) {
 	for addr := range d.pods {
 		d.lastUsed[addr] = now
 	}
-	// A pod that is younger than its routes has had no DNS response that the agent has not seen.
+	// young has the pods that began after one of their routes. The agent has seen all their DNS responses, so they need no
+	// newHosts.
 	young := map[netip.Addr]bool{}
 	d.pods = histories(v.Pods, d.pods, func(h *podHistory, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
 			route := v.Plan.Routes[r].Name
+			// The route came first if the pod replaces another at this address, if the route is older than the pod, or if the
+			// route is older than the time in which the node had no rules.
 			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (startsBare && d.precedesRules(route, created[route])) {
 				h.routesAppliedLate = append(h.routesAppliedLate, route)
 			}
@@ -151,7 +160,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 	d.next = v.Plan
 }
 
-// Due reports whether a search must run now: a Grace is over, or a pod's routes have gained a hostname.
+// Due reports whether a search must run now: a grace period is over, or a pod's routes have gained a hostname.
 func (d *Detector) Due(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -163,8 +172,8 @@ func (d *Detector) Due(now time.Time) bool {
 	return !d.graceEnds.IsZero() && !now.Before(d.graceEnds)
 }
 
-// precedesRules reports whether a route is known to be older than the time for which the node had no rules. That tells
-// a new or rebooted node from a first installation.
+// precedesRules reports whether a route is known to be older than the time for which the node had no rules. That holds on a new
+// or rebooted node. It does not hold at a first installation, where the pods ran before any route existed.
 func (d *Detector) precedesRules(route string, created time.Time) bool {
 	return precedes(created, d.cfg.Booted) || slices.ContainsFunc(d.cfg.Saved.Routes, func(r cluster.Route) bool { return r.Name == route })
 }
@@ -172,7 +181,8 @@ func (d *Detector) precedesRules(route string, created time.Time) bool {
 // precedes reports whether a is known and not after b. Equal times count, because the API has whole seconds.
 func precedes(a, b time.Time) bool { return !a.IsZero() && !b.Before(a) }
 
-// histories returns the history of each address. It continues those of before, and calls begin, if any, for the others.
+// histories returns the history of each address. An address that still has the same pod keeps its history from before. Any other
+// gets a new history, which is passed to begin unless begin is nil.
 func histories(pods []cluster.Pod, before map[netip.Addr]*podHistory, begin func(*podHistory, *cluster.Pod, netip.Addr)) map[netip.Addr]*podHistory {
 	all := make(map[netip.Addr]*podHistory, len(before))
 	for i := range pods {

@@ -9,11 +9,12 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A hostname may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod queries
-// it. A connection that was open before the pod's routes gained the hostname may go to that address, and then bypasses the VIP.
-// So the first search after the gain records all of the pod's unsteered connections. If the hostname later resolves to the
-// destination of one, that connection counts as older than the route, and is ended after the Grace period. A connection to
-// another site at the same address looks the same, and is reset once.
+// A hostname may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod queries it.
+// A connection that was open before the pod's routes gained the hostname may go to that address, and then bypasses the VIP. So
+// the first search of conntrack after that change records all of the pod's connections that do not use a VIP (unsteered
+// connections). If the hostname later resolves to the destination of one, that connection counts as older than the route, and is
+// ended after the Grace period, so that the pod connects again through the VIP. A connection to another site that shares the
+// address, as on a CDN, looks the same, and is reset once.
 
 // connections is a set of Connection.IDs.
 type connections map[uint64]bool
@@ -46,7 +47,7 @@ func (s *Search) RecordExisting(c Connection) {
 // addedHosts has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
 type addedHosts struct {
 	hosts []string
-	had   connections
+	had   connections // the connections that were open during the search
 }
 
 // addedHostsOf returns an empty addedHosts for each of the addresses whose pod has new hostnames that no search has handled yet.
@@ -70,7 +71,7 @@ func (s *Search) recordAddedHosts() {
 		for _, host := range g.hosts {
 			h.openBeforeHost[host] = g.had
 		}
-		h.newHosts = h.newHosts[len(g.hosts):] // Follow may have added others
+		h.newHosts = h.newHosts[len(g.hosts):] // keep those that Detector.Follow has added during the search
 	}
 }
 
@@ -80,5 +81,6 @@ func (s *Search) recordAddedHosts() {
 func (d *Detector) MayHaveOlderConnections(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// resolvedBy has each hostname's deadline for its first addresses.
 	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.resolvedBy)), now.Before)
 }

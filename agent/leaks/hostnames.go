@@ -10,11 +10,14 @@ import (
 // answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
 const answersWithin = 5 * time.Second
 
-// hostnameHistory distinguishes a hostname's initial addresses from those that it gets later. The agent delays a DNS response
-// until its addresses are steered. A connection that predates a later address therefore went to another site, as on a CDN, and
-// is not a leak.
+// hostnameHistory tells a hostname's initial addresses from those that it gets later. This helps to find leaks: connections that
+// should use a VIP, but bypass it.
+//
+// A pod may have resolved an initial address before the route existed, so an older connection to that address is a leak. A pod
+// gets a later address only once it is steered, because the agent delays the DNS response until then. An older connection to such
+// an address therefore went to another site that shares it, as on a CDN, and is not a leak.
 type hostnameHistory struct {
-	// resolvedBy is when each hostname has its initial addresses, which pods may have got before the route.
+	// resolvedBy is, for each hostname, the deadline up to which a new address counts as an initial one.
 	resolvedBy map[routeHost]time.Time
 	// learned has, for each current address, the number of the plan in which it was new, or 0 for an initial address.
 	learned map[hostAddr]int
@@ -28,8 +31,8 @@ type hostAddr struct {
 	addr netip.Addr
 }
 
-// inheritedHostnames returns the state for the previous agent's routes. All their addresses count as later ones, because any of
-// them may have been so for that agent.
+// inheritedHostnames returns the state for the previous agent's routes. All their addresses count as later ones, because this
+// agent cannot know which of them were initial.
 func inheritedHostnames(routes []cluster.Route) hostnameHistory {
 	h := hostnameHistory{resolvedBy: map[routeHost]time.Time{}}
 	for _, r := range routes {
@@ -52,7 +55,7 @@ func (h hostnameHistory) inheritedHosts() map[string]bool {
 	return hosts
 }
 
-// follow returns the state after the next plan.
+// follow returns the state after the next plan, which has the routes with their hostnames' current addresses.
 func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistory {
 	next := hostnameHistory{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
 	for _, r := range plan.Routes {
@@ -70,9 +73,9 @@ func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistor
 			key := hostAddr{routeHost{r.Name, d.Host}, d.CIDR.Addr()}
 			number, had := h.learned[key]
 			switch by := next.resolvedBy[key.routeHost]; {
-			case by.Sub(now) > answersWithin:
+			case by.Sub(now) > answersWithin: // the hostname's first address: wait only a little longer for the others
 				next.resolvedBy[key.routeHost] = now.Add(answersWithin)
-			case !had && now.After(by):
+			case !had && now.After(by): // a later address
 				number = next.plans
 			}
 			next.learned[key] = number

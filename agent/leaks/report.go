@@ -25,8 +25,8 @@ type Report struct {
 	Source               netip.Addr
 	Message              string
 
-	connection uint64
-	advice     string
+	connection uint64    // the Connection.ID of that example
+	advice     string    // the last part of Message: the cause and the fix
 	seen       time.Time // when a search last found the connection
 	until      time.Time // when the report expires
 	announced  bool      // NewReports has returned it
@@ -37,7 +37,8 @@ func (r Report) Problem() cluster.Problem {
 	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
-// report counts a leaked connection, and creates or extends its pod's Report. ends says whether the agent ends the connection.
+// report counts a leaked connection, and creates or extends its pod's Report. v has the leak's cause, and in v.last the time
+// when it was last seen. ends says whether the agent ends the connection.
 func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, ends bool) {
 	if !v.counted {
 		d.total++
@@ -47,8 +48,8 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	if r == nil && len(d.reports) >= mostReports {
 		return
 	}
-	// A report keeps its example, so that a pod with many connections gets one event and one series. An example that no
-	// longer occurs gives way.
+	// A report keeps its example connection, so that a pod with many connections gets one Event and one metric series. The
+	// report is replaced only if the example's advice has changed, or if the example has not been seen for verdictLasts.
 	if r == nil || (r.connection == c.ID && r.advice != advice) || v.last.Sub(r.seen) > verdictLasts {
 		r = &Report{
 			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, connection: c.ID, advice: advice,
@@ -94,7 +95,7 @@ func (d *Detector) Reports() (all []Report, total uint64) {
 	slices.SortFunc(all, func(a, b Report) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), b.seen.Compare(a.seen))
 	})
-	// A StatefulSet's next pod has the same name.
+	// Keep only the newest report of each name, because a StatefulSet's next pod has the same name.
 	return slices.CompactFunc(all, func(a, b Report) bool { return a.Namespace == b.Namespace && a.Name == b.Name }), d.total
 }
 

@@ -9,8 +9,8 @@ import (
 )
 
 // After a change of a pod's destinations, the next search for leaks (connections that bypass the VIP) must read all of the
-// pod's conntrack entries, because any of them may now match a route. If that search missed one, a later search would take it
-// for a new leak, and end it.
+// pod's conntrack entries, because any of them may now match a route. Those connections began before the route applied to them.
+// If that search missed one, a later search would take it for a new leak, and end it.
 
 // Selected returns the addresses of a plan's selected pods.
 func Selected(plan cluster.Plan) []netip.Addr {
@@ -28,7 +28,8 @@ func (s *Search) Selected() []netip.Addr { return Selected(s.viewAtStart.Plan) }
 // connections and those for which MaySuspect was true.
 func (s *Search) PodsToScan() []netip.Addr { return s.podsToScan }
 
-// MaySuspect reports whether Judge needs the connection now, or once it is answered.
+// MaySuspect reports whether the connection may be a leak, either now or once the partner has answered it. Judge decides about
+// such suspects.
 func (s *Search) MaySuspect(c Connection) bool {
 	c.Answered = true
 	return s.ShouldBeSteered(c)
@@ -44,7 +45,7 @@ func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 	for i := range before.Routes {
 		earlier[before.Routes[i].Name] = i
 	}
-	unchanged := map[int]int{} // each route's index in before
+	unchanged := map[int]int{} // for each route with unchanged destinations, from its index in now to its index in before
 	for i := range now.Routes {
 		r := &now.Routes[i]
 		if was, had := earlier[r.Name]; had && r.Pods > 0 && sameDestinations(r, &before.Routes[was]) {

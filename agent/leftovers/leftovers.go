@@ -1,16 +1,20 @@
 // Package leftovers removes the kernel state of a gateway that has left a node.
 //
-// A gateway that stops leaves its rules and routing tables for its next start. They list pods and VIPs, and nobody
-// updates them, so they drop the traffic of new pods and of hosts that get a former VIP.
+// A gateway that stops leaves its rules and routing tables for its next start. They list pods and VIPs, and nobody updates them,
+// so they drop the traffic of new pods and of hosts that get a former VIP.
 //
-// The removal has two stages. The SNAT rules and the routing tables go first. The relay of routed VIPs works without a
-// process, so it stays while it is in use. The fence goes with the relay, because it silences the anchors that a cloud may
-// still map to VIPs. Conntrack entries stay, so that a gateway that returns late still has its connections.
+// The removal has two stages. The SNAT rules and the routing tables go first. The relay and the fence go later. The relay is the
+// nftables rules that forward the packets of a routed VIP to its holder. It works without a process, so it stays while it is in
+// use. The fence is the rules that block the VIPs that this host does not hold. It stays as long as the relay, because it also
+// blocks the private addresses that a cloud may still map to VIPs. Conntrack entries stay, so that a gateway that returns late
+// still has its connections.
 //
-// A gateway counts as gone when the host has had no VIP and no gateway's process for 20 s. A slow restart looks the
-// same, and that gateway installs its rules again. A gateway that starts during the removal changes the nftables
-// generation with its fence, so the kernel rejects the removal of the tables. A relay counts as unused after 10 minutes
-// without a packet, which is also true of a backup route and of a VIP without traffic.
+// A gateway counts as gone when the host has had no VIP and no gateway's process for 20 s. A slow restart looks the same, and
+// that gateway installs its rules again. A gateway that starts during the removal installs its fence, which changes the nftables
+// generation. The kernel then rejects the removal of the tables.
+//
+// A relay counts as unused after 10 minutes without a packet. So it is also removed if this host is only a backup route, or if
+// the VIP has no traffic.
 package leftovers
 
 import (
@@ -91,7 +95,7 @@ func (r *Remover) hasLeftovers() (bool, error) {
 		held, err := r.Fence.Held()
 		return len(held) == 0, err
 	}
-	rules, err := vxlan.Rules() // they outlive "nft flush ruleset"
+	rules, err := vxlan.Rules() // the ip rules, which outlive "nft flush ruleset"
 	return slices.ContainsFunc(r.emptyPlans(), func(p tunnel.Plan) bool {
 		return slices.ContainsFunc(rules, func(rule tunnel.Rule) bool { return p.FirstTable <= rule.Table && rule.Table <= p.LastTable })
 	}), err
@@ -101,7 +105,7 @@ func (r *Remover) hasLeftovers() (bool, error) {
 func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
 	down := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
 	for _, v6 := range []bool{false, true} {
-		if r.Tunnel.CheckOutwardRoom() == nil {
+		if r.Tunnel.CheckOutwardRoom() == nil { // otherwise the gateway cannot have had tables for packets to partners
 			plans = append(plans, r.Tunnel.Outward(v6, nil))
 		}
 		plans = append(plans,
@@ -149,7 +153,8 @@ func (r *Remover) removeRules(ctx context.Context) error {
 	return r.whileAbandoned(steps...)
 }
 
-// whileAbandoned runs the steps until one fails or a gateway starts. Such a gateway restores what one step may still remove.
+// whileAbandoned runs the steps until one fails or a gateway starts. A gateway may start just after the check, and lose something
+// to that one step. It then restores that itself.
 func (r *Remover) whileAbandoned(steps ...func() error) error {
 	for _, step := range steps {
 		if exists, err := r.Fence.GatewayExists(); err != nil || exists {
@@ -162,8 +167,8 @@ func (r *Remover) whileAbandoned(steps ...func() error) error {
 	return nil
 }
 
-// removeVIPs removes the addresses that the agent's layer2.Reaper cannot recognise: before Linux 5.18, the VIPs without a
-// route.
+// removeVIPs removes the addresses that the fence lists from this host. The agent's layer2.Reaper removes most VIPs earlier, but
+// before Linux 5.18 it cannot recognise those without a route.
 func (r *Remover) removeVIPs() error {
 	vips, err := r.Fence.Addrs()
 	if err == nil {

@@ -11,18 +11,20 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// A router may still send the packets of a routed VIP to a host whose gateway has left. That gateway's relay rules pass them on
-// to the holder, so they must stay while they are in use.
+// The network delivers a routed VIP's packets by a route, to any gateway. nftables rules there, the "relay", pass them on to the
+// holder over the "segment", a VXLAN network between the gateways. A router may still send such packets to a host whose gateway
+// has left. So the agent must not remove that gateway's relay while it is in use.
 
 // relayUse records the traffic of the relay of routed VIPs at the last check.
 type relayUse struct {
 	sent map[netip.Addr]uint64 // packets, by VIP
-	last time.Time             // when it passed one to a holder
+	last time.Time             // when a check last found that a counter had changed
 }
 
 // relayNeeded reports whether the host has a relay of routed VIPs that was in use within RelayGrace. Packets for a VIP whose
 // holder does not answer ARP or NDP do not count: they may be meant for the address's next owner.
 func (r *Remover) relayNeeded(now time.Time) (bool, error) {
+	// Look for the relay's nftables tables.
 	if tables, err := r.Fence.Tables(relay.RoutedRelayName); err != nil || len(tables) == 0 {
 		return false, err
 	}

@@ -81,8 +81,8 @@ func readTables() (*tables, error) {
 	return t, nil
 }
 
-// resolve makes the kernel resolve the addresses that lie in the range of a bridge. The reply creates both the
-// neighbour entry and the bridge's forwarding entry.
+// resolve makes the kernel send an ARP request or neighbour solicitation (NTF_USE) for each address that lies in a subnet of a
+// bridge. The pod's reply creates both the neighbour entry and the bridge's forwarding entry.
 func resolve(addrs []netip.Addr) error {
 	links, err := listwatch.RetryDump(netlink.LinkList)
 	if err != nil {
@@ -111,6 +111,7 @@ func resolve(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
+// onBridge reports whether a lies in the subnet of one of a bridge's own addresses, and is not that address itself.
 func onBridge(own []netlink.Addr, a netip.Addr) bool {
 	for _, o := range own {
 		if o.Contains(net.IP(a.AsSlice())) && !o.IP.Equal(net.IP(a.AsSlice())) {

@@ -26,11 +26,11 @@ type Watch struct {
 	changed func()
 
 	mu       sync.Mutex
-	tables   *tables                        // nil before the first complete reading
+	tables   *tables                        // the node's interfaces, routes and neighbours; nil until first read
 	round    uint64                         // counts the calls of Follow, from 1
 	follow   map[netip.Addr]uint64          // the last round that named the address
 	links    map[netip.Addr]cluster.PodLink // the interface of each followed address that has one
-	newLinks map[netip.Addr]cluster.PodLink // the first interface that an address has got since the last Follow
+	newLinks map[netip.Addr]cluster.PodLink // the first interface that each address gained since Follow last ran
 	sparse   []netip.Prefix                 // subnets whose addresses are not probed; see Follow
 }
 
@@ -44,17 +44,19 @@ func New(changed func(), log *slog.Logger) *Watch {
 }
 
 // Follow replaces the set of watched addresses, and returns their current interfaces. It triggers ARP or NDP for a new address
-// that is in a bridge's subnet but unknown to the bridge. It skips that in the sparse subnets, whose unused addresses would
-// fill the kernel's neighbour table.
+// that is in a bridge's subnet but unknown to the bridge. It sends no such probes into the subnets in sparse: most of their
+// addresses are unused, and would fill the kernel's neighbour table.
 //
-// An interface that came and went since the last call is reported this one time, and changed is called again. Otherwise the
-// caller could not tell a pod that is gone from one that the network has never shown.
+// An address may gain an interface and lose it again between two calls of Follow. The second call still returns that interface,
+// and calls w.changed so that the caller asks again and sees the loss. Otherwise the caller could not tell a pod that is gone
+// from one whose interface has not appeared yet.
 func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeNetwork {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.round++
 	w.sparse = sparse
 	var unresolved []netip.Addr
+	// Count the distinct addresses in addrs. If w.follow has more, it contains addresses that are no longer watched.
 	now := 0
 	for _, a := range addrs {
 		before, followed := w.follow[a]
@@ -94,7 +96,7 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 	return cluster.NodeNetwork{LinkOf: links, Interfaces: maps.Clone(w.tables.live)}
 }
 
-// probe has the kernel resolve addresses.
+// probe has the kernel send ARP or NDP requests for the addresses, except for those in w.sparse.
 func (w *Watch) probe(unresolved []netip.Addr) {
 	for _, subnet := range w.sparse {
 		unresolved = slices.DeleteFunc(unresolved, subnet.Contains)
@@ -139,7 +141,7 @@ func (w *Watch) refresh() bool {
 	return true
 }
 
-// Run serves until the context ends. After the kernel lost events everything is read again.
+// Run serves until the context ends. If the kernel has dropped events, Run reads all tables again.
 func (w *Watch) Run(ctx context.Context) error {
 	var socket *nl.NetlinkSocket
 	failed := func(err error) {
@@ -173,7 +175,8 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 	w.apply(func() bool {
 		first := w.tables == nil
 		w.tables = fresh
-		if first { // Follow could not tell which addresses are unknown
+		// Until now Follow had no tables, so it could not tell which addresses to probe.
+		if first {
 			w.refresh()
 			w.probe(w.unlocated())
 		}
@@ -188,7 +191,8 @@ func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if u, err := decodeLink(m); err == nil {
 			deleted = w.tables.link(u)
-			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) { // earlier probes could not reach the pods there
+			// Probes that were sent while the interface had no carrier could not reach the pods behind it.
+			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) {
 				w.probe(w.unlocated())
 			}
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// tables is a copy of the kernel's tables that lead from an address to an interface.
+// tables is a copy of the kernel's tables that lead from a pod's address to its host-side interface. A routing CNI gives each
+// pod a host route. With a bridge, the neighbour table gives the pod's MAC, and the forwarding database gives the bridge port.
 type tables struct {
 	live       map[int]bool // the indexes of all interfaces
 	bridges    map[int]bool

@@ -1,5 +1,5 @@
-// Package replies finds the steered flows of a node's pods that get no reply. Only the node can see traffic that never
-// arrives at a gateway.
+// Package replies finds the flows that a node's pods send through a VIP, and that get no reply. Only the node can see traffic
+// that never arrives at a gateway.
 package replies
 
 import (
@@ -20,9 +20,9 @@ type Watch struct {
 
 	mu       sync.Mutex
 	latest   map[sampleKey][]conntrack.Tuple
-	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
-	// mustDump forces the next Check to dump: the last dump has found unanswered flows, or a flow without ports has begun
-	// since.
+	answered map[uint32]conntrack.Tuple // for each VIP's ct mark, a connection that the last check found answered
+	// mustDump forces the next Check to dump: the last dump has found unanswered flows, or a flow of a protocol without ports,
+	// such as ESP, has begun since. The sample has only TCP, and would miss that flow.
 	mustDump bool
 }
 
@@ -70,7 +70,9 @@ func (w *Watch) Check() *Flows {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin)) // the latest connections stand for older ones
+			// The second argument is the entry's idle time. Raising it above answerWithin makes even a new connection without a
+			// reply count as unanswered. That causes a dump, which finds any older ones that the sample has dropped.
+			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin))
 		})
 	}
 	if err != nil || mustDump || sample.noteworthy() {
@@ -87,7 +89,7 @@ func (w *Watch) Dump() *Flows {
 	all := newUnansweredFlows(w.markOf)
 	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
 		_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-			all.add(e, timeouts.Normal(*e)-e.Timeout)
+			all.add(e, timeouts.Normal(*e)-e.Timeout) // the difference is the entry's idle time
 			return false
 		})
 	}

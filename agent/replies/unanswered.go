@@ -12,13 +12,14 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Flows counts the steered flows in conntrack that have had no reply. It groups them by ct mark, which identifies the VIP.
+// Flows counts the conntrack entries of flows through a VIP that have had no reply. It groups them by ct mark, which identifies
+// the VIP.
 type Flows struct {
 	markOf ctmark.Reader
-	// Portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
-	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
+	// Portless are the unanswered flows of protocols without ports. If two pods use such a protocol with the same partner, the
+	// gateway cannot tell their replies apart. Its kernel drops the second pod's flow, which then appears here.
 	Portless      []doctor.Portless
-	unansweredTCP map[uint32]int             // unanswered TCP connections by mark; datagrams may need no reply
+	unansweredTCP map[uint32]int             // by mark; only TCP is counted, because datagrams may need no reply
 	answered      map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
 }
 
@@ -34,11 +35,11 @@ func newUnansweredFlows(markOf ctmark.Reader) *Flows {
 	return &Flows{markOf: markOf, unansweredTCP: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 
-// add counts an entry that has been idle for the duration ago.
+// add counts an entry that has been idle for the duration idleFor.
 func (u *Flows) add(e *conntrack.Entry, ago time.Duration) {
 	mark, answered := u.markOf(e), e.Status&conntrack.SeenReply != 0
 	switch o := e.Original; {
-	case e.Zone != 0 || mark == 0:
+	case e.Zone != 0 || mark == 0: // not a pod's flow through a VIP; a gateway on this node has a zone of its own
 	case o.Protocol == unix.IPPROTO_TCP && answered:
 		if ago < answerCountsFor {
 			u.answered[mark] = o

@@ -19,21 +19,22 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	if len(entries) == 0 {
 		return nil
 	}
-	var marked, replaced, deleted, attempts, open []conntrack.Entry
+	var marked, replaced, deleted, attempts, open []conntrack.Entry // open are those whose pods are prompted below
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
 		}
 		switch ended := withResetMark(marks, &e); {
-		case !resets(&e) && isConnect(&e):
+		case !resets(&e) && isConnect(&e): // a TCP connection attempt without a reply
 			attempts = append(attempts, e)
 		case !resets(&e):
 			deleted = append(deleted, e)
 		case e.Status&conntrack.DstNAT == 0:
 			marked = append(marked, ended)
 		default:
-			// On a bridge, a reset after DNAT would have the endpoint's address (nf_send_reset), and the pod would ignore
-			// it. So an entry without DNAT takes the place of this one. In its state, conntrack finds no packet invalid.
+			// On a bridge, a reset after DNAT would come from the address of the Service's endpoint (nf_send_reset), and the pod
+			// would ignore it. So an entry without DNAT takes the place of this one. Its state is established, in which conntrack
+			// accepts whichever packet the pod sends next.
 			ended.Reply = e.Original.Inverse()
 			ended.Status = conntrack.SeenReply
 			ended.TCPState = conntrack.TCPEstablished
@@ -51,7 +52,8 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	if err != nil || len(open) == 0 {
 		return err
 	}
-	if _, err := prompt.Send(context.Background(), open); err != nil { // a pod that only reads has no next packet
+	// A pod that only reads sends no next packet, and would never get its reset. prompt.Send makes it send an ACK.
+	if _, err := prompt.Send(context.Background(), open); err != nil {
 		log.Warn("cannot reset idle connections that have bypassed the VIP", "error", err)
 	}
 	return nil

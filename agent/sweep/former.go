@@ -11,13 +11,15 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// FormerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first VIP for life, so the VIP's
-// fwmark and routing table stay for as long as a connection uses them.
+// FormerVIPs tracks the VIPs that an edit has removed from an EgressRoute. A connection keeps its first VIP for life, so the
+// VIP's fwmark and routing table stay for as long as a connection uses them.
 type FormerVIPs struct {
 	current      map[string][]netip.Addr        // the VIPs of each route
 	formerRoutes map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
 	prunedAt     time.Time                      // when their connections were last checked
-	longestLived map[uint32]conntrack.Entry     // for each ct mark, the entry with the longest timeout then
+	// longestLived has, for each ct mark, the entry that had the longest timeout at prunedAt. While that entry exists, its VIP
+	// is known to be in use, and prune needs no dump.
+	longestLived map[uint32]conntrack.Entry
 }
 
 // unknownRoute stands for a route from before this agent's start, of which only the VIP's mark is left.
@@ -54,7 +56,8 @@ func (f *FormerVIPs) add(vip netip.Addr, route string) {
 // pruneEvery is how often to check whether former VIPs have connections left.
 const pruneEvery = 30 * time.Second
 
-// prune forgets the VIPs that have no connection left.
+// prune forgets the VIPs that have no connection left. It first looks up the entries of longestLived, and dumps conntrack only
+// if one of the former VIPs then seems unused.
 func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	if len(f.formerRoutes) == 0 || now.Sub(f.prunedAt) < pruneEvery {
 		return nil
@@ -71,7 +74,8 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 		}
 	}
 	unused := func(vip netip.Addr) bool {
-		slot, marked := marks.Given[vip] // a VIP that did not fit the mask has no slot and no connection
+		// A slot is the number of a VIP's fwmark. A VIP for which the mask had no room has no slot, and so no connection.
+		slot, marked := marks.Given[vip]
 		_, alive := f.longestLived[marks.Value(slot)]
 		return !marked || !alive
 	}

@@ -1,18 +1,20 @@
-// Package sweep deletes or resets the conntrack entries that a change of the plan has made stale. After each apply it reads the
-// entries that the change may concern, and does to each what package verdict decides. That pass is a sweep. The package also
-// keeps the policy routes of former VIPs while they have connections.
+// Package sweep deletes or resets the conntrack entries that a change of the plan (the routes and the pods that they select) has
+// made stale. Each time that the agent has applied its view of the cluster to the kernel, the package reads the entries that the
+// change may concern, and does to each what package verdict decides. That pass is a sweep. The package also keeps the policy
+// routes of former VIPs while they have connections.
 //
-// A connection is ended only on evidence, and each kind of evidence has another possible cause:
+// A connection is ended only on evidence that it is stale. Each item names one kind of evidence, and then how it could mislead
+// or what guards against that:
 //
-//   - The view has lost the connection's pod, or the pod's interface is gone. An unreadable source removes nothing from
-//     the view.
+//   - The view has lost the connection's pod, or the pod's interface is gone. The view does not lose a pod merely
+//     because the source of the cluster state, such as the API server, is unreadable.
 //   - No route gives the connection its VIP. The route may be about to be replaced, so the agent waits 5 s, unless the
 //     VIP has no route left.
 //   - No route gives the connection its VIP, and the holder has no entry for it. A new holder may still be fetching its
-//     entries, so it is asked twice unless the pod has just lost a route.
+//     entries, so the holder is asked twice unless the pod has just lost a route.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
-//   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
-//     partner may only be slow. The client then gets an error, and can connect again.
+//   - An edit has given a TCP connection attempt (a connect) another VIP or none, and it has no reply half a second later.
+//     The partner may only be slow. The client then gets an error, and can connect again.
 //   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
 //     flow.
 //   - A former VIP answers neither pings nor TCP for 30 s, or refuses the agents' TCP port, while a current VIP
@@ -51,12 +53,13 @@ type Scope struct {
 // Config of a Sweeper.
 type Config struct {
 	Marks *ctmark.Marks
-	// Dump reads a scope. The leak search does that, because a stale entry may be the only evidence of a leak.
+	// Dump reads the entries of a Scope. The agent's search for leaks (connections that bypass the VIP) implements it, because
+	// that search must see a stale entry before it is deleted: the entry may be the only evidence of a leak.
 	Dump func(Scope) error
 	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive).
 	Prompt func(context.Context, []conntrack.Entry) error
-	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes
-	// minutes.
+	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. If the VIP has no holder, the
+	// call blocks for minutes.
 	MissingAtHolder func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
@@ -68,7 +71,7 @@ type View struct {
 	cluster.Snapshot // this node's part
 	Plan             cluster.Plan
 	PolicyRoutes     []tunnel.PolicyRoute
-	IPv6             bool // whether the node has IPv6 rules, which go with the last IPv6 route
+	IPv6             bool // whether the node has IPv6 rules; they are removed with the last IPv6 route
 	// RulesWereMissing means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
 	RulesWereMissing bool
 }
@@ -76,13 +79,13 @@ type View struct {
 // Sweeper remembers what has changed since the last sweep that succeeded. Only the apply may use it.
 type Sweeper struct {
 	cfg             Config
-	change          verdict.Change
+	change          verdict.Change                // the state at the last sweep and now
 	pods            []cluster.Pod                 // that change.Owners was built from
-	policyRoutes    map[uint32]tunnel.PolicyRoute // of the last sweep
+	policyRoutes    map[uint32]tunnel.PolicyRoute // of the last sweep, by the VIP's mark
 	connects        []batch                       // unanswered TCP connections that are to be judged again, the oldest first
 	toRecover       []batch                       // connections to prompt, or to look up at the holder, the oldest first
-	watched         watched                       // connections that the plan would not allow again
-	mayRevoke       bool                          // a namespace may have lost a permission since the last sweep
+	watched         watched                       // connections that would hang if the holder lost them; see pollHolders
+	mayRevoke       bool                          // a route may have stopped allowing a namespace since the last sweep
 	missingAtHolder sync.Map                      // the tuples of connections that a holder lacks
 }
 
@@ -108,6 +111,8 @@ func (s *Sweeper) Sweep(v View) error {
 	s.follow(v)
 	c := &s.change
 	over := c.Owners.EndedAddrs(c.FormerOwners)
+	// All entries are read in the first sweep (FormerOwners is nil), if a route may have stopped allowing a namespace, if the
+	// VIPs' policy routes have changed, and when the 5 s wait after a route's deletion is over.
 	scope := Scope{
 		Everything: c.FormerOwners == nil || s.mayRevoke || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
 		Pods:       append(c.AffectedPods(), over...),
@@ -124,13 +129,13 @@ func (s *Sweeper) Sweep(v View) error {
 		}
 		switch f := verdict.Of(c, e); {
 		case f == verdict.Keep:
-		case isConnect(e) && !c.PodGone(e):
+		case isConnect(e) && !c.PodGone(e): // its SYN-ACK may be on the way, so it is judged after answerWithin
 			waiting = append(waiting, e.Original)
 		case f == verdict.Delete:
 			return true
 		case f == verdict.Prompt, f == verdict.Ask:
 			toRecover = append(toRecover, e.Original)
-		default:
+		default: // verdict.Reset
 			resets = append(resets, *e)
 		}
 		return false
@@ -182,7 +187,7 @@ func (s *Sweeper) follow(v View) {
 	for _, w := range v.PolicyRoutes {
 		c.PolicyRoutes[w.Mark] = w
 	}
-	if c.Routes.Follow(v.Plan, time.Now()) {
+	if c.Routes.Follow(v.Plan, time.Now()) { // a route was deleted or has returned
 		time.AfterFunc(verdict.DeletionGrace, s.cfg.Reapply)
 	}
 }
@@ -195,7 +200,8 @@ func isConnect(e *conntrack.Entry) bool {
 // endStaleConnects judges the connects whose time is up by the current plan.
 func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
-	c.Before = cluster.Plan{} // an earlier change has concerned them
+	// An earlier change has made these connects stale. With an empty Before, every route that matches them counts as new.
+	c.Before = cluster.Plan{}
 	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
 		judged := map[verdict.Verdict][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.connects[0].tuples, func(e *conntrack.Entry) {
@@ -211,8 +217,8 @@ func (s *Sweeper) endStaleConnects(v View) error {
 	return nil
 }
 
-// promptAgainAfter is the delay of a second prompt. For up to a second, the fast path may carry the pod's ACK to the first one
-// past the rule that resets.
+// promptAgainAfter is the delay of a second prompt. The node resets a connection by answering the pod's next packet, so a prompt
+// makes an idle pod send an ACK. But for up to a second, the fast path may carry that ACK past the nftables rule that resets.
 const promptAgainAfter = 2 * time.Second
 
 // reset resets the connections. If the node has no rules for an entry's address family, it deletes the entry and leaves the
@@ -233,7 +239,7 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 }
 
 // holderLag is how much later than this node a holder may learn of a route. Until then it would drop the ACK that a prompt
-// triggers, and a connection gets only a few prompts.
+// triggers, and a connection gets only a few prompts (see package prompt).
 const holderLag = 3 * time.Second
 
 // recoverConnections handles the due batches of s.toRecover. These are connections of pods whose route was deleted, so that the

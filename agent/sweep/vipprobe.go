@@ -16,16 +16,18 @@ import (
 )
 
 // VIPProbe finds the former VIPs that no gateway holds any more. A former VIP is one that has left its route, and that open
-// connections still use. Those would otherwise hang for ever. Such a VIP answers neither pings nor connections to the holders'
-// TCP port for agents, while a current VIP answers pings. If another machine has got the address, it refuses that port, while a
-// current VIP accepts it.
+// connections still use. Once no gateway holds it, those connections must be ended, or they would hang for ever.
+//
+// The probe pings each VIP, and connects to the TCP port on which holders serve agents. A former VIP counts as gone if it answers
+// neither, or if it refuses the connection, as another machine that has got the address does. The current VIPs are probed for
+// comparison.
 type VIPProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
-	dial    func(ctx context.Context, addr netip.Addr) error // at the agents' port
+	dial    func(ctx context.Context, addr netip.Addr) error // connects to the port on which holders serve agents
 	changed func()
 
 	mu              sync.Mutex
-	former, current []netip.Addr       // tunnel ends of the former and of the current VIPs
+	former, current []netip.Addr       // the addresses to which the node tunnels, for each kind of VIP
 	misses          map[netip.Addr]int // consecutive probes that each former VIP did not answer
 }
 
@@ -43,12 +45,13 @@ func NewVIPProbe(changed func(), dial func(context.Context, netip.Addr) error) *
 
 // AnswersPings is false only if a ping was sent and got no reply.
 func AnswersPings(ctx context.Context, addr netip.Addr) bool {
-	const small = 84
+	const small = 84 // bytes, the size of an ordinary ping
 	size, err := pathmtu.Largest(ctx, addr, small)
 	return err != nil || size > 0
 }
 
-// MarkGone records which VIPs to probe, and sets Gone in the policy routes of the former VIPs that no longer answer.
+// MarkGone records which VIPs to probe, and sets Gone in the policy routes of the former VIPs that no longer answer. vips are the
+// current VIPs.
 func (p *VIPProbe) MarkGone(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,7 +92,8 @@ func (p *VIPProbe) probe(ctx context.Context) {
 		probes.Go(func() { found[i].dial = p.dial(ctx, addr) })
 	}
 	probes.Wait()
-	// Without that contrast, a firewall may be dropping pings, or rejecting the port.
+	// A former VIP's failure counts only if the same test works for some current VIP. Otherwise a firewall may be dropping pings,
+	// or rejecting the port.
 	pingsPass := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.pings })
 	portPasses := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.dial == nil })
 	changed := false

@@ -13,17 +13,19 @@ import (
 )
 
 const (
-	// watchEvery is how often the holders are asked about the connections that a route allowed before it was edited.
+	// watchEvery is how often the holders are asked whether they still have the watched connections.
 	watchEvery = 10 * time.Second
-	// askAgainAfter lets a new holder fetch the entries that only another standby has.
+	// askAgainAfter is the pause before a holder is asked a second time. It gives a new holder the time to fetch the conntrack
+	// entries that only another standby has.
 	askAgainAfter = 3 * time.Second
 )
 
-// watched has the connections that the current plan would not allow again (verdict.DependsOnHolderEntry), and that hang if the holder loses
-// their entries. The node must poll for that: nothing tells it, and the pod's own packets keep the node's entries alive.
+// watched has the connections that began before their route was edited, and that the current plan would not allow as new ones.
+// They work only while the holder keeps their conntrack entries, and hang if it loses them. The node must poll for that loss:
+// nothing tells it, and the pod's own packets keep the node's entries alive.
 type watched struct {
 	tuples map[conntrack.Tuple]bool
-	due    time.Time // zero without tuples
+	due    time.Time // of the next poll; zero if none is scheduled
 }
 
 func (w *watched) add(tuple conntrack.Tuple) {
@@ -39,7 +41,7 @@ func (s *Sweeper) pollHolders() error {
 	if len(w.tuples) == 0 || time.Now().Before(w.due) {
 		return nil
 	}
-	if !w.due.IsZero() {
+	if !w.due.IsZero() { // the first call only schedules a poll
 		var left watched
 		byVIP := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
@@ -59,11 +61,12 @@ func (s *Sweeper) pollHolders() error {
 		}
 	}
 	w.due = time.Now().Add(watchEvery)
-	time.AfterFunc(watchEvery, s.cfg.Reapply)
+	time.AfterFunc(watchEvery, s.cfg.Reapply) // an apply ends with a sweep, which calls pollHolders
 	return nil
 }
 
-// askTwice passes the connections that the holder lacks both times to handleMissingAtHolder.
+// askTwice asks the VIP's holder twice which of the connections it lacks. It stores those that are missing both times, and
+// triggers an apply, in which handleMissingAtHolder decides about them.
 func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// This file has the JSON encoding of an allowlist, in which gateways serve it and `sallyport allowlist sync` saves it.
+// This file has the JSON encoding of an allowlist: the addresses of routes or nodes that a firewall should allow. Gateways
+// serve the list in this encoding, and `sallyport allowlist sync` saves it.
 
 // formatVersion is raised whenever an older reader would misunderstand.
 const formatVersion = 1

@@ -22,13 +22,14 @@ var Formats = []string{Text, JSON, NFT, IPSet, Salt}
 
 // DefaultNFT and DefaultIPSet are the sets that Print fills unless it is given others.
 var (
-	DefaultNFT   = Sets{"inet", "allowlist", OwnerComment}
+	DefaultNFT   = Sets{"inet", "allowlist", OwnerComment} // family, table and name; the name is "sallyport"
 	DefaultIPSet = Sets{Name: OwnerComment}
 )
 
-// Print returns the list in a format. sets applies to nft and ipset, and its zero value selects the default. A list
-// without addresses that is not marked Empty is printed only as JSON, which shows the missing mark. Loading any other
-// format of it into a firewall would lock everybody out.
+// Print returns the list in a format. sets applies to nft and ipset, and its zero value selects the default.
+//
+// A list without addresses may be a mistake, unless its field Empty says that this is intended. Loading such a list into a
+// firewall would lock everybody out, so Print refuses it. The exception is JSON, whose reader can check Empty itself.
 func Print(l List, format string, sets Sets) ([]byte, error) {
 	if err := l.CheckNotEmpty(); err != nil && format != JSON {
 		return nil, err
@@ -50,7 +51,7 @@ func Print(l List, format string, sets Sets) ([]byte, error) {
 		}
 		writeHeader(&b, l)
 		for _, s := range sets.Pair() {
-			b.WriteString(s.ReplaceScript(false, s.Of(l.Addresses())))
+			b.WriteString(s.ReplaceScript(false, s.Of(l.Addresses()))) // false: the set may not exist yet
 		}
 	case Salt:
 		writeHeader(&b, l)

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// ipset returns commands that fill a second set and swap the two, since `ipset restore` is not a transaction.
+// ipset returns the commands for `ipset restore` that give the set the addresses in want. They fill a second set and swap the
+// two, since `ipset restore` is not a transaction. Unless exists is true, they also create the set.
 func (s Set) ipset(exists bool, want []Address) string {
 	var b strings.Builder
 	name := s.KernelName()
@@ -25,7 +26,9 @@ func (s Set) ipset(exists bool, want []Address) string {
 }
 
 var (
-	ipsetCreate  = regexp.MustCompile(`^create (\S+) (\S+)( family \S+)?(.*)$`)
+	// The groups are the set's name, its type, its family, and the other options.
+	ipsetCreate = regexp.MustCompile(`^create (\S+) (\S+)( family \S+)?(.*)$`)
+	// The groups are the set's name, the element, and its options.
 	ipsetAdd     = regexp.MustCompile(`^add (\S+) (\S+)(.*)$`)
 	ipsetComment = regexp.MustCompile(` comment "([^"]*)"`)
 )

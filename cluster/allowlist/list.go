@@ -1,6 +1,6 @@
-// Package allowlist describes the addresses that a firewall outside the cluster must admit: the VIPs of the routes, or
-// the addresses of the nodes. It prints a list in each format, decides whether to trust a received list, and computes
-// the changes that a firewall's set needs. It is pure.
+// Package allowlist describes the addresses that a firewall outside the cluster must admit: the VIPs of the routes, or the
+// addresses of the nodes. It prints a list in each format, decides whether to trust a received list, and computes the changes
+// that a firewall's set needs. It does no I/O.
 package allowlist
 
 import (
@@ -36,7 +36,8 @@ type List struct {
 type Entry struct {
 	Name      string       `json:"name"`
 	Addresses []netip.Addr `json:"addresses"`
-	// Hosts maps a route's hostnames to their addresses. Those partners see traffic from Addresses.
+	// Hosts maps a route's FQDN destinations to the addresses that they resolve to. Those are partners' addresses, for
+	// information, and are not to be admitted.
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 }
 
@@ -120,7 +121,8 @@ func (l List) CheckNotEmpty() error {
 	return fmt.Errorf("the list of %s has no address, and is not marked as intentionally empty", l.Kind)
 }
 
-// Accept decides whether to trust a received list. It returns that list if so, and otherwise the previous list and the reason.
+// Accept decides whether to trust a received list. It returns that list if so, and otherwise before and the reason. before is
+// the last trusted list, or nil. A list with a Doubt is accepted only if there is no such list.
 func Accept(before *List, received List) (*List, error) {
 	var why error
 	switch {

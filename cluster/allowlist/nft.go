@@ -9,7 +9,8 @@ import (
 
 func sortAddrs(all []netip.Addr) { slices.SortFunc(all, netip.Addr.Compare) }
 
-// nft returns a script that replaces the set's elements in one transaction.
+// nft returns a script for `nft -f` that replaces the set's elements by want, in one transaction. Unless exists is true, the
+// script first creates the table and the set.
 func (s Set) nft(exists bool, want []Address) string {
 	var b strings.Builder
 	at := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.KernelName())

@@ -19,11 +19,12 @@ type Sets struct {
 	Name          string
 }
 
-// OwnerComment identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
+// OwnerComment identifies Sallyport's sets. In nftables it is the set's comment; in ipset it begins every element's comment.
 const OwnerComment = "sallyport"
 
 var (
-	// An ipset name has at most 31 characters (IPSET_MAXNAMELEN), and we append two: the IP version and "~".
+	// An ipset name has at most 31 characters (IPSET_MAXNAMELEN), and two are appended: the IP version and, for the temporary
+	// set that is swapped in, "~".
 	setName   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,28}$`)
 	tableName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`)
 )
@@ -52,10 +53,10 @@ func (s Sets) String() string {
 	return "nft " + s.Family + " " + s.Table + " " + s.Name
 }
 
-// Set is one of a pair.
+// Set is the IPv4 or the IPv6 set of a Sets.
 type Set struct {
 	Sets
-	Version int // of IP
+	Version int // the IP version: 4 or 6
 }
 
 // Pair returns the sets for IPv4 and IPv6, or only one of them for a table of family ip or ip6.
@@ -97,14 +98,15 @@ type SetState struct {
 	NonAddresses []string
 }
 
-// Change of a set.
+// Change is the difference between a set and its wanted content. Needed can be true without Added or Removed, such as when the
+// set is missing or a comment differs.
 type Change struct {
 	Needed         bool
 	Added, Removed []netip.Addr
 }
 
-// Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that is
-// not ours, unless adopt is true.
+// Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that Sallyport
+// did not create, unless adopt is true.
 func (s Set) Compare(f SetState, want []Address, adopt bool) (Change, error) {
 	if f.Exists && f.Type != s.kernelType() {
 		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, f.Type, s.kernelType())
@@ -161,7 +163,7 @@ func (s Set) kernelType() string {
 	return "ipv6_addr"
 }
 
-// Comment returns an element's comment, which names the entries that have the address.
+// Comment returns an element's comment, which names the routes or nodes that have the address.
 func (s Set) Comment(a Address) string {
 	text := strings.Join(a.Names, ",")
 	if s.Table == "" {

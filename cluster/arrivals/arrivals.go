@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
+// An arrival is a node's report of the addresses that its CNI has given to a new pod. The API server shows them only later. The
+// view (the cached cluster state) confirms an arrival if it has the pod on that node, and no other pod with those addresses.
+
 // ErrUnconfirmed means that the view did not confirm an arrival in time.
 var ErrUnconfirmed = errors.New("the cluster state does not show the pod on this node, or shows another pod with its address")
 
@@ -33,13 +36,14 @@ type entry struct {
 // New returns an empty list, which calls changed when the view has to be applied again.
 func New(changed func()) *List { return &List{changed: changed} }
 
-// Add returns once the pod's rules are in the kernel. An arrival that the view has not confirmed when ctx ends is
-// forgotten. It replaces the node's earlier arrivals of the same pod or with the same address.
+// Add records an arrival, and returns once the pod's rules are in the kernel. An arrival that the view has not confirmed when
+// ctx ends is forgotten. The arrival replaces the node's earlier arrivals of the same pod or with the same address.
 func (l *List) Add(ctx context.Context, a cluster.Arrival) error {
 	return l.wait(ctx, l.register(a, false))
 }
 
-// Renew is Add for a new sandbox. It waits for the next view to be applied, even if the pod has had these addresses before.
+// Renew is like Add, for a pod whose sandbox has just been created. It waits for the next view to be applied, even if the pod
+// has had these addresses before.
 func (l *List) Renew(ctx context.Context, a cluster.Arrival) error {
 	return l.wait(ctx, l.register(a, true))
 }
@@ -54,6 +58,8 @@ func (l *List) wait(ctx context.Context, e *entry) error {
 	}
 }
 
+// register returns the arrival's entry, with the caller counted as waiting for it. Unless replace is true, it reuses an equal
+// entry.
 func (l *List) register(a cluster.Arrival, replace bool) *entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +92,8 @@ func (l *List) release(e *entry) {
 	l.prune()
 }
 
-// prune drops the entries that have no effect and for which nobody waits.
+// prune drops the entries for which nobody waits, and which have no effect. Only an Accepted entry has one: its addresses stand
+// in for the pod's until the API server reports some.
 func (l *List) prune() {
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.state != cluster.Accepted })
 }
@@ -124,7 +131,8 @@ func (l *List) AddToPartialView(view func(claimed []netip.Addr) []cluster.Pod) [
 	return pods
 }
 
-// Applied ends the calls of Add whose pods the last call of AddToPods confirmed.
+// Applied tells the list that the rules for the result of the last AddToPods are in the kernel. It wakes the calls of Add and
+// Renew whose arrivals that result confirmed.
 func (l *List) Applied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package arrivals keeps the addresses that nodes report for new pods, until the API reports them. Agents and gateways
-// add them to their view before they apply it.
+// Package arrivals keeps the addresses that nodes report for new pods, until the API reports them. Agents and gateways add them
+// to their copy of the cluster state before they compute their rules.
 //
 // A pod can send before the API server has its address, and those packets would be dropped. So the CNI plugin reports a
 // new pod's addresses to the agent, and the agent reports them to the holders (package host/holderapi). The agent
@@ -9,11 +9,11 @@
 // but CNIs with their own IPAM have no CIDR per node to route the replies to. The gateways could also not tell two new
 // pods with different routes apart, nor name the pod in the audit log.
 //
-// A false report gives a node no new access. The address gets only the routes of a pod on that node, and the node can
-// already send with that pod's address. A gateway takes the node's identity from the report's source address. It
-// ignores a report about another node's pod, or with the address of another running pod, of a node or of a VIP. A
-// report ends when the API shows an address for the pod, and the node's kubelet can write any address there.
+// A false report gives a node no new access. The address gets only the routes of a pod on that node, and the node can already
+// send with that pod's address. A gateway takes the node's identity from the report's source address. It ignores a report about
+// another node's pod, or with the address of another running pod, of a node or of a VIP. A report is dropped once the API shows
+// an address for the pod. The API is no more trustworthy than a report: the node's kubelet can write any address there.
 //
-// A masqueraded pod can send a report as its node, if it knows a new pod's UID. It gains no access, because gateways
-// accept only the node's tunnel packets, and the agent's next report replaces the false one.
+// A masqueraded pod has its node's source address, so it can forge a report if it knows a new pod's UID. The forger gains no
+// access, because gateways accept only the node's tunnel packets, and the agent's next report replaces the false one.
 package arrivals

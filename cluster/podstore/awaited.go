@@ -24,7 +24,7 @@ func (r *Store) OnPut(uid string, put func()) (stop func()) {
 // notify calls the subscribers of the entry's UID. The caller holds r.mu.
 func (r *Store) notify(e *Entry) {
 	for _, pod := range r.putCallbacks {
-		if pod.uid == e.packed[e.uid:e.addrs] {
+		if pod.uid == e.packed[e.uid:e.addrs] { // the entry's UID
 			pod.put()
 		}
 	}

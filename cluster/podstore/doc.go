@@ -1,19 +1,21 @@
-// Package podstore stores all pods of a cluster for a gateway, and puts only the relevant ones into the gateway's view (see
-// cluster.PodFilter). An event of any other pod then costs no apply, no kernel route and no write to disk.
+// Package podstore stores all pods of a cluster for a gateway, and puts only the relevant ones into the gateway's view, the
+// cluster state from which it builds its rules (see cluster.PodFilter). An event of any other pod then costs no update of the
+// rules, no kernel route and no write to disk.
 //
-// A pod stays in the view until it is deleted, because its connections outlive its selection.
+// A pod that has entered the view stays until it is deleted, because its connections continue when no route selects it any more.
+// A pod that leaves the view is therefore gone, and the gateway may end its connections.
 //
-// Leaving the view therefore always ends a pod's connections. The view has these pods:
+// The view has these pods:
 //
-//   - Pods that are selected, or whose annotation is wrong.
+//   - Pods that a route selects, or whose Sallyport annotation is invalid.
 //   - Pods that have connections in the gateway's conntrack zone. A new gateway thus serves the connections of a pod
 //     that it never saw selected.
-//   - With callbacks, the Services' endpoints and the pods of the gateway's own node.
-//   - Pods at an address that a node reports for a new pod, or that a hostname resolves to.
+//   - If routes allow inbound connections (callbacks): the Services' endpoints and the pods of the gateway's own node.
+//   - Pods at an address that a node reports for a new pod, or that an FQDN destination resolves to.
 //   - One pod for each fact that no other pod of the view shows, such as the pods' MTU or a pod network inside a
 //     destination.
 //   - Pods that share an address with any of these.
 //
-// The saved view has the same pods, in the format of earlier releases. Trace finds the other pods in the Store, which has all
-// pods.
+// The copy of the view on disk has the same pods, in a format that earlier releases can read. `sallyport trace` finds the other
+// pods in the Store.
 package podstore

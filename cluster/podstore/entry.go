@@ -16,7 +16,7 @@ type Entry struct {
 	labels     map[string]string
 	rareFields *rareFields // nil if all of its fields are zero
 
-	name, uid, addrs                uint32 // offsets into packed
+	name, uid, addrs                uint32 // where each begins in packed
 	hostNetwork, ended, terminating bool
 }
 
@@ -50,7 +50,7 @@ func Pack(p *cluster.Pod) *Entry {
 // Key returns the pod's Key.
 func (e *Entry) Key() string { return e.packed[:e.uid] }
 
-// identity tells a pod from the next one with its name.
+// identity is the key and the UID. It tells a pod from a later one with the same name.
 func (e *Entry) identity() string { return e.packed[:e.addrs] }
 
 // unpack returns the pod. Its addresses reuse the memory of buffer, which may be nil.
@@ -88,7 +88,7 @@ func (e *Entry) addresses(yield func(address) bool) {
 	}
 }
 
-// owned yields the pod's addresses on the pod network.
+// owned yields the addresses that belong to the pod. There are none if it has ended, or has its node's addresses (hostNetwork).
 func (e *Entry) owned(yield func(address) bool) {
 	if !e.ended && !e.hostNetwork {
 		e.addresses(yield)

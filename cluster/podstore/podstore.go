@@ -8,28 +8,31 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Store has all pods of the cluster, and selects those that the gateway's view needs (see cluster.PodFilter). It is safe for
-// concurrent use. The methods that change it report whether View has to be called again.
+// Store has all pods of the cluster in a compact form (Entry). It selects those that the gateway needs in its view, the cluster
+// state from which it builds its rules (see cluster.PodFilter). It is safe for concurrent use. The methods that change it
+// report whether View has to be called again.
 type Store struct {
-	node string
+	node string // the gateway's node
 
 	mu     sync.Mutex
 	all    map[string]*Entry // by Key
-	owners addrIndex
+	owners addrIndex         // the pods at each address
 
 	// inView has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
 	inView    []cluster.Pod
 	viewIndex map[string]int // in inView, by Key
 
-	filter      *cluster.PodFilter          // nil: the next view filters all pods again
-	filterInput cluster.Snapshot            // what filter was made from
-	examples    map[cluster.Fact]examplePod // the pod that the view keeps for each Fact
-	wantedAddrs map[address]bool            // the last view wanted the pods at these addresses
+	filter      *cluster.PodFilter // nil: the next view filters all pods again
+	filterInput cluster.Snapshot   // what filter was made from
+	// A Fact is a property of the cluster that one pod is enough to show, such as "pods are dual-stack". examples has the pod
+	// that the view keeps for each.
+	examples    map[cluster.Fact]examplePod
+	wantedAddrs map[address]bool // the last view wanted the pods at these addresses
 
-	putCallbacks []*putCallback
+	putCallbacks []*putCallback // the subscriptions of OnPut
 
 	// These are sets of the addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
-	connected sync.Map // no pod at the address is known to be in the view
+	connected sync.Map // the addresses whose pod is not known to be in the view yet
 	unchecked sync.Map // those of connected that no view has looked up yet
 }
 
@@ -69,7 +72,7 @@ func (r *Store) Replace(byKey map[string]*Entry) (changed bool) {
 	return changed
 }
 
-// ReplacePods is Replace for pods that are not packed.
+// ReplacePods is Replace for pods that are not packed into Entries yet.
 func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 	byKey := make(map[string]*Entry, len(pods))
 	for i := range pods {
@@ -79,8 +82,8 @@ func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 	return r.Replace(byKey)
 }
 
-// Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections,
-// although this process may never have seen it selected.
+// Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections through the
+// gateway. A route may have selected that pod only before this process started, so the filter would leave it out.
 func (r *Store) Keep(addr netip.Addr) bool {
 	_, known := r.connected.LoadOrStore(addr.As16(), true)
 	if !known {
@@ -118,7 +121,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 	case old == nil:
 	case old.equal(e):
 		return false
-	case old.identity() != e.identity():
+	case old.identity() != e.identity(): // another pod with the same name
 		changed = r.remove(e.Key())
 	default:
 		r.forget(old)
@@ -126,6 +129,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 	r.all[e.Key()] = e
 	r.notify(e)
 	r.owners.add(e)
+	// The view gets the pod if Keep has asked for it, if it has an older version of it, or if it needs one of its addresses.
 	if r.takeConnected(e) || r.isInView(e) || r.atWantedAddress(e) {
 		r.addToView(e)
 	}
@@ -156,6 +160,7 @@ func (r *Store) remove(key string) bool {
 func (r *Store) forget(e *Entry) {
 	delete(r.all, e.Key())
 	r.owners.remove(e)
+	// If the pod was the example of a Fact, the next view must filter all pods again to find another.
 	for _, w := range r.examples {
 		if w.pod == e {
 			r.filter = nil

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// View returns the pods that the gateway needs under the routes, namespaces and nodes of s (see cluster.PodFilter), and the
-// pods at extraAddrs. It ignores s.Pods. A pod that has entered the view stays in it until it is deleted.
+// View returns the "view": those of the Store's pods that the gateway needs. These are the pods that cluster.PodFilter picks
+// for the routes, namespaces and nodes of s, and the pods with an address in extraAddrs. View ignores s.Pods. A pod that has
+// entered the view stays in it until it is deleted.
 func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -18,6 +19,8 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 		r.wantedAddrs[addr.As16()] = true
 		r.addToViewAt(addr.As16())
 	}
+	// Keep has recorded the addresses that have connections, in both r.unchecked and r.connected. Look each up once. An address
+	// without a pod stays in r.connected until its pod appears.
 	for key := range r.unchecked.Range {
 		r.unchecked.Delete(key)
 		if r.addToViewAt(key.(address)) {
@@ -26,9 +29,10 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 	}
 	by := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
 	if r.filter == nil || !reflect.DeepEqual(by, r.filterInput) {
+		// The filter's input has changed, so all pods are filtered again.
 		r.filter = cluster.NewPodFilter(by, r.node)
 		r.examples = map[cluster.Fact]examplePod{}
-		buffer := make([]netip.Addr, 2)
+		buffer := make([]netip.Addr, 2) // reused for each pod's addresses
 		for _, e := range r.all {
 			r.applyFilter(e, buffer)
 		}
@@ -48,7 +52,9 @@ type examplePod struct {
 	added bool
 }
 
-// beats reports whether w is the better example of the fact.
+// beats reports whether w is a better example of the fact than other. If a Problem's message names the example (f.Named), the
+// lowest address always wins. Otherwise the choice keeps the view small: an example that is already in the view stays, and a
+// pod that the view needs anyway comes next. The lowest address breaks a tie.
 func (w examplePod) beats(other examplePod, f cluster.Fact) bool {
 	switch {
 	case f.Named():
@@ -60,7 +66,8 @@ func (w examplePod) beats(other examplePod, f cluster.Fact) bool {
 	return w.addr.Less(other.addr)
 }
 
-// applyFilter adds the pod to the view if the gateway needs it, and considers it as the example of each Fact that is true of it.
+// applyFilter adds the pod to the view if the gateway needs it, and considers it as the example of each Fact that is true of
+// it. buffer is scratch memory for the pod's addresses.
 func (r *Store) applyFilter(e *Entry, buffer []netip.Addr) {
 	p := e.unpack(buffer)
 	onlyAsExample := !r.isInView(e)
@@ -115,7 +122,8 @@ func (r *Store) addToViewAt(addr address) bool {
 	return len(pods) > 0
 }
 
-// takeConnected reports whether Keep waits for a pod at one of e's addresses, and ends that wait.
+// takeConnected reports whether Store.Keep was called for one of e's addresses while no pod had it. It removes those addresses
+// from r.connected.
 func (r *Store) takeConnected(e *Entry) (awaited bool) {
 	for addr := range e.owned {
 		_, found := r.connected.LoadAndDelete(addr)

@@ -8,11 +8,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// appendix is the second JSON value in the file of a saved view, and the place for new fields. The previous release rejects an
-// unknown field in the first value (type saved), so that its agents would steer nothing after a rollback.
+// appendix is the second JSON value in the file of a saved cluster.Snapshot. New fields go here, and not into the first value
+// (type saved). The previous release ignores the appendix, but rejects an unknown field in the first value. After a rollback,
+// its agents could then not load the file, and would steer nothing.
 type appendix struct {
 	Limits map[string]limits `json:"Limits"` // by route
-	// MisspeltKeys has those of Namespaces by name, and those of Pods by podKey.
+	// MisspeltKeys has the annotation keys that look like typos of Sallyport's. The map's key is a Namespace's name, or a Pod's
+	// podKey.
 	MisspeltKeys map[string]string `json:"MisspeltKeys,omitempty"`
 	// NodeLabels is by the name of the Node.
 	NodeLabels    map[string]map[string]string `json:"NodeLabels,omitempty"`
@@ -44,6 +46,7 @@ func (r invalidRoute) restore() cluster.InvalidRoute {
 
 func podKey(p *cluster.Pod) string { return p.Namespace + "/" + p.Name }
 
+// withAppendix appends the appendix of s, unless it is empty, to body, the encoded first value.
 func withAppendix(body []byte, s cluster.Snapshot) ([]byte, error) {
 	a := appendix{Limits: map[string]limits{}, MisspeltKeys: map[string]string{}, ServiceRanges: s.ServiceRanges, Invalid: each(s.Invalid, toInvalidRoute)}
 	for _, r := range s.Routes {
@@ -74,6 +77,7 @@ func withAppendix(body []byte, s cluster.Snapshot) ([]byte, error) {
 	return append(body, text...), err
 }
 
+// readAppendix fills in the fields of s from text, the rest of the file after the first value.
 func readAppendix(text []byte, s *cluster.Snapshot) error {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return nil

@@ -11,8 +11,8 @@ import (
 // MoversDir is the subdirectory for the files of a gateway's mover, the helper program that moves cloud VIPs.
 const MoversDir = "gateway-mover"
 
-// Clear removes the files that any version of gateway and agent saved in the folder, and the folder if it is then
-// empty.
+// Clear removes the files that any version of gateway and agent saved in the directory, and the directory if it is then empty.
+// The patterns that begin with a dot match the temporary files of interrupted writes.
 func Clear(dir string) error {
 	var errs []error
 	if dir != "" {

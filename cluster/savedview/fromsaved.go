@@ -36,6 +36,7 @@ func (r route) restore() cluster.Route {
 	if r.PodSelector != nil {
 		out.PodSelector = new(r.PodSelector.restore())
 	}
+	// Files of earlier releases can have a route's VIPs in these two fields.
 	for _, vip := range []netip.Addr{r.VIP, r.Second} {
 		if vip.IsValid() {
 			out.VIPs = append(out.VIPs, vip)

@@ -6,8 +6,8 @@ import (
 )
 
 // These types are the format of a cluster.Snapshot on disk, which is the first JSON value of the file. They are frozen, so that
-// no change of package cluster changes stored data. The previous release rejects a view with an unknown field here: put a new
-// field into the appendix.
+// no change of package cluster changes stored data. After a rollback, the previous release would reject a file with an unknown
+// field here. So put a new field into the file's second JSON value (see appendix.go).
 type saved struct {
 	Routes     []route        `json:"Routes"`
 	Pods       []pod          `json:"Pods"`
@@ -31,7 +31,8 @@ type route struct {
 	Audit             bool          `json:"Audit,omitempty"`
 	Callbacks         []callback    `json:"Callbacks,omitempty"`
 
-	// VIP and Second are only read. Stored views have them in place of VIPs for a route without a pool.
+	// VIP and Second are the route's first and second VIP in files of earlier releases. Those files use the field VIPs only for a
+	// route with several VIPs of one address family. This release reads the two fields, and never writes them.
 	VIP    netip.Addr `json:"VIP,omitzero"`
 	Second netip.Addr `json:"Second,omitzero"`
 }

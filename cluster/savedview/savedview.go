@@ -1,5 +1,5 @@
-// Package savedview stores the last good Snapshot on disk. A daemon that starts while its source is unavailable can
-// then steer and SNAT as before.
+// Package savedview stores a daemon's last good view, its Snapshot of the cluster state, on disk. A daemon that starts while its
+// source is unavailable can then steer and SNAT as before.
 package savedview
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// version is raised whenever the meaning of a field changes, or a view would be harmful without a new field. A reader
-// ignores unknown fields, because a host without a view steers nothing.
+// version is raised whenever the meaning of a field changes, or a view would be harmful without a new field. A reader ignores
+// unknown fields instead of rejecting the file, because a host without a view sends no traffic through a VIP.
 const version = 1
 
 // Most is the largest size of a saved view, in bytes.
@@ -30,7 +30,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Save(file string, s cluster.Snapshot) error {
 	body, err := json.Marshal(toSaved(s))
 	if err == nil {
-		body, err = withAppendix(body, s)
+		body, err = withAppendix(body, s) // a second JSON value, with the fields that the previous release would reject
 	}
 	if err != nil {
 		return fmt.Errorf("encode the cluster state: %w", err)

@@ -27,8 +27,8 @@ const optionalLookupTimeout = 3 * time.Second
 // maxIDFileSize is the size limit of the file of IDs.
 const maxIDFileSize = 4 << 10
 
-// idFile returns the path of the file that caches the cloud's resource IDs from the last successful check, or "" without
-// VIP_STATE_DIR. Each combination of settings gets its own file.
+// idFile returns the path of the file that caches the cloud's resource IDs from the last successful run with the verb vip.Check,
+// or "" without VIP_STATE_DIR. Each combination of settings gets its own file.
 func idFile(cloud, server string, v vip.VIP) string {
 	dir := os.Getenv("VIP_STATE_DIR")
 	if dir == "" {
@@ -38,9 +38,9 @@ func idFile(cloud, server string, v vip.VIP) string {
 	return filepath.Join(dir, fmt.Sprintf("%s-%s-%x.json", cloud, v.Addr, sum[:8]))
 }
 
-// lookUp runs the provider's read-only API requests, which find the resource IDs. If the file has cached IDs, lookUp
-// continues after a failed request, and returns that failure as readErr. Clouds throttle each API action separately, so the
-// move may still be accepted.
+// lookUp runs the provider's read-only API requests, which find the resource IDs. If the file has cached IDs, lookUp continues
+// after a failed request, and returns that failure as readErr. Clouds throttle each API action separately, so the move may still
+// be accepted. After any other failure, lookUp stops and returns err.
 func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readErr, err error) {
 	saved, _ := safefile.Read(file, maxIDFileSize) // without it, all lookups must succeed
 	cached := restoreIDs(saved, p.IDs())
@@ -56,7 +56,8 @@ func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readEr
 			readErr = cmp.Or(readErr, err)
 		case failed:
 			return nil, err
-		case err != nil: // the cloud contradicts the last check
+		// The API has answered, and its answer is not what the VIP needs. The cached IDs can no longer be trusted.
+		case err != nil:
 			if removal := os.Remove(file); !errors.Is(removal, fs.ErrNotExist) {
 				err = errors.Join(err, removal)
 			}
@@ -71,7 +72,7 @@ func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readEr
 	return readErr, nil
 }
 
-// restoreIDs sets the IDs from their JSON, and reports whether that had all of them.
+// restoreIDs sets the IDs from their JSON, and reports whether the JSON had all of them. The values of ids are pointers.
 func restoreIDs(saved []byte, ids map[string]any) bool {
 	var values map[string]json.RawMessage
 	if json.Unmarshal(saved, &values) != nil {

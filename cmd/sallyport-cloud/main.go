@@ -1,5 +1,5 @@
-// Command sallyport-cloud is the mover for AWS and Hetzner Cloud: a gateway runs it to make the cloud deliver a VIP to its
-// host. It is a separate executable, so that sallyport links no cloud SDK.
+// Command sallyport-cloud is the "mover" for AWS and Hetzner Cloud: the program that a gateway runs to make the cloud deliver a
+// VIP to its host. It is a separate executable, so that sallyport links no cloud SDK.
 package main
 
 import (
@@ -25,7 +25,7 @@ import (
 // release is set by the linker.
 var release = "devel"
 
-// timeout is shorter than the gateway's, so that the error says which request hung.
+// timeout is shorter than the time after which the gateway kills this program, so that the error can say which request hung.
 const timeout = 18 * time.Second
 
 const usage = `Usage: sallyport-cloud aws|hetzner [FLAGS] check|move
@@ -120,24 +120,27 @@ func run(args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	// readErr is a failed read-only request, after which lookUp has continued with the IDs that the last check cached.
 	readErr, err := lookUp(ctx, p, verb, idFile(cloud, name, v))
 	if err != nil {
 		return err
 	}
 	if readErr != nil {
-		if verb == vip.Check && !p.Here() { // a standby reports a missing permission before a failover
+		// A standby's check fails, so that a missing permission shows before a failover. A move, or the holder's check, goes
+		// on.
+		if verb == vip.Check && !p.Here() {
 			return readErr
 		}
 		warn(fmt.Errorf("using the IDs of the last check: %w", readErr))
 	}
-	if p.Here() { // a repeated move may be billed
+	if p.Here() { // also for a move: the cloud may bill a repeated one
 		return nil
 	}
 	if verb == vip.Move {
 		return p.Move(ctx)
 	}
-	// Only a host that lacks the address tests its readiness for a failover. On the holder, such a finding would hide
-	// that the cloud delivers there.
+	// Only a host that lacks the address tests its readiness for a failover. On the holder, a failed test would replace exit
+	// status 0, by which the gateway learns that the cloud delivers the VIP there.
 	if err = p.CheckPermission(ctx); err == nil && !*anyFirewall {
 		err = p.CheckFirewall(ctx)
 	}
@@ -165,6 +168,8 @@ func cleanVariables() {
 	}
 }
 
+// fromEnvironment reads the VIP from the variables that the gateway sets. Its Anchor is the private address of this host that
+// the cloud maps 1:1 to the VIP, if there is one.
 func fromEnvironment() (v vip.VIP, err error) {
 	if v.Addr, err = netip.ParseAddr(os.Getenv("VIP")); err != nil {
 		return v, fmt.Errorf("VIP=%q: set it to an IP address", os.Getenv("VIP"))

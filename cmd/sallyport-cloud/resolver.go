@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// useServersOf makes the process send its DNS queries to the servers in a resolv.conf. In a pod, that is the node's
-// file: the cluster's DNS may have run on the node whose failure calls for the move.
+// useServersOf makes the process send its DNS queries to the servers in a resolv.conf. A gateway's pod passes the node's file.
+// The cluster's DNS is no safe choice: it may have run on the very node whose failure makes the VIP move.
 func useServersOf(file string) error {
 	text, err := safefile.Read(file, 64<<10)
 	if err != nil {
@@ -55,13 +55,14 @@ const nextServerAfter = 500 * time.Millisecond
 type dnsExchange struct {
 	*net.UDPConn
 	servers   []netip.AddrPort
-	preferred *atomic.Int32 // the server that responded last
+	preferred *atomic.Int32 // index of the server that responded last
 	query     []byte
 	deadline  time.Time
 }
 
 func (e *dnsExchange) SetDeadline(t time.Time) error { e.deadline = t; return nil }
 
+// Write only stores the query. Read sends it.
 func (e *dnsExchange) Write(query []byte) (int, error) {
 	e.query = slices.Clone(query)
 	return len(query), nil

@@ -50,9 +50,11 @@ type listSource interface {
 	Fetch(ctx context.Context) (allowlist.List, error)
 }
 
-// resolve validates the flags. It returns the source of the list, and the CIDRs of --within.
+// resolve validates the flags. It returns the source of the list, and the CIDRs of --within. program is the command's name, for
+// the User-Agent of requests to the API server.
 func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (listSource, []netip.Prefix, error) {
 	var wrong []string
+	// The flags for gateways do not apply with --nodes, and those for the API server do not apply without it.
 	inapplicable := map[bool][]string{true: {"url", "ca-file", "route"}, false: {"kubeconfig", "context", "node-address"}}[l.nodes]
 	for _, name := range inapplicable {
 		if f.Changed(name) {

@@ -40,7 +40,7 @@ only with --adopt.`,
 			errs := []error{err}
 			var sets allowlist.Sets
 			switch {
-			case (nft == "") == (ipset == ""):
+			case (nft == "") == (ipset == ""): // both or neither
 				err = errors.New("give one of --nft FAMILY/TABLE/NAME and --ipset NAME")
 			case nft != "":
 				if sets, err = allowlist.ParseNFT(nft); err != nil {

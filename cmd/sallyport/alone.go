@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// aloneWarning is the warning that the user confirms with --confirm. No protocol can check it.
+// aloneWarning is the warning that the user confirms with --confirm. The gateway cannot check this itself, because a stopped
+// gateway and one that is cut off look the same.
 const aloneWarning = `You vouch that the missing gateways are stopped or powered off, and that they will reach this
 gateway when they start. If they run while they are cut off from it, a VIP has two holders.`
 

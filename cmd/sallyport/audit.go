@@ -65,7 +65,9 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			if err != nil {
 				return err
 			}
+			// Search a cluster if a flag for one is given, or if kubectl runs the command without a LOG.
 			inCluster := slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || isKubectlPlugin() && len(logs) == 0
+			// Plain hosts, remote or local, get the default path.
 			if len(logs) == 0 && (given("http") || !inCluster) {
 				logs = []string{auditLogIn(stateDir)}
 			}
@@ -82,11 +84,12 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			default:
 				err = s.readFiles(logs)
 			}
-			if err != nil && len(s.reading.Looked) == 0 && out.count == 0 {
+			if err != nil && len(s.reading.Looked) == 0 && out.count == 0 { // no file was read at all
 				return incompleteError{err}
 			}
 			a := s.coverage()
 			a.readFailed = err != nil
+			// incompleteError gives exit status 2. errAlreadyPrinted adds no message, and on its own gives status 1.
 			switch err = errors.Join(err, out.end(a)); {
 			case err != nil || a.incomplete(out.count):
 				return incompleteError{cmp.Or(err, errAlreadyPrinted)}
@@ -116,7 +119,7 @@ func (s *auditSearch) readFiles(logs []string) error {
 	logs = slices.Clone(logs)
 	slices.SortStableFunc(logs, func(a, b string) int { return cmp.Compare(len(a), len(b)) }) // a log before its rotated files
 	for _, log := range logs {
-		file, _ := os.Stat(log) // Look reports the error
+		file, _ := os.Stat(log) // ReadJournal reports the error
 		if !slices.ContainsFunc(s.reading.Looked, func(l journal.Looked) bool {
 			read, err := os.Stat(l.File)
 			return file != nil && err == nil && os.SameFile(file, read)

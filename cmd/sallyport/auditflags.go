@@ -51,12 +51,13 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 	f.IntVar(&a.queue, "audit-queue", 1<<16, "maximum number of events waiting to be written; further connections are read from conntrack later, or counted as lost")
 }
 
-// config returns the recorder's configuration, or nil if the gateway keeps no audit log.
+// config returns the recorder's configuration, or nil if the gateway keeps no audit log. name is the gateway's.
 func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 	defaultPath, err := filepath.Abs(auditLogIn(stateDir))
 	errs, path := []error{err}, defaultPath
 	for i, log := range a.logs {
-		if i == 0 || log != journal.Stdout || path == noAuditLog { // the last file wins
+		// The last file or "none" wins. A "-" does not replace an earlier file, but adds the standard output (AlsoStdout).
+		if i == 0 || log != journal.Stdout || path == noAuditLog {
 			path = log
 		}
 	}
@@ -67,6 +68,7 @@ func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 	if err != nil {
 		errs = append(errs, fmt.Errorf("--audit-keep %s: give a size such as 1Gi or 500M", a.keep))
 	}
+	// Dir is where the journal keeps its checkpoint if the log goes only to the standard output.
 	c := &recorder.Config{
 		Config:     journal.Config{Path: path, Keep: keep.Value(), For: a.keepFor, Gateway: name, Dir: filepath.Dir(defaultPath)},
 		AlsoStdout: path != journal.Stdout && slices.Contains(a.logs, journal.Stdout), Starts: a.starts, Queue: a.queue,

@@ -19,12 +19,12 @@ const sortedUpTo = 10_000
 type auditOutput struct {
 	w       *bufio.Writer // keeps its first error for Flush
 	stderr  io.Writer
-	format  string
+	format  string        // text, json or jsonl
 	summary audit.Summary // nil: the connections are listed
-	count   int
-	printed int
-	waiting []auditHit // held back for sorting
-	text    []byte     // scratch
+	count   int           // matching records so far
+	printed int           // JSON objects so far
+	waiting []auditHit    // held back for sorting
+	text    []byte        // scratch
 }
 
 // auditHit is a matching record: its time, and its line in the log.
@@ -72,7 +72,8 @@ func (o *auditOutput) print(r *audit.Record, line string) {
 	o.printJSON(line)
 }
 
-// printJSON prints a one-line JSON object: alone for jsonl, or as an element of the result's first list for json.
+// printJSON prints a one-line JSON object. With jsonl it is a line of its own. With json it is an element of the list "found"
+// or "summary", with which the result begins.
 func (o *auditOutput) printJSON(line string) {
 	if o.format == "json" {
 		o.beginElement()
@@ -94,7 +95,8 @@ func (o *auditOutput) beginElement() {
 	}
 }
 
-// end prints the connections that were held back for sorting, the summary, and which logs and gaps the search has seen.
+// end prints the connections that were held back for sorting, the summary, and the coverage: which logs the search has read,
+// and which gaps they have.
 func (o *auditOutput) end(a auditCoverage) error {
 	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.time.Compare(y.time), strings.Compare(x.line, y.line)) })
 	o.printWaiting()
@@ -121,6 +123,7 @@ func (o *auditOutput) end(a auditCoverage) error {
 	if o.printed == 0 {
 		o.beginElement()
 	}
+	// Close the list, and continue the same JSON object with the coverage's fields.
 	_, _ = o.w.WriteString("\n  ]," + string(rest[len("{"):]) + "\n")
 	return o.w.Flush()
 }

@@ -88,8 +88,8 @@ func (a *auditFilterFlags) parseRange(now time.Time) (from, to time.Time, err er
 	return from, to, err
 }
 
-// auditArgs turns a filter back into flags, for running the search on another host. It sets every flag, because a
-// gateway's environment may have variables for them.
+// auditArgs turns a filter back into flags, for running the search on another host. It sets every flag, also the empty ones,
+// because an environment variable on that host would otherwise supply the value.
 func auditArgs(q audit.Question) []string {
 	var vip, partner, pod string
 	if q.VIP.IsValid() {
@@ -123,6 +123,7 @@ func parseTime(flag, text string, now time.Time) (time.Time, error) {
 		}
 	}
 	if t, err := time.Parse(time.TimeOnly, text); err == nil {
+		// Add t's time of day to today's midnight.
 		return now.UTC().Truncate(24 * time.Hour).Add(t.Sub(t.Truncate(24 * time.Hour))), nil
 	}
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {

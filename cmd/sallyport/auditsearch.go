@@ -43,8 +43,8 @@ type auditCoverage struct {
 	readFailed bool // a log could not be read
 }
 
-// incomplete reports whether connections may be missing from the result. found is the number of matches. LaterGaps count only
-// if there is none.
+// incomplete reports whether connections may be missing from the result. found is the number of matching connections. LaterGaps
+// count only if found is 0.
 func (a *auditCoverage) incomplete(found int) bool {
 	return a.readFailed || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
 }
@@ -95,6 +95,8 @@ func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, log
 	return s.askPods(ctx, shells, logs)
 }
 
+// askPods searches through the gateways' pods, and then, if necessary, through the agents' pods on the hosts that are still
+// unread. A shell runs a command in one pod. Without logs, it takes the files from the pods' arguments.
 func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs []string) error {
 	if len(logs) == 0 {
 		logs = auditLogsOf(shells)
@@ -104,6 +106,7 @@ func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs [
 		errs = append(errs, s.askAll(ctx, slices.DeleteFunc(slices.Clone(shells), func(h survey.Shell) bool {
 			return h.Program != program || slices.Contains(s.read, h.Host)
 		}), logs))
+		// A gap without a Cause is a period whose holder's log has not been read.
 		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), func(g audit.Gap) bool { return g.Cause == "" }) {
 			return nil // no holder's log is missing, so hosts that failed do not matter
 		}
@@ -148,8 +151,8 @@ func (s *auditSearch) askAll(ctx context.Context, shells []survey.Shell, logs []
 	return errors.Join(errs...)
 }
 
-// ask runs the search on one host, and merges its output. If the host fails, its History is left out, so the periods in which
-// it held a VIP count as gaps.
+// ask runs the search on one host, and merges its output. If the host fails, its record of who held which VIP (History) is left
+// out, so the periods in which it held a VIP count as gaps.
 func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

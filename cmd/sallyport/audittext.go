@@ -33,7 +33,7 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 	start = len(b)
 	b = appendSocket(appendEscaped(b, "  ", r.Protocol), " ", r.Source, r.SourcePort)
 	b = appendSocket(b, " as ", r.VIP, r.Port)
-	if r.Callback {
+	if r.Callback { // the partner has opened the connection
 		b = append(appendSocket(b, " from ", r.Destination, r.DestinationPort), " (caller)"...)
 	} else {
 		b = appendSocket(b, " to ", r.Destination, r.DestinationPort)
@@ -57,6 +57,7 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 // appendEscaped appends the trusted text as it is, and then the untrusted text, escaped as safePrintf does.
 func appendEscaped(b []byte, trusted, untrustedText string) []byte {
 	n := 0
+	// Skip printable ASCII. A byte below ' ' wraps around, and so fails the test too.
 	for n < len(untrustedText) && untrustedText[n]-' ' <= '~'-' ' {
 		n++
 	}
@@ -73,8 +74,8 @@ func appendSocket(b []byte, before string, addr netip.Addr, port uint16) []byte 
 	return netip.AddrPortFrom(addr, port).AppendTo(b)
 }
 
-// endLine ends the line that begins at start. It wraps a long line at spaces, and indents the rest deeper than any other
-// line, so that an untrusted text cannot pass for one. A longer word stays whole.
+// endLine ends the line that begins at start. It wraps a long line at spaces, and indents the rest deeper than any other line,
+// so that the rest of an untrusted text cannot pass for a line of its own. A word that is too long for a line stays whole.
 func endLine(b []byte, start int) []byte {
 	const indent = "    "
 	for len(b)-start > auditColumns {
@@ -104,7 +105,7 @@ func printSummary(w io.Writer, rows []*audit.Row) {
 	destinations, width := make([]string, len(rows)), len("DESTINATION")
 	for i, r := range rows {
 		switch destinations[i] = string(appendSocket(appendEscaped(nil, "", r.Protocol), " ", r.Destination, r.DestinationPort)); {
-		case !r.Destination.IsValid():
+		case !r.Destination.IsValid(): // the row sums up the destinations that have no row of their own
 			destinations[i] = "further destinations"
 		case r.Callback:
 			destinations[i] += " (caller)"
@@ -123,7 +124,7 @@ func printSummary(w io.Writer, rows []*audit.Row) {
 	}
 }
 
-// printCoverage prints what was read, and what is missing.
+// printCoverage prints which logs were read, and which times they do not cover. found is the number of matching connections.
 func printCoverage(w io.Writer, a auditCoverage, found int) {
 	switch {
 	case found > 0:
@@ -146,7 +147,8 @@ func printCoverage(w io.Writer, a auditCoverage, found int) {
 	printGaps(w, a)
 }
 
-// mergeRotated joins each log's rotated files with the file that follows them.
+// mergeRotated merges the summaries of each log's files into one. In files, a log's rotated files (NAME.*) come just before its
+// current file (NAME).
 func mergeRotated(files []journal.Looked) (logs []journal.Looked) {
 	for _, f := range slices.Backward(files) {
 		if n := len(logs) - 1; n >= 0 && logs[n].Host == f.Host && strings.HasPrefix(f.File, logs[n].File+".") {
@@ -161,7 +163,7 @@ func mergeRotated(files []journal.Looked) (logs []journal.Looked) {
 	return logs
 }
 
-// maxLaterGaps limits the gaps after the range that are printed.
+// maxLaterGaps limits how many gaps after the searched time range are printed. A gap is a time for which records may be missing.
 const maxLaterGaps = 3
 
 func printGaps(w io.Writer, a auditCoverage) {

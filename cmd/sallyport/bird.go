@@ -81,6 +81,7 @@ func checkSessions(ctx context.Context, socket string) error {
 	established := map[string]bool{} // by family
 	lines := bufio.NewScanner(c)
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), "0000") { // the code that ends a reply
+		// A row has the protocol's name and then its type. The first row begins with the reply code 1002.
 		if fields := strings.Fields(strings.TrimPrefix(lines.Text(), "1002-")); len(fields) > 1 && fields[1] == "BGP" {
 			family, _, _ := strings.Cut(fields[0], "_")
 			established[family] = established[family] || slices.Contains(fields, "Established")
@@ -108,6 +109,7 @@ func birdConfig(config, nodeIP, passwordFile string, warnings io.Writer) (string
 		return "", fmt.Errorf("--node-ip %s: not an IP address", nodeIP)
 	}
 	if !id.Is4() {
+		// A router ID has 32 bits, so make one in 10.0.0.0/8 from a hash of the IPv6 address.
 		sum := crc32.ChecksumIEEE(id.AsSlice())
 		id = netip.AddrFrom4([4]byte{10, byte(sum >> 16), byte(sum >> 8), byte(sum)})
 	}
@@ -117,7 +119,7 @@ func birdConfig(config, nodeIP, passwordFile string, warnings io.Writer) (string
 		if err != nil {
 			return "", fmt.Errorf("--password-file: %w", err)
 		}
-		if password != credential.Token(password) {
+		if password != credential.Token(password) { // Token trims spaces
 			fmt.Fprintln(warnings, "warning: --password-file: the password begins or ends with a space: remove the space unless the router's password has it too")
 		}
 		text += `define BGP_PASSWORD = "` + password + "\";\n"

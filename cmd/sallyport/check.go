@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/host/source/manifest"
 )
 
+// defaultNamesPort is the default TCP port of a VIP at which agents ask its holder for the addresses of FQDN destinations.
 const defaultNamesPort = 7966
 
 func checkCommand() *cobra.Command {
@@ -40,7 +41,8 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			gatewayConfig, err := gateways.parse()
-			// The default and the environment, which a gateway's host has anyway, may describe other gateways.
+			// Without --vip or --mark-mask, the gateways' settings come from the defaults or from this host's environment
+			// variables. The manifests may be meant for other gateways, so findings that rest on those settings are only notes.
 			assumed := !onCommandLine(cmd.Flags(), "vip") && !onCommandLine(cmd.Flags(), "mark-mask")
 			if err != nil && !assumed {
 				return err

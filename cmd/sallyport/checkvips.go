@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// gatewayVIPs holds the flags of the gateways that check compares the routes with.
+// gatewayVIPs holds the flags by which `sallyport check` learns the gateways' settings, so that it can compare the routes with
+// them.
 type gatewayVIPs struct {
 	vips []string
 	mask string
@@ -44,8 +45,8 @@ func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
 	for _, v := range vips {
 		known.VIPs = append(known.VIPs, v.Addr)
 	}
-	known.Blocks = vip.Blocks(vips)
-	known.Fit = marks.Fit
+	known.Blocks = vip.Blocks(vips) // the CIDRs of further egress IPs that move with a VIP
+	known.Fit = marks.Fit           // fails if there are more VIPs than fwmark values
 	return known, known.Fit(known.VIPs)
 }
 

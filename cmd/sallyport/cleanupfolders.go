@@ -12,7 +12,8 @@ import (
 )
 
 // checkDirsVisible returns an error for each of the flags that names a directory which this process cannot see. That happens
-// when "sallyport cleanup" runs in a container without the host's mounts. It would then remove nothing there.
+// when "sallyport cleanup" runs in a container without the host's mounts. The cleanup would then silently miss the host's
+// files.
 func checkDirsVisible(f *pflag.FlagSet, flags ...string) error {
 	var errs []error
 	for _, flag := range flags {
@@ -21,7 +22,7 @@ func checkDirsVisible(f *pflag.FlagSet, flags ...string) error {
 			continue
 		}
 		dir := given.Value.String()
-		if flag == "state-dir" || flag == "run-dir" { // an earlier cleanup may have removed the directory itself
+		if flag == "state-dir" || flag == "run-dir" { // check the parent: an earlier cleanup may have removed it
 			dir = filepath.Dir(dir)
 		}
 		if _, err := os.Stat(dir); err != nil {

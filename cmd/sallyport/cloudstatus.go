@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// printCloud prints the state of each cloud VIP, as this gateway's mover (--mover) last found it.
+// printCloud prints the state of each cloud VIP, as last reported by this gateway's --mover, the command that calls the cloud's
+// API. The anchor is the private address of the gateway's host that the cloud maps the VIP to.
 func printCloud(w io.Writer, vips []status.VIP) {
 	if !slices.ContainsFunc(vips, func(v status.VIP) bool { return v.Cloud != nil }) {
 		return

@@ -90,6 +90,8 @@ func (c *clusterStatusFlags) run(cmd *cobra.Command, output string) error {
 	return fmt.Errorf("--output %s: choose text or json", output)
 }
 
+// printOverview prints how many gateways and agents are ready, a summary of the problems and holders, and then the tables. pods
+// adds the table of pods.
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	printReady(w, "gateways", o.Gateways, o.ExpectedGateways)
 	printReady(w, "agents", o.Agents, o.ExpectedAgents)
@@ -111,10 +113,11 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 		}
 		safePrintf(t, "%s\t%s\t%s\t%s\t%d\t%d of %d\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
 			len(v.Voters), v.Replicas, usedBy(v.Routes, v.Free))
+		// v.Nodes says on which nodes the VIP may be held, whereas v.Node is the holder's node.
 		vipNotes.add(v.VIP.String(), votersNote(v.Voters, v.Replicas), v.Nodes.String(), v.Note)
 	}
 	vipNotes.print(t)
-	gatewayOn := map[string]string{} // a route's status has its holder's node
+	gatewayOn := map[string]string{} // the gateway pod on each node: a route's Holder is a node's name
 	for _, g := range o.Gateways {
 		if g.Node != "" {
 			gatewayOn[g.Node] = g.Pod

@@ -87,9 +87,9 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 			}
 			switch {
 			case r.Errors() && r.Hosts > 0:
-				return errAlreadyPrinted
+				return errAlreadyPrinted // exit status 1
 			case len(r.Silent) > 0 || r.Hosts == 0:
-				return incompleteError{errAlreadyPrinted}
+				return incompleteError{errAlreadyPrinted} // exit status 2: somebody did not answer, or nobody did
 			}
 			return nil
 		},
@@ -109,8 +109,9 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 
 // missingResponders returns the agents and gateways that did not respond although they should have.
 //
-// Each ssh://HOST is asked on the agent's and on the gateway's port, but a worker host runs only an agent. A stopped gateway
-// looks the same. So such a host's gateway is left out only if all gateways have responded elsewhere.
+// Each ssh://HOST is asked on the agent's and on the gateway's port, but a worker host runs only an agent. Its silent gateway
+// port looks the same as a stopped gateway. So a silent gateway port (9871) is left out of the result only if the host's agent
+// (9872) has responded, and all gateways have responded elsewhere.
 func missingResponders(r doctor.Report) []doctor.Silent {
 	answered, replicas := map[string]bool{}, 0
 	for _, h := range r.Facts {

@@ -64,7 +64,9 @@ func valuesOf(f *pflag.Flag, value string) (values []string) {
 	words := strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	switch f.Value.Type() {
 	case "stringSlice":
-		if !strings.Contains(value, `"`) && !strings.Contains(value, kube.Join) { // a label selector may contain spaces
+		if !strings.Contains(value, `"`) && !strings.Contains(value, kube.Join) {
+			// The value is a plain list. Other values stay as they are, because spaces may belong to a quoted entry, or to the
+			// label selector of a "kube:" entry of --join.
 			return []string{strings.Join(words, ",")}
 		}
 	case "stringArray": // --vip, whose options follow its address after commas
@@ -116,6 +118,8 @@ func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string)
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
 		short, ours := strings.CutPrefix(name, envPrefix)
+		// Kubernetes sets NAME_PORT to a URL, such as tcp://10.0.0.1:80. With any other value, a name that ends in _PORT is the
+		// user's, and may be a misspelt port flag.
 		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
 			continue
 		}

@@ -39,6 +39,7 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
 				return fmt.Errorf("%s %q: give the address to hand over, such as 192.0.2.10", source, vip)
 			}
 			var done status.Handover
+			// holder picks the gateway that gets the request.
 			holder := func(gs survey.Gateways) (survey.Member, error) { return gs.Holder(addr) }
 			if err := o.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &done); err != nil {
 				return err

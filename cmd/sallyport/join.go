@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// peers splits --join into plain addresses and, if it has a kube: entry, a lookup of the gateways in the cluster.
+// peers splits --join into plain addresses and, if it has a kube: entry, a lookup of the gateways in the cluster. program is
+// "agent" or "gateway".
 func (c *nodeFlags) peers(program string, join []string, log *slog.Logger) (addrs []string, peers gateway.Peers, err error) {
 	addrs, inCluster := splitJoin(join)
 	switch len(inCluster) {

@@ -10,7 +10,7 @@ import (
 )
 
 // withAgentProblems adds to a gateway's status what is wrong with the agent of its host, which listens at addr. Only that agent
-// sees the leaks and drops of the host's pods.
+// sees whether the traffic of the host's pods is dropped, or bypasses the VIP.
 func withAgentProblems(ctx context.Context, s status.Status, addr string) status.Status {
 	report := func(reason cluster.Reason, message string) {
 		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: "agent on " + s.Node}, Reason: reason, Message: message})

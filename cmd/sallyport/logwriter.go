@@ -18,7 +18,7 @@ const (
 // keeps up, Write returns after the line is written, so an exit loses nothing.
 type logWriter struct {
 	lines   chan logLine
-	blocked atomic.Bool // Write does not wait until the backlog is written
+	blocked atomic.Bool // set when a Write times out, and cleared when the backlog is empty; while set, Write does not wait
 	dropped atomic.Int64
 }
 

@@ -57,6 +57,7 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 		return fromEnvironment(cmd)
 	}
 	help := root.HelpFunc()
+	// The help shows each flag's environment variable.
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		cmd.InheritedFlags() // merges the root's flags into cmd.Flags()
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {

@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 )
 
-// printNames prints the table of "sallyport status" with the routes' hostnames and their cached addresses. BEFORE counts the
-// addresses that only earlier DNS answers had. It prints nothing if no route has a hostname.
+// printNames prints the table of "sallyport status" with the routes' hostnames and their cached addresses. SINCE is the age of
+// the newest current address. BEFORE counts the addresses that only earlier DNS answers had. It prints nothing if no route has a
+// hostname.
 func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 	if len(all) == 0 {
 		return
@@ -30,7 +31,7 @@ func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 			shown = someAddresses(current)
 		}
 		if note != "" {
-			note += ", for " + now.Sub(e.Since).Round(time.Second).String()
+			note += ", for " + now.Sub(e.Since).Round(time.Second).String() // e.Since is when the failure began
 		}
 		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%s\n", e.Host, e.VIP, shown, since, len(before), note)
 	}

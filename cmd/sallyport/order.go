@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport/sallyport/host/server"
 )
 
-// controlFlags holds the flags of the commands that change a gateway's state: handover and alone. A gateway accepts such a
-// request only from its own host, so in a cluster it travels through a port forward.
+// controlFlags holds the flags of the commands that change a gateway's state: "sallyport handover" and "sallyport alone". A
+// gateway accepts such a request only from its own host, so in a cluster it travels through a port forward.
 type controlFlags struct {
 	addr    string
 	timeout time.Duration
@@ -39,7 +39,7 @@ func (o *controlFlags) register(f *pflag.FlagSet, whom string) {
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long to wait for the gateway's response")
 	var access pflag.FlagSet
 	o.cluster.register(&access)
-	f.AddFlagSet(&access) // skips its --timeout
+	f.AddFlagSet(&access) // skips the --timeout of access, because f has that flag already
 }
 
 // inCluster reports whether the gateway is to be found through the API server. It ignores the cluster flags' environment
@@ -58,6 +58,7 @@ func (o *controlFlags) send(cmd *cobra.Command, choose func(survey.Gateways) (su
 	if err != nil {
 		return fmt.Errorf("--http %s: %w", o.addr, err)
 	}
+	// The gateway requires this header in every POST, because a web page cannot make a browser send it.
 	req.Header.Set(server.HandoverHeader, "1")
 	if !o.inCluster(cmd.Flags()) {
 		return doJSONRequest(o.addr, http.DefaultClient.Do, req, result)
@@ -88,7 +89,7 @@ func (o *controlFlags) send(cmd *cobra.Command, choose func(survey.Gateways) (su
 	}, req, result)
 }
 
-// doJSONRequest sends the request with do, and decodes the JSON response into result. gateway is its name, for errors.
+// doJSONRequest sends the request with do, and decodes the JSON response into result. gateway names the receiver in errors.
 func doJSONRequest(gateway string, do func(*http.Request) (*http.Response, error), req *http.Request, result any) error {
 	command := strings.TrimPrefix(req.URL.Path, "/")
 	resp, err := do(req)

@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// preflightFlags are the settings of the gateway and the agent that doctor --preflight checks.
+// preflightFlags are the settings with which the gateway and the agent will later run on this host, for doctor --preflight to
+// check.
 type preflightFlags struct {
 	node                        nodeFlags
 	gossipPort, flowsPort, zone uint16
@@ -23,6 +24,7 @@ type preflightFlags struct {
 }
 
 func (p *preflightFlags) register(f *pflag.FlagSet) {
+	// Define the flags in a scratch set, and copy only those that --preflight uses.
 	planned := pflag.NewFlagSet("", pflag.ContinueOnError)
 	p.node.register(planned, "", "VIP that this host's gateway will hold (repeatable); leave it out on a host without a gateway")
 	planned.Uint16Var(&p.gossipPort, "gossip-port", defaultGossipPort, "UDP and TCP port for gossip")
@@ -58,7 +60,7 @@ func (p *preflightFlags) run(cmd *cobra.Command, httpAddrs []string) (doctor.Rep
 	if slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed }) {
 		listens("udp", p.segment.port, "--segment-port")
 	}
-	if len(vips) > 0 {
+	if len(vips) > 0 { // this host will run a gateway
 		plan.Zone = p.zone
 		listens("udp", p.gossipPort, "--gossip-port")
 		listens("tcp", p.gossipPort, "--gossip-port")

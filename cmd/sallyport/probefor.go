@@ -36,8 +36,9 @@ func (w *continuousFlags) register(cmd *cobra.Command) {
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 
-// requested reports whether the command line asks for a continuous probe. A limit without --for counts too, so that validate
-// rejects it.
+// requested reports whether the command line asks for a continuous probe. --max-gap, --max-loss or --udp without --for counts
+// too, so that validate rejects it. Those count only if they are on the command line, and not if they come from environment
+// variables.
 func (w *continuousFlags) requested(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
 }
@@ -97,7 +98,7 @@ func (w *continuousFlags) run(cmd *cobra.Command, host string, to cluster.Packet
 	return nil
 }
 
-// printContinuousResult ends with the verdict, which stands alone in one line.
+// printContinuousResult prints the result as text. The last line has the verdict, with its reasons.
 func printContinuousResult(w io.Writer, r continuous.Result) {
 	for _, source := range slices.SortedFunc(maps.Keys(r.Sources), netip.Addr.Compare) {
 		safePrintf(w, "Source %s: %d connections\n", source, r.Sources[source])

@@ -53,8 +53,8 @@ runs in an unprivileged pod that the route selects, so its connections are SNATe
 	return cmd
 }
 
-// run serves clients until stop ends and the open tunnels have drained. The view and the HTTP endpoints keep running
-// until then.
+// run serves clients until stop ends and the open tunnels have drained. The cache of the cluster state (p.view) and the HTTP
+// endpoints keep running until then.
 func (p *resolvedProxy) run(stop context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
@@ -82,9 +82,9 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	return g.Wait()
 }
 
-// ready returns an error while clients should go to another proxy. A missing route does not count: no other proxy would do
-// better, and this one tells its clients what is wrong. Unknown pod CIDRs do count, so that a proxy from before an upgrade
-// keeps serving.
+// ready returns an error while clients should go to another proxy. A missing EgressRoute is no such error: no other proxy would
+// do better, and this one tells its clients what is wrong. Unknown pod CIDRs are one, because this proxy then refuses all
+// clients. A rolling upgrade then stops, and the old proxy keeps serving.
 func (p *resolvedProxy) ready() error {
 	if p.server.Stopping() {
 		return errors.New("stopping: draining open tunnels")
@@ -95,7 +95,8 @@ func (p *resolvedProxy) ready() error {
 	return nil
 }
 
-// serveStatus answers only on the loopback, where a port-forward arrives. Every pod may reach the port for the metrics.
+// serveStatus answers only on the loopback, where a port-forward arrives. The port itself is open to every pod, because it also
+// serves the metrics.
 func (p *resolvedProxy) serveStatus(w http.ResponseWriter, r *http.Request) {
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
 		http.Error(w, "/status is served only on the loopback", http.StatusForbidden)
@@ -117,7 +118,7 @@ func healthEndpoint(check func() error) http.HandlerFunc {
 func (p *resolvedProxy) listen(ctx context.Context) ([]server.Listener, error) {
 	var listeners []server.Listener
 	config := net.ListenConfig{KeepAliveConfig: server.KeepAlive}
-	for at, to := range p.listeners {
+	for at, to := range p.listeners { // target is nil where each client names its own
 		listener, err := config.Listen(ctx, "tcp", at)
 		if err != nil {
 			for _, d := range listeners {

@@ -63,8 +63,8 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 // resolvedProxy is a proxy whose flags are valid, ready to run.
 type resolvedProxy struct {
 	server    *server.Server
-	view      *view.View
-	allowed   func() (*proxy.Allowed, error)
+	view      *view.View                     // the cached cluster state
+	allowed   func() (*proxy.Allowed, error) // returns the destinations that clients may reach now
 	http      string
 	listeners map[string]*proxy.Target // by listen address; nil: each client names its target
 	log       *slog.Logger
@@ -165,7 +165,7 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 	return listeners, errors.Join(errs...)
 }
 
-// cluster returns the source that the route is read from.
+// cluster returns the source of the cluster state that --source names. internal has the CIDRs of --internal-cidr.
 func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.Source, error) {
 	path, folder := strings.CutPrefix(p.source, "dir:")
 	switch {
@@ -174,8 +174,9 @@ func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.So
 	case p.source != "kube":
 		return nil, errors.New("--source: give kube, or dir:PATH, a directory of YAML files")
 	}
-	// Kubernetes gives every pod this address, which lies in the Service range. That range must be internal: a
-	// connection to a Service is not steered.
+	// Kubernetes gives every pod the API server's ClusterIP, which lies in the Service CIDR. --internal-cidr must cover that
+	// CIDR: otherwise clients could reach the cluster's Services through the proxy, and such a connection would not use the
+	// VIP.
 	api, err := netip.ParseAddr(os.Getenv("KUBERNETES_SERVICE_HOST"))
 	if err == nil && !slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Contains(api) }) {
 		return nil, fmt.Errorf("--internal-cidr does not contain %s, the API server's ClusterIP: give the cluster's Service CIDR, such as 10.96.0.0/12, or clients could reach into the cluster", api)
@@ -184,5 +185,6 @@ func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.So
 	if err != nil {
 		return nil, err
 	}
+	// With --forward the source also reads all namespaces and pods, because the proxy must find each client's namespace.
 	return kube.NewProxySource(client, p.namespace, len(p.forwards) > 0), nil
 }

@@ -16,10 +16,10 @@ import (
 
 // proxyView recomputes the destinations that the proxy allows whenever the cluster state changes.
 type proxyView struct {
-	route, namespace string
-	internal         []netip.Prefix
-	pod              []netip.Addr // the addresses of this proxy's pod
-	view             *view.View
+	route, namespace string         // the EgressRoute that the proxy enforces, and the proxy's own namespace
+	internal         []netip.Prefix // further CIDRs of the cluster, which no route matches
+	pod              []netip.Addr   // the addresses of this proxy's pod
+	view             *view.View     // the cached cluster state
 	server           *server.Server
 	log              *slog.Logger
 

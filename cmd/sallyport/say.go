@@ -37,7 +37,8 @@ func printError(w io.Writer, err error) {
 	}
 }
 
-// reportWriter returns the writer for a report. For a cluster, it replaces the flags in each line by Helm values.
+// reportWriter returns the writer for a report. Messages advise on command-line flags, but in a cluster the Helm chart sets
+// those. So if ofCluster is true, the writer replaces each flag's name by that of its Helm value.
 func reportWriter(w io.Writer, ofCluster bool) io.Writer {
 	if ofCluster {
 		return helmWriter{w}

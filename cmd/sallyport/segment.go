@@ -15,8 +15,9 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// segmentPortFlag is --segment-port, which gateway, agent and doctor share. The segment is the VXLAN network on which routed
-// and cloud VIPs live.
+// segmentPortFlag is --segment-port, which gateway, agent and doctor share. The segment is a second VXLAN network, beside the
+// pods' tunnel. It carries the VIPs that move by BGP (routed VIPs) or by a cloud's API (cloud VIPs). VIP.Routed is true for both
+// kinds.
 type segmentPortFlag struct{ port uint16 }
 
 func (s *segmentPortFlag) register(f *pflag.FlagSet) {
@@ -31,7 +32,8 @@ func (s *segmentPortFlag) check(c nodeConfig, taken ...uint16) error {
 	return nil
 }
 
-// agentSegment returns the settings with which an agent joins the VXLAN segment of the cloud VIPs.
+// agentSegment returns the settings with which an agent joins the VXLAN segment of the cloud VIPs. join is the value of --join,
+// the gateways' addresses.
 func (c *nodeFlags) agentSegment(r nodeConfig, port segmentPortFlag, join []string, log *slog.Logger) (agent.Segment, error) {
 	s := agent.Segment{Port: port.port}
 	if !slices.ContainsFunc(r.vips, func(v vip.VIP) bool { return v.Cloud }) {
@@ -45,7 +47,7 @@ func (c *nodeFlags) agentSegment(r nodeConfig, port segmentPortFlag, join []stri
 	return s, errors.Join(err, port.check(r))
 }
 
-// checkHealthPort returns an error if --health-port cannot work.
+// checkHealthPort returns an error if --health-port cannot work. namesPort is the value of --names-port.
 func checkHealthPort(port, names uint16, vips []vip.VIP) error {
 	switch {
 	case port != 0 && port == names:

@@ -58,6 +58,7 @@ pods/portforward.`,
 				_, err := cmd.OutOrStdout().Write(body)
 				return err
 			case "text":
+				// Add the problems of this host's agent, at the agent's default address.
 				if !cmd.Flags().Changed("http") && s.Program == "gateway" {
 					s = withAgentProblems(cmd.Context(), s, "127.0.0.1:9872")
 				}
@@ -74,7 +75,8 @@ pods/portforward.`,
 	return cmd
 }
 
-// awaitReady polls /readyz until it succeeds. With a timeout of 0 it returns at once.
+// awaitReady polls /readyz until it succeeds. With live, it also waits until the gateway or agent has read the cluster state
+// from its --source. With a timeout of 0 it returns at once.
 func awaitReady(ctx context.Context, addr string, timeout time.Duration, live bool) (last error) {
 	if timeout == 0 {
 		return nil
@@ -89,7 +91,9 @@ func awaitReady(ctx context.Context, addr string, timeout time.Duration, live bo
 		if err == nil {
 			return nil
 		}
-		if last == nil || ctx.Err() == nil { // a query that the timeout ended does not know the cause
+		// Keep the previous error if the timeout has cut this query short, because that error says why the program is not
+		// ready.
+		if last == nil || ctx.Err() == nil {
 			last = err
 		}
 		select {
@@ -130,7 +134,7 @@ func printStatus(w io.Writer, s status.Status, now time.Time) error {
 	fmt.Fprintln(w)
 	printLease(w, s.Name, s.Lease)
 	switch {
-	case s.Live:
+	case s.Live: // the cluster state comes from --source, so there is nothing to warn of
 	case s.ViewAgeSeconds == nil:
 		fmt.Fprintln(w, "No cluster state has been loaded from --source yet, and none was saved: no rules are installed until it loads.")
 	default:
@@ -206,7 +210,8 @@ func printDropped(t io.Writer, packets map[string]uint64) {
 	}
 }
 
-// usedBy formats the routes that use a VIP: their names if those are short, and otherwise their number.
+// usedBy formats the routes that use a VIP: their names if those are short, and otherwise their number. free means that the
+// gateway knows that no route uses the VIP.
 func usedBy(routes []string, free bool) string {
 	if free {
 		return "(free)"
@@ -217,7 +222,7 @@ func usedBy(routes []string, free bool) string {
 	return pluralize(len(routes), "route")
 }
 
-// votersNote lists the voters that are reachable, unless all or none are.
+// votersNote lists the voters (the gateways that count towards the quorum) that are reachable, unless all or none are.
 func votersNote(heard []string, replicas int) string {
 	if len(heard) >= replicas || len(heard) == 0 {
 		return ""
@@ -225,12 +230,14 @@ func votersNote(heard []string, replicas int) string {
 	return "the only voters heard are " + strings.Join(heard, ", ")
 }
 
-// vipNote returns the VIP's nodes, and why the VIP is not held or does not work, as far as this replica can tell.
+// vipNote returns the nodes that may hold the VIP, if it is restricted to some. It adds why the VIP is not held or does not
+// work, as far as the queried gateway can tell.
 func vipNote(v status.VIP) string {
 	var why []string
 	if v.Nodes != nil {
 		why = append(why, v.Nodes.String())
 	}
+	// It is no fault that this gateway's node is not among the VIP's nodes, so that reason is left out.
 	if v.WhyIneligible != "" && !v.ExcludedByNode {
 		why = append(why, v.WhyIneligible)
 	}

@@ -23,7 +23,7 @@ import (
 const (
 	maxCauses = 4
 	maxNotes  = 2
-	fewVIPs   = 4 // their own table shows the holders at a glance
+	fewVIPs   = 4 // up to this many VIPs, the VIP table below the summary shows the holders at a glance
 )
 
 // statusSummary is the summary at the top of every status: whether anything is wrong, and which gateway holds which VIPs.
@@ -31,9 +31,9 @@ type statusSummary struct {
 	faults    []summary.Fault
 	okText    string // the text if nothing is wrong
 	notes     []cluster.Problem
-	holders   map[netip.Addr]string
-	blocks    []summary.Block
-	ofCluster bool
+	holders   map[netip.Addr]string // by VIP: the gateway that holds it
+	blocks    []summary.Block       // CIDRs of further egress IPs, each of which moves with a VIP
+	ofCluster bool                  // the status is of a Kubernetes cluster, so advice names Helm values instead of flags
 }
 
 // printAbove prints the summary, the tables, and then the problems and notes in full if the summary has abridged them.
@@ -62,6 +62,7 @@ func (s statusSummary) printAbove(w io.Writer, tables func(io.Writer)) error {
 		}
 	}
 	text := top.String() + rest.String()
+	// Repeat the summary at the end if the first copy would scroll off the screen.
 	if scrolls(w, text) {
 		text += "\n" + top.String()
 	}
@@ -86,6 +87,8 @@ func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (
 	return len(shown) == len(faults)
 }
 
+// printHolders prints which VIPs each gateway holds. With few VIPs it prints nothing, unless only some of them have a block:
+// the table of printBlocks then shows only a part of the holders.
 func (s statusSummary) printHolders(t io.Writer) {
 	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return
@@ -144,6 +147,7 @@ func printNotes(w io.Writer, notes []cluster.Problem) {
 // clusterProblems returns everything that is wrong in a cluster's overview.
 func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	problems := o.Problems
+	// Problems of the whole installation come first, because they cause others. The rest of o.Problems comes last.
 	for len(problems) > 0 && problems[0].Object == survey.WholeInstallation {
 		wrong = append(wrong, summary.Problems(problems[:1])...)
 		problems = problems[1:]
@@ -159,7 +163,9 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 		}
 		if m.Status != nil {
 			s := *m.Status
-			s.Live, s.Apply = true, status.Apply{Done: true} // m.Problem has reported these already
+			// m.Problem has already reported a stale cluster state or a failed apply. Hide both from summary.Findings, which
+			// would report them again.
+			s.Live, s.Apply = true, status.Apply{Done: true}
 			answered = append(answered, s)
 		}
 	}

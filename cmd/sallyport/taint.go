@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// startupTaint builds the agent's component for --startup-taint and --release-node. It opens the node for new pods once the
-// rules are in place, by removing a taint or by annotating the Node. The result is nil if neither flag is given.
+// startupTaint builds the agent's component that opens the node for new pods once the rules are in place. key (--startup-taint)
+// names a taint that the component removes. With release (--release-node) it annotates the Node, which makes the chart's
+// admission policy let go of the node's not-ready taint. The result is nil if neither flag is given.
 func (c *nodeFlags) startupTaint(key string, release bool, log *slog.Logger) (agent.StartupTaint, error) {
 	switch {
 	case key == "" && !release:

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/host/server"
 )
 
-// withToken gives a command that queries agents and gateways the flag for their token.
+// withToken adds --http-token-file to a command that queries agents and gateways over HTTP. The command's context then carries
+// the token that they require from other hosts.
 func withToken(cmd *cobra.Command) *cobra.Command {
 	file := cmd.Flags().String("http-token-file", "", "file with the token for an --http address on another host")
 	run := cmd.RunE

@@ -16,7 +16,8 @@ func printTopPods(w io.Writer, pods []snat.User) {
 	}
 }
 
-// topPodsOf merges the top pods that the holders report.
+// topPodsOf merges the top pods that the holders report. A standby's counts are left out, because they lack closed and
+// unanswered connections.
 func topPodsOf(gateways []survey.Member) (pods []snat.User) {
 	for _, g := range gateways {
 		if g.Status != nil {

@@ -131,6 +131,7 @@ func (t *traceFlags) question(cmd *cobra.Command, args []string) (q trace.Questi
 		return q, err
 	}
 	if name, rest, is := trace.Host(args[1]); is {
+		// Parse the port and the protocol behind a placeholder address.
 		if packet, err := trace.Destination("0.0.0.0" + rest); err == nil {
 			q.Host = name
 			q.Packet = cluster.Packet{Protocol: packet.Protocol, Port: packet.Port}
@@ -141,6 +142,7 @@ func (t *traceFlags) question(cmd *cobra.Command, args []string) (q trace.Questi
 	return q, err
 }
 
+// pod parses the pod's name or address. In a cluster, the API server helps to resolve a name.
 func (t *traceFlags) pod(cmd *cobra.Command, name string) (trace.Question, error) {
 	if _, err := netip.ParseAddr(name); err == nil || !t.asksCluster(cmd) {
 		return trace.PodName(name, "default")
@@ -160,7 +162,7 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 		return trace.Report{}, fmt.Errorf("--output %s: choose text or json", t.output)
 	case q.Packet.Port == 0 && (t.probe || !asksCluster):
 		return trace.Report{}, errors.New("give DESTINATION:PORT after the pod: you can leave it out only in a cluster, and without --probe")
-	case q.Source().IsValid() && asksCluster:
+	case q.Source().IsValid() && asksCluster: // the pod was given by its address
 		return trace.Report{}, fmt.Errorf("pod %s: in a cluster, give POD.NAMESPACE: kubectl get pods -A --field-selector status.podIP=%[1]s finds it", q.Source())
 	case t.probe && q.From.IsValid():
 		return trace.Report{}, errors.New("--probe connects from a pod, and --from traces an external caller: leave one of them out")
@@ -177,7 +179,7 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 		if err != nil {
 			return trace.Report{}, err
 		}
-		if q.Packet.Port == 0 {
+		if q.Packet.Port == 0 { // no destination was given, so only show which routes select the pod
 			view, err := client.PodView(ctx, q.Namespace, q.Pod)
 			return trace.Routes(q, view), err
 		}
@@ -225,7 +227,7 @@ func printTrace(w io.Writer, r trace.Report) {
 	}
 	switch {
 	case r.FirstWrong > 0:
-		s := r.Steps[r.FirstWrong-1]
+		s := r.Steps[r.FirstWrong-1] // FirstWrong counts from 1
 		safePrintf(w, "The first thing wrong is step %d, %s: %s\nFix: %s\n", r.FirstWrong, s.Name, s.Found, s.Cure)
 	case !r.Complete:
 		unasked := r.Unchecked()

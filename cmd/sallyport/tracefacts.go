@@ -25,8 +25,9 @@ type traceSources struct {
 	probe func(args ...string) (trace.Probe, error) // runs "sallyport probe" in the pod
 }
 
-// collect gathers the facts about the connection to trace. The probe runs first: it shows which address the pod resolves a
-// hostname to, and the agents and gateways then see its connection.
+// collect gathers the facts about the connection to trace. With probe, it first opens a real connection from the pod. That
+// shows which address the pod resolves a hostname to, and the agents and gateways then have a connection to report on. With
+// echoURL, the pod also connects to that echo service, a server that reports its client's source address.
 func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (trace.Facts, error) {
 	if !probe {
 		return s.queryPacket(q)
@@ -70,6 +71,8 @@ func (s traceSources) queryPacket(q trace.Question) (trace.Facts, error) {
 	if err != nil || facts.Agent == nil {
 		return facts, err
 	}
+	// Contacted has the addresses that the pod has connections to. If another address of the hostname is among them, trace that
+	// one.
 	if used, found := survey.FirstOf(known, q.Host, facts.Agent.Contacted); found && used != q.Packet.Dst {
 		q.Packet.Dst = used
 		return s.ask(q)
@@ -93,7 +96,8 @@ func (s traceSources) echo(q trace.Question, to, url string) (*trace.Echo, error
 	return echo, err
 }
 
-// onHosts asks the programs at --http, and probes from a network namespace of this host.
+// onHosts returns the sources for hosts without Kubernetes. It asks the agents and gateways at --http, and probes from a
+// network namespace of this host.
 func (t *traceFlags) onHosts(ctx context.Context) traceSources {
 	timeout := t.cluster.survey.Timeout
 	return traceSources{
@@ -103,7 +107,8 @@ func (t *traceFlags) onHosts(ctx context.Context) traceSources {
 	}
 }
 
-// inCluster asks through the API server, and probes from an ephemeral container of the question's pod.
+// inCluster returns the sources for a cluster. It asks through the API server, and probes from an ephemeral container in the
+// pod that traced names.
 func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forwarder *kube.Forwarder, of trace.Question) traceSources {
 	return traceSources{
 		ask: func(q trace.Question) (trace.Facts, error) {
@@ -125,7 +130,8 @@ func (t *traceFlags) probeFromNetns(ctx context.Context, args []string) (p trace
 	ctx, cancel := context.WithTimeout(ctx, 6*probeTimeout) // the probe ends by itself well before
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, append([]string{"probe"}, args...)...)
-	cmd.Env = append(os.Environ(), "NO_PROXY=*") // an echo service would see the proxy of the user's shell
+	// Ignore an HTTP proxy of the user's shell, or an echo service would report the proxy's address.
+	cmd.Env = append(os.Environ(), "NO_PROXY=*")
 	output, err := nsenter.Output(cmd, t.netns)
 	if err != nil && len(output) == 0 {
 		return p, fmt.Errorf("--netns: %w", err)

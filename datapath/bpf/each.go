@@ -7,7 +7,7 @@ import (
 )
 
 // Each calls do for every entry of a map. It reads hash maps in batches, because an iteration takes two system calls for
-// each entry, and starts again when an entry is evicted.
+// each entry, and restarts from the beginning if its current entry is evicted.
 func Each[K, V any](m *ebpf.Map, do func(K, V)) error {
 	const batch = 1024
 	keys, values := make([]K, batch), make([]V, batch)

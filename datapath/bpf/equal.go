@@ -8,7 +8,7 @@ import (
 )
 
 // SyncMap makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
-// adds before it deletes. what names the entries in errors.
+// adds before it deletes. The argument what is a plural noun for the entries, for error messages.
 func SyncMap[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := make(map[K]V, len(want))
 	if err := Each(m, func(k K, v V) { have[k] = v }); err != nil {

@@ -14,7 +14,8 @@ import (
 func Explain(err error, since, options string) error {
 	var rejected *ebpf.VerifierError
 	switch {
-	case errors.As(err, &rejected) && len(rejected.Log) > 0: // its errno is EACCES or EINVAL too
+	// This case comes first, because a verifier's rejection also has the errno EACCES or EINVAL.
+	case errors.As(err, &rejected) && len(rejected.Log) > 0:
 		return fmt.Errorf("%w: the kernel's BPF verifier rejects the program: report this with the kernel version", err)
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
 		return fmt.Errorf("%w: it needs the capabilities BPF and NET_ADMIN, and a seccomp profile that lets it call bpf", err)

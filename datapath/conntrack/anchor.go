@@ -6,8 +6,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Anchors has the VIP of each of this host's anchors. An anchor is a private address that a cloud maps to the VIP. It
-// takes the VIP's place in this host's kernel, and nowhere else: every gateway has its own.
+// Anchors maps each of this host's anchors to its VIP. An anchor is a private address of one gateway, which a cloud NATs 1:1 to
+// the VIP. The gateway's kernel SNATs to the anchor, so its conntrack entries have the anchor in place of the VIP. Every gateway
+// has its own anchors, which mean nothing on another host.
 type Anchors map[netip.Addr]netip.Addr
 
 // AnchorsOf returns the anchors of the policy routes that have one.
@@ -32,7 +33,7 @@ func (a Anchors) VIP(addr netip.Addr) netip.Addr {
 // Public returns a copy of a gateway's entry as the partner sees it, with the VIP in place of an anchor.
 func (a Anchors) Public(e *Entry) Entry {
 	public := *e
-	if e.Callback() {
+	if e.Callback() { // an inbound connection to the VIP
 		public.Original.Dst = a.VIP(e.Original.Dst)
 	} else {
 		public.Reply.Dst = a.VIP(e.Reply.Dst)

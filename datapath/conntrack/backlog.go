@@ -9,15 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Before it dumps a large table, this package inserts temporary entries, called milestones (see milestones.go). That causes
-// conntrack events for all listeners on the host. The default socket buffer holds about 170 events, fewer than the milestones
-// of one dump request (a walk) cause. So each burst of milestones waits until other software has read the events of the one
-// before.
+// Before it dumps a large table, this package inserts temporary entries, called milestones, which make the kernel interrupt the
+// dump at short intervals (see milestones.go). The insertions cause conntrack events for all listeners on the host. The default
+// socket buffer holds about 170 events, and the milestones of one dump request (a walk) cause more than that. So they are
+// inserted in bursts, and each burst waits until other software has read the events of the burst before.
 
 const (
 	// With more than shortBacklog bytes queued, a burst would leave little room for other events.
 	shortBacklog = 64 << 10
-	// With more than longBacklog bytes queued, a listener has a larger buffer, or has lost events already.
+	// With more than longBacklog bytes queued, a listener has a larger buffer, or has lost events already. Neither is waited
+	// for.
 	longBacklog = 200 << 10
 )
 
@@ -49,8 +50,9 @@ func listenerLags() bool {
 	return false
 }
 
-// isSallyport reports whether a netlink socket belongs to a Sallyport process. It also checks the multicast groups, because one
-// in eight of the ports that the kernel chooses is in sallyportPortBase.
+// isSallyport reports whether a netlink socket belongs to a Sallyport process. Such a process binds its sockets to port IDs in a
+// range that begins at sallyportPortBase, and has portsPerProcess of them for each PID. One in eight of the port IDs that the
+// kernel chooses for other software is in that range too, so the multicast groups must also be Sallyport's.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
 	return isOwn(port) || (port&^(mostPIDs*portsPerProcess-1) == sallyportPortBase && (groups == onlyNew.groups() || groups == Changes.groups()))

@@ -8,22 +8,25 @@ import (
 	"time"
 )
 
-// Events can go missing without a sign: a rule that suppresses them may be newer than EventsSuppressed knows, and the sysctl may have been
-// off for a moment. A walk therefore confirms afterwards what the index has answered.
+// An Index lists each pod's conntrack entries, so that Index.Forget can delete them without a "walk", a dump of the whole table.
+// Conntrack events keep the lists complete. But events can go missing unnoticed: other software may have added a rule that
+// suppresses them since Index.EventsSuppressed last looked, or nf_conntrack_events may have been off for a moment. So a later
+// walk confirms that Forget has missed no entry.
 
 const (
-	// confirmFactor limits those walks to 1% of a CPU.
+	// confirmFactor limits those walks to 1% of a CPU: the pause after one is this many times its duration.
 	confirmFactor = 100
-	// distrustFor is how long there is no index after it has lacked an entry.
+	// distrustFor is how long the Index stays unused after it has lacked an entry.
 	distrustFor = time.Hour
 )
 
-// confirm looks for unlisted entries of the pods that Forget has looked up, and deletes those that are MayDelete. Such an entry
-// may belong to the address's previous pod. If it belongs to the present one, its next packet is admitted again.
+// confirm walks the table for entries that the lists lack, of the pods that Forget has looked up. It deletes those that
+// x.MayDelete allows, because such an entry may belong to the previous pod with that address. If it belongs to the present pod,
+// the connection's next packet creates it again.
 func (x *Index) confirm() {
 	x.mu.Lock()
 	pods := x.unconfirmed
-	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) {
+	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) { // a retired Index is about to drop its lists
 		x.mu.Unlock()
 		return
 	}
@@ -42,7 +45,8 @@ func (x *Index) confirm() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.confirmAt = time.Now().Add(confirmFactor * time.Since(began))
-	if x.listener == nil || x.listener.drain(x.add) != nil || x.tooManySources() { // the lists are incomplete for a known reason
+	// Add the pending events to the lists. If the lists are incomplete for a known reason, discard them without distrust.
+	if x.listener == nil || x.listener.drain(x.add) != nil || x.tooManySources() {
 		x.drop()
 		return
 	}
@@ -51,10 +55,12 @@ func (x *Index) confirm() {
 			delete(found, t)
 		}
 	}
+	// A pod with too many entries has no list that could be checked.
 	maps.DeleteFunc(found, func(_ Tuple, pod netip.Addr) bool { return x.unlisted[pod] })
+	// Look each remaining entry up again, because Forget may have deleted it meanwhile. One that still exists was missed.
 	var missed bool
 	var ours []Entry
-	err = errors.Join(err, lookUp(x.Zone, slices.Collect(maps.Keys(found)), func(e *Entry) { // Forget may have deleted it meanwhile
+	err = errors.Join(err, lookUp(x.Zone, slices.Collect(maps.Keys(found)), func(e *Entry) {
 		if missed = true; x.MayDelete == nil || x.MayDelete(e) {
 			ours = append(ours, *e)
 		}

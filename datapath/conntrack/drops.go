@@ -10,7 +10,7 @@ import (
 
 // Drops returns how many packets conntrack has dropped, as it does when its table is full. The counter wraps.
 func Drops() (drops uint32, err error) {
-	const getStats, ctaStatsDrop = unix.NFNL_SUBSYS_CTNETLINK<<8 | 4, 10 // IPCTNL_MSG_CT_GET_STATS_CPU
+	const getStats, ctaStatsDrop = unix.NFNL_SUBSYS_CTNETLINK<<8 | 4, 10 // IPCTNL_MSG_CT_GET_STATS_CPU and CTA_STATS_DROP
 	request := nl.NewNetlinkRequest(getStats, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{Version: nl.NFNETLINK_V0})
 	perCPU, err := request.Execute(unix.NETLINK_NETFILTER, 0)

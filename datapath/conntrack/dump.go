@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// A dump consists of one or more walks. A walk is one netlink dump request, for which the kernel goes through the hash table
-// that all network namespaces share. An entry that it skips costs a tenth of one that it returns.
+// A dump consists of one or more walks. A walk is one netlink dump request, for which the kernel goes through the hash table that
+// all network namespaces share. An entry that the kernel skips costs a tenth of the CPU time of one that it returns.
 
 // Mark selects the entries whose mark has Value under Mask. The zero Mark selects all.
 type Mark struct{ Value, Mask uint32 }
@@ -95,7 +95,7 @@ func collect[T any](f Filter, pick func(*Entry) (T, bool)) ([]T, error) {
 	return append(all, chunk...), nil
 }
 
-// dumpMu serializes dumps. Two at once would block two CPUs.
+// dumpMu serializes dumps. The kernel blocks a CPU during a walk, so two at once would block two CPUs.
 var (
 	dumpMu        sync.Mutex
 	lastDumpEnded time.Time
@@ -105,7 +105,7 @@ var (
 // heartbeats from the CPU for longer than a lease.
 const dumpRest = 20 * time.Millisecond
 
-// each calls see for the selected entries.
+// each calls see for the selected entries. measure returns the table's size, which decides what walks the dump needs.
 func (f Filter) each(measure func() tableUsage, see func(*Entry)) error {
 	f.Sources = slices.Compact(slices.SortedFunc(slices.Values(f.Sources), netip.Addr.Compare))
 	dumpMu.Lock()
@@ -133,7 +133,9 @@ type walk struct {
 	// (ctnetlink_filter_match_tuple).
 	source netip.Addr
 
-	milestones int  // how many temporary entries to insert; see milestones.go
+	// The kernel blocks a CPU until it has filled the read buffer. So a walk that matches few entries reads into a small buffer,
+	// and inserts milestones: temporary entries that match its filter and so fill that buffer sooner. See milestones.go.
+	milestones int  // how many to insert
 	dense      bool // it returns so many entries that a large buffer is soon full
 }
 
@@ -160,7 +162,7 @@ func (w walk) run(see func(*Entry)) error {
 		if e.isMilestone() {
 			milestones++
 			if milestones == densitySample && others >= denseFactor*densitySample {
-				sock.ReadSize = 0
+				sock.ReadSize = 0 // the walk has turned out to be dense: use the large buffer
 			}
 			return nil
 		}

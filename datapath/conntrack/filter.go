@@ -45,7 +45,8 @@ const (
 	extNested    = 16
 )
 
-// filter returns the socket filter that the kernel runs on each event.
+// filter returns the socket filter that the kernel runs on each event. It first drops the events of other zones. For Changes, it
+// then checks who caused the event, and the TCP state.
 func filter(zone uint16, what Interest) []bpf.Instruction {
 	const attributes = unix.NLMSG_HDRLEN + nfgenmsgLen
 	accept, drop := bpf.RetConstant{Val: math.MaxUint32}, bpf.RetConstant{}
@@ -66,8 +67,10 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 		return append(program, accept)
 	}
 	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian
+	// This loads nlmsg_type, for a comparison with deleted.
 	isDeleted := bpf.LoadAbsolute{Off: 4, Size: 2}
-	// Of the changes that this process requested, only deletions are accepted.
+	// Of the changes that this process requested, only deletions are accepted. For any other event, ifOwn skips these 3
+	// instructions.
 	program = slices.Concat(program, ifOwn(3), []bpf.Instruction{
 		isDeleted, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
 	})
@@ -77,6 +80,7 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 		find(ctaProtoInfoTCP, extNested), []bpf.Instruction{isNot(0, 1), accept},
 		find(ctaTCPState, extNested), []bpf.Instruction{isNot(0, 1), accept})
 	return append(program,
+		// Put the TCP state into X. Unless the event is a deletion, jump to the updates below.
 		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 1}, bpf.TAX{},
 		isDeleted, isNot(deleted, 4),
 		// The rest matches Scope.Change. Accept the deletion of a replicated connection that has not closed,

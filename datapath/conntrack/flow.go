@@ -12,7 +12,8 @@ import (
 )
 
 // This file connects conntrack to replication. It converts the holder's entries and events to the flows and changes that are
-// sent to the standbys (package flows), and writes received ones back as entries.
+// sent to the standbys (package flows), and writes received ones back as entries. A callback is an inbound connection to a VIP,
+// which the holder DNATs to a pod.
 
 // States of a TCP entry, beside TCPEstablished, that matter here
 // (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
@@ -55,7 +56,7 @@ type Scope struct {
 	// Anchor, if valid, is the private address that a cloud maps to the VIP, and stands for the VIP in this host's entries.
 	// Flows have the VIP, so that they suit every gateway.
 	Anchor netip.Addr
-	// Block is the VIP's block of further egress IPs, if it has one.
+	// Block is the CIDR of further egress IPs that moves with the VIP, if it has one.
 	Block netip.Prefix
 }
 
@@ -70,8 +71,9 @@ func (s Scope) Has(e *Entry) bool {
 	return e.Zone == s.Zone && (e.VIP() == s.source() || s.Block.Contains(e.VIP())) && e.Mark&s.Mark.Mask == s.Mark.Value
 }
 
-// Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and
-// ICMP echo connections do, once both sides have sent and until they end. No other would suffer from being forgotten.
+// Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and ICMP echo
+// connections do, once both sides have sent and until they end. No other connection would be harmed if a failover lost its
+// entry.
 func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
 	f, ours := s.toFlow(e)
 	ours = ours && e.Status&SeenReply != 0
@@ -118,13 +120,13 @@ func (s Scope) toFlow(e *Entry) (flows.Flow, bool) {
 
 // Change converts an event to the change that is replicated. It returns false if the standbys need none.
 //
-// For TCP, three events are replicated: the connection is established, the first FIN, and the close. A standby that
-// takes over learns the states between the last two from packets, and until then its timeout is just as short. A
-// Destroyed event is replicated only if the connection had not closed. Updates that this process requested, such as a
-// new timeout, stay local.
+// For TCP, three events are replicated: the connection is established, the first FIN, and the close. The states between the
+// first FIN and the close are not replicated. A standby that takes over learns them from packets, and until then the entry's
+// timeout is just as short as theirs. A Destroyed event is replicated only if the connection had not closed. Updates that this
+// process requested, such as a new timeout, stay local.
 //
-// Without the first FIN, a new holder would never see a half-closed connection end. A caller that then reconnects from
-// the same port would lose its first SYN.
+// Without the first FIN, a new holder would never see a half-closed connection end. A client that then reconnects from the same
+// port would lose its first SYN.
 func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	e := &ev.Entry
 	switch {
@@ -136,10 +138,10 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	case ev.Kind == Destroyed || e.TCPState > tcpFinWait:
 		return flows.Change{}, false
 	}
-	opened := e.TCPState == TCPEstablished
+	opened := e.TCPState == TCPEstablished // read before the state is filled in below
 	if ev.Kind == Updated && e.Original.Protocol == unix.IPPROTO_TCP && e.TCPState == 0 && e.Status&SeenReply != 0 {
-		// A reply without a change of state means that conntrack picked the connection up in the middle: the entry was
-		// established from its first packet on.
+		// An update has a TCP state only if the state has changed. A reply without a change of state means that conntrack picked
+		// the connection up in the middle: the entry was established from its first packet on.
 		e.TCPState = TCPEstablished
 	}
 	f, there := s.Flow(e)
@@ -209,6 +211,7 @@ func (s Scope) updateEach(w *Writer, change func(*Entry) (Entry, bool)) (int, er
 // Apply writes changes from another host to the kernel. timeoutOf returns each entry's timeout, which no packet will refresh
 // here.
 func (s Scope) Apply(w *Writer, changes []flows.Change, timeoutOf func(Entry) time.Duration) error {
+	// A change with flows.Replace goes into both lists: the old entry is deleted, and the new one created.
 	put, ended := w.put[:0], w.ended[:0]
 	for _, c := range changes {
 		e := s.Entry(c.Flow)
@@ -224,14 +227,15 @@ func (s Scope) Apply(w *Writer, changes []flows.Change, timeoutOf func(Entry) ti
 	if err := w.Delete(ended); err != nil {
 		return err
 	}
-	if fit := w.roomFor(len(put)); fit < len(put) {
+	if fit := w.roomFor(len(put)); fit < len(put) { // the table is nearly full: create what fits, and only update the rest
 		return errors.Join(ErrNoRoom, w.Put(put[:fit]), w.Update(put[fit:]))
 	}
 	return w.Put(put)
 }
 
-// Adopt writes changes for connections whose packets pass through this host from now on. Those connections may have
-// ended, so an entry that clashes with one of them stays.
+// Adopt writes changes for connections whose packets pass through this host from now on. The changes come from another gateway's
+// table, and their connections may have ended since. So if an existing entry has the tuple of a new one, the existing entry
+// stays.
 func (s Scope) Adopt(w *Writer, changes []flows.Change, t Timeouts) error {
 	var add, ended []Entry
 	for _, c := range changes {

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inbox receives many datagrams with one recvmmsg(2), without allocating. Each event is a datagram of its own.
+// inbox receives many datagrams with one recvmmsg(2), without allocating. The kernel sends each conntrack event as a netlink
+// datagram of its own.
 type inbox struct {
 	headers []mmsghdr
 	from    []unix.RawSockaddrNetlink

@@ -39,12 +39,12 @@ func (e *Entry) insertion(r *netlink.Request, seq uint32) error {
 	untranslated := e.Original.Inverse()
 	e.begin(r, newEntry, unix.NLM_F_CREATE|unix.NLM_F_EXCL, seq)
 	e.putState(r, liberal)
-	// The translated reply tuple would be accepted too, but IPS_SRC_NAT and IPS_DST_NAT are
-	// only set by a translation that changes the tuple (nf_nat_setup_info), and without them
-	// packets leave as they came.
+	// Send the reply tuple as it is before NAT, and let NAT attributes change it. The kernel would accept the translated tuple
+	// too. But it sets IPS_SRC_NAT and IPS_DST_NAT only if a translation changes the tuple (nf_nat_setup_info), and without those
+	// bits it translates no packet.
 	untranslated.put(r, ctaTupleReply)
 	if e.Reply != untranslated {
-		e.putSourceNAT(r) // for a callback too, or the kernel may choose another port
+		e.putSourceNAT(r) // also for an entry that only has DNAT, or the kernel may choose another source port
 	}
 	if e.Reply.Src != untranslated.Src || e.Reply.SrcPort != untranslated.SrcPort {
 		putNAT(r, ctaNATDst, e.Reply.Src, e.Reply.SrcPort)
@@ -61,7 +61,8 @@ func (e *Entry) update(r *netlink.Request, seq uint32) error {
 	return nil
 }
 
-// putState appends the attributes that may change during the life of an entry.
+// putState appends the attributes that may change during the life of an entry. flags are the TCP flags of conntrack to set, in
+// both directions.
 func (e *Entry) putState(r *netlink.Request, flags flagChange) {
 	if e.Timeout != 0 {
 		r.Put32(ctaTimeout, uint32(e.Timeout/time.Second))

@@ -14,7 +14,8 @@ import (
 // passed another gateway. BE_LIBERAL turns off only the window check. Conntrack still uses the sequence numbers that it last
 // saw inside the window, in two ways (nf_conntrack_tcp_packet, net/netfilter/nf_conntrack_proto_tcp.c):
 //
-//   - With MAXACK_SET, an RST is invalid if it lies before the last ACK. That holds for every RST from 2 to 4 GiB later.
+//   - With MAXACK_SET, an RST is invalid if it lies before the last ACK. Sequence numbers wrap at 4 GiB, so after 2 to
+//     4 GiB that conntrack has not seen, every RST seems to lie before it.
 //   - The entry gets a timeout of minutes instead of days if the last data was unacknowledged, if the last window was
 //     zero, or if the last segments were retransmissions.
 //
@@ -37,8 +38,8 @@ const (
 // flagChange sets the TCP flags under mask to value, in both directions.
 type flagChange struct{ value, mask uint8 }
 
-// liberal makes an entry liberal. An entry from another host needs that too: it comes without the windows and their
-// scale, so conntrack would guess them and call every packet beyond its guess invalid.
+// liberal makes an entry liberal. An entry that was replicated from another host needs that too: it comes without the windows
+// and their scale, so conntrack would guess them and call every packet beyond its guess invalid.
 var liberal = flagChange{beLiberal | prolongable, beLiberal | prolongable | staleFlags}
 
 // checksWindows reports whether conntrack would judge a TCP packet by the sequence numbers that it has seen so far.
@@ -59,7 +60,7 @@ func LetExpire(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags | prolongable}}, (*Entry).correction, "update")
 }
 
-// correction builds the request that applies e.change and e.Timeout.
+// correction builds the netlink request that applies e.change and e.Timeout.
 func (e *Entry) correction(r *netlink.Request, seq uint32) error {
 	e.begin(r, newEntry, 0, seq)
 	e.putState(r, e.change)
@@ -77,7 +78,8 @@ func correct(corrections []Entry) error {
 	return w.update(corrections, (*Entry).correction)
 }
 
-// RefreshEvery returns how often Refresh must run, a minute with the kernel's default timeouts.
+// RefreshEvery returns how often Refresh must run, which is five times within the shorter of the two short timeouts. With the
+// kernel's defaults that is once a minute.
 func (t Timeouts) RefreshEvery() time.Duration {
 	return max(min(t.unacknowledged, t.retransmitted)/5, time.Second)
 }
@@ -96,17 +98,19 @@ type Refresh struct {
 	err         error
 }
 
-// See takes an entry from a dump or a look-up.
+// See takes an entry from a dump or a lookup, and queues the correction that it needs. It writes the corrections in batches.
 func (t *Refresh) See(e *Entry) {
 	var idle time.Duration
-	if !t.BeforeExit { // a busy connection can wait for a later pass, and might close before the update
+	// Prolong only entries that have been idle for a while. A busy connection can wait for a later pass. It might also close
+	// before the update, which would then give a closed connection a timeout of days.
+	if !t.BeforeExit {
 		idle = t.Timeouts.RefreshEvery() / 10
 	}
 	if c, must := t.Timeouts.correctionFor(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
 		t.corrections = append(t.corrections, c)
 	}
 	if len(t.corrections) == chunkLen {
-		_ = t.Finish() // the last call returns the error
+		_ = t.Finish() // the caller's final Finish returns the error
 	}
 }
 
@@ -119,13 +123,14 @@ func (t *Refresh) Finish() error {
 	return t.err
 }
 
-// MayExpireEarly reports whether an established connection is liberal, was prompted (see prompted.go), or has a short timeout
-// already.
+// MayExpireEarly reports whether an established connection is liberal, was prompted (its pod was made to send an ACK, see
+// prompted.go), or has a short timeout already.
 func (e *Entry) MayExpireEarly() bool {
 	return e.TCPState == TCPEstablished && (e.tcpFlags&(beLiberal|promptFlags) != 0 || e.Timeout <= 5*time.Minute)
 }
 
-// correctionFor returns the correction that an entry needs, or false if it needs none.
+// correctionFor returns the correction that an entry needs, or false if it needs none. A short timeout is replaced only if the
+// entry has seen no packet for idle.
 func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 {
 		return Entry{}, false
@@ -134,28 +139,31 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 		return t.correctionForStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
-	if e.replyAcked { // without maxAckSet, the old count would apply again
+	// The partner has sent since the last prompt, which voids the count of prompts in promptFlags. Only maxAckSet records that,
+	// and this correction clears it. So clear the count too.
+	if e.replyAcked {
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
-	// A long timeout that runs out looks like a short one in the end. Refresh sees it at least once between short and
-	// ending, and then lets the entry expire.
+	// A long timeout that has almost run out looks like a short one, but must not be prolonged. On its way down it spends two
+	// passes between ending and short. Refresh sees it there and clears prolongable, so that the entry expires.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
 	marked := e.tcpFlags&prolongable != 0
 	switch {
-	case e.Timeout > ending && !marked:
+	case e.Timeout > ending && !marked: // a packet has restarted the long timeout: set prolongable
 		c.change.value, c.change.mask = prolongable, c.change.mask|prolongable
-	case e.Timeout > short && e.Timeout <= ending && marked:
+	case e.Timeout > short && e.Timeout <= ending && marked: // the long timeout is running out: clear prolongable
 		c.change.mask |= prolongable
-	case e.Timeout <= short && marked && normal > ending && t.hasIdled(e, idle):
+	case e.Timeout <= short && marked && normal > ending && t.hasIdled(e, idle): // conntrack has shortened the timeout
 		c.Timeout = normal
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0
 }
 
-// correctionForStrict is refreshed for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
-// shorten its timeout wrongly: no data is in flight then, and nothing follows. An entry whose long timeout runs out
-// gets the flag of unacknowledged data, and so expires. The next packets clear that flag.
+// correctionForStrict is correctionFor for an entry that is not liberal, and so sees all packets. Conntrack shortens its
+// timeout wrongly in only one case: it takes repeated ACKs, such as a pod's answers to prompts, for retransmissions. No data is
+// in flight then, so an entry with the flag unacknowledged is left alone. An entry whose long timeout is running out gets that
+// flag, so that it is not prolonged and expires. Its next packets would clear the flag.
 func (t Timeouts) correctionForStrict(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	c := Entry{Original: e.Original, Zone: e.Zone}
@@ -163,7 +171,7 @@ func (t Timeouts) correctionForStrict(e *Entry, idle time.Duration) (Entry, bool
 	case e.tcpFlags&unacknowledged != 0 || e.Timeout > ending || t.Normal(*e) <= ending:
 	case e.Timeout > short:
 		c.change = flagChange{unacknowledged, unacknowledged}
-	case e.Timeout > t.tcp[tcpClose] && t.hasIdled(e, idle): // an RST leaves less
+	case e.Timeout > t.tcp[tcpClose] && t.hasIdled(e, idle): // a still shorter timeout comes from an RST
 		c.Timeout = t.Normal(*e)
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0

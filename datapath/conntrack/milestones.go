@@ -15,11 +15,14 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// The kernel blocks a CPU until a walk has filled one buffer (ctnetlink_dump_table). Skipping 250,000 entries takes as long
-// as a lease. So a walk reads into a small buffer, and must return entries from all parts of the table.
+// A "walk" is one netlink dump of the conntrack table. The kernel blocks a CPU until the walk has filled one receive buffer
+// (ctnetlink_dump_table). Entries that it skips fill nothing: those of other network namespaces, and those that a filter rejects.
+// Skipping 250,000 takes as long as the election's lease, and so could cause a failover. So a walk reads into a small buffer, and
+// must return entries from all parts of the table.
 //
-// Usually the namespace's own entries do that, if the kernel filters none out. Where they are too few, or too many to read,
-// the walk gets milestones: temporary entries that match its filter, and that the table's hash spreads evenly.
+// A "plain" walk has no filter, and usually the namespace's own entries fill its buffers often enough. Where they are too few, or
+// too many to read, the walk gets a filter and "milestones": temporary entries that match its filter, and that the table's hash
+// spreads evenly.
 
 // smallBuffer is the least that the kernel fills (NLMSG_GOODSIZE). 4 KiB hold about 20 entries.
 var smallBuffer = min(os.Getpagesize(), 8<<10)
@@ -27,8 +30,9 @@ var smallBuffer = min(os.Getpagesize(), 8<<10)
 const (
 	// manyEntries take the kernel 3 ms to skip, and 25 ms to return.
 	manyEntries = 10_000
-	// A walk is dense if it returns denseFactor times as many entries as it needs milestones. The first densitySample
-	// milestones show that. A large buffer then saves a third of the CPU time.
+	// A walk is dense if it returns denseFactor times as many entries as it needs milestones. A walk with milestones judges that
+	// from the entries that come with its first densitySample milestones. A dense walk fills even a large buffer soon, and that
+	// saves a third of the CPU time.
 	denseFactor   = 16
 	densitySample = 16
 	// Milestones are inserted only if the table has room for spareFactor times as many. In a full table, a new entry evicts
@@ -38,9 +42,10 @@ const (
 
 // tableUsage describes how full the host's conntrack table is.
 type tableUsage struct {
-	own, free int // entries of this network namespace
+	own, free int // entries of this network namespace, and how many more nf_conntrack_max allows
 	all       int // entries of all namespaces
-	// realTime means that even the walk through an empty table, which takes up to 9 ms, must be split.
+	// realTime means that the process runs at real-time priority. Even the walk through an empty table, which takes up to 9 ms,
+	// must then be split.
 	realTime bool
 }
 
@@ -56,19 +61,22 @@ func readTableUsage() tableUsage {
 	return tableUsage{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
 }
 
-// walks returns walks that together cover the filter, whose sources are sorted. No entry is in two of them.
+// walks returns walks that together cover the filter, whose sources are sorted. No entry is in two of them. Without room in the
+// table for milestones, it returns one plain walk.
 func (c tableUsage) walks(f Filter) []walk {
-	needed := min(128+c.all/512, 4096) // for about 3 ms between two buffers
+	needed := min(128+c.all/512, 4096) // milestones, for about 3 ms between two buffers
 	plain := []walk{{dense: c.own >= denseFactor*needed}}
 	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: needed}
 	switch {
 	case c.free < spareFactor*needed:
 		return plain
-	case c.own < 2*needed && (c.all >= manyEntries || c.realTime):
+	case c.own < 2*needed && (c.all >= manyEntries || c.realTime): // too few own entries to split a long walk
 		return []walk{filtered}
-	case c.own < manyEntries:
+	case c.own < manyEntries: // few enough to read them all
 		return plain
 	}
+	// There are many own entries, so let the kernel filter. It can do that for one IPv4 source in a walk. All IPv6 sources share
+	// one walk of their family.
 	var bySource []walk
 	for _, source := range f.Sources {
 		w := filtered
@@ -79,7 +87,8 @@ func (c tableUsage) walks(f Filter) []walk {
 	}
 	bySource = slices.Compact(bySource)
 	switch {
-	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.own: // further walks must cost less than they save
+	// Each further walk passes over the whole table, which must cost less than returning all own entries would.
+	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.own:
 		return bySource
 	case f.Mark.Mask != 0 || f.Zone != 0:
 		return []walk{filtered}
@@ -121,6 +130,7 @@ func (w walk) placeMilestones() (remove func()) {
 		t.ICMPID++
 		all[i] = Entry{Original: t, Reply: t.Inverse(), Zone: w.zone, Mark: w.mark.Value, Timeout: milestoneLasts}
 	}
+	// This is how much longer the bursts may wait, in total, for other software that lags in reading the events.
 	patience := maxListenerWait
 	inBursts := func(write func([]Entry) error) {
 		for burst := range slices.Chunk(all, milestoneBurst) {

@@ -14,7 +14,8 @@ import (
 type SourceWatcher struct {
 	listener *Listener // nil without sources
 	sources  []netip.Addr
-	// sawEvent means that an event has arrived. A kernel may lack events, and a rule may suppress them (CT --ctevents).
+	// sawEvent is true once an event has arrived, which proves that events work. A kernel may lack them, and a rule may suppress
+	// them (CT --ctevents).
 	sawEvent bool
 }
 
@@ -33,7 +34,8 @@ func (o *SourceWatcher) Follow(sources []netip.Addr) (err error) {
 	}
 	inZone := filter(0, onlyNew)
 	o.sources = sources
-	// The filter for some hundred sources may exceed net.core.optmem_max.
+	// The socket filter for some hundred sources may be too long, or exceed net.core.optmem_max. The watcher then gets the new
+	// entries of all sources in the zone.
 	if len(sources) > unix.BPF_MAXINSNS/2 || o.listener.sock.SetFilter(appendChecks(inZone, acceptSources(sources))) != nil {
 		if err = o.listener.sock.SetFilter(inZone); err != nil {
 			o.Close()
@@ -50,8 +52,9 @@ func (o *SourceWatcher) Close() {
 	*o = SourceWatcher{}
 }
 
-// Drain calls see for the entries that were created since the last call, which may include those of other sources. It
-// returns false if some may be missing.
+// Drain calls see for the entries that were created since the previous Drain, which may include those of other sources. It
+// returns false if some may be missing: reading has failed, events are turned off, or no event had arrived before this call to
+// prove that they work.
 func (o *SourceWatcher) Drain(see func(*Entry)) (complete bool) {
 	if o.listener == nil {
 		return false

@@ -16,7 +16,8 @@ const (
 	busyWindow      = time.Second
 )
 
-// There is no delay while fewer than sparseEvents arrive within sparseWindow. It would only cost one more wake-up.
+// There is no delay while fewer than sparseEvents arrive within sparseWindow. A delay would then gather little, and cost one
+// more wake-up.
 const (
 	sparseEvents = 20
 	sparseWindow = 50 * time.Millisecond
@@ -65,5 +66,6 @@ func (ev *Event) startsConnection() bool {
 	if e.Original.Protocol == unix.IPPROTO_TCP {
 		return e.TCPState == TCPEstablished
 	}
+	// The update for the first reply comes before the one that makes the entry assured.
 	return e.Status&Assured == 0
 }

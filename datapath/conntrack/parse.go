@@ -143,6 +143,7 @@ func parseProtoInfo(b []byte, e *Entry) error {
 				err := read8(value, &flags)
 				e.tcpFlags |= flags
 				if kind == ctaTCPFlagsReply {
+					// maxAckSet is IP_CT_TCP_FLAG_MAXACK_SET: conntrack has seen an ACK in this direction.
 					e.replyAcked = flags&maxAckSet != 0
 				}
 				return err

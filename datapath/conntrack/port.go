@@ -14,13 +14,15 @@ import (
 // All conntrack sockets of a process bind to netlink port IDs of one range, which follows from its PID. An event carries the
 // port ID of the socket that requested the change, so a Listener can recognize the changes of its own process.
 const (
-	portsPerProcess   = 1 << 6 // the size of the range; further concurrent sockets are not recognized
+	portsPerProcess = 1 << 6 // the size of the range; further concurrent sockets are not recognized
+	// The top two bits keep the ranges apart from PIDs, which other sockets get as their port IDs.
 	sallyportPortBase = 3 << 30
 )
 
+// lastPort counts the ports that ownPortsInTurn has yielded.
 var lastPort atomic.Uint32
 
-// firstPort is computed once, to save a getpid for each event.
+// firstPort is the start of this process's range. It is computed once, to save a getpid for each event.
 var firstPort = sallyportPortBase | uint32(os.Getpid())*portsPerProcess
 
 func isOwn(port uint32) bool { return port&^(portsPerProcess-1) == firstPort }
@@ -46,7 +48,7 @@ func ifOwn(skip uint8) []bpf.Instruction {
 		return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, port))
 	}
 	return []bpf.Instruction{
-		bpf.LoadAbsolute{Off: 12, Size: 4},
+		bpf.LoadAbsolute{Off: 12, Size: 4}, // nlmsg_pid
 		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^read(portsPerProcess - 1)},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: read(firstPort), SkipTrue: skip},
 	}

@@ -2,12 +2,15 @@ package conntrack
 
 // A prompt is a packet that makes a pod send an ACK on an idle connection (package prompt). The pod answers each prompt with
 // the same ACK, and the partner does not reply. Every conntrack on the path takes the third such ACK for a retransmission, and
-// cuts the timeout from days to minutes (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Refresh
-// cannot reach. So a connection gets at most two prompts until its partner has sent again.
+// cuts the timeout from days to minutes (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, whose timeout
+// Sallyport cannot restore. So a connection gets at most two prompts until its partner has sent again.
 //
-// The count is kept in the entry of the pod's node, and so outlives the agent. It takes two TCP flags that the kernel
-// defines only for another field (last_flags, include/uapi/linux/netfilter/nf_conntrack_tcp.h). Counting a prompt
-// clears MAXACK_SET, which conntrack sets again in the reply direction at the partner's next packet.
+// The count is kept in the conntrack entry on the pod's node, and so outlives the agent. It uses two bits of the entry's
+// per-direction TCP flags. They are free there, because the kernel uses them only in another field (last_flags,
+// include/uapi/linux/netfilter/nf_conntrack_tcp.h).
+//
+// The flag MAXACK_SET shows whether the partner has sent since. Counting a prompt clears it, and conntrack sets it again in the
+// reply direction at the partner's next packet.
 const (
 	promptedOnce  = 0x40
 	promptedTwice = 0x80
@@ -17,7 +20,7 @@ const (
 
 // prompts returns the flag for the number of prompts since the partner's last packet, or 0.
 func (e *Entry) prompts() uint8 {
-	if e.replyAcked {
+	if e.replyAcked { // MAXACK_SET is back, so the partner has sent since the last prompt
 		return 0
 	}
 	return e.tcpFlags & promptFlags
@@ -26,7 +29,7 @@ func (e *Entry) prompts() uint8 {
 // Promptable reports whether the connection of an entry from a Dump is open and can take another prompt without harm.
 func (e *Entry) Promptable() bool { return e.Open() && e.prompts() != promptedTwice }
 
-// withOneMorePrompt returns the correction that counts one more prompt.
+// withOneMorePrompt returns an update of the entry's flags, for correct to write to the kernel, that counts one more prompt.
 func (e *Entry) withOneMorePrompt() Entry {
 	change := flagChange{promptedTwice, promptFlags | maxAckSet}
 	if e.prompts() == 0 {
@@ -35,7 +38,8 @@ func (e *Entry) withOneMorePrompt() Entry {
 	return Entry{Original: e.Original, Zone: e.Zone, change: change}
 }
 
-// CountPrompts records one more prompt in each of the entries, which come from a Dump. One that is gone is no error.
+// CountPrompts records one more prompt in each of the entries, which come from a Dump. An entry that the kernel no longer has is
+// no error.
 func CountPrompts(entries []Entry) error {
 	changed := make([]Entry, len(entries))
 	for i := range entries {

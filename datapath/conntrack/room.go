@@ -10,7 +10,7 @@ import (
 // keep room for the host's own connections.
 var ErrNoRoom = errors.New("the conntrack table is 90% full, and the rest is left to this host: raise net.netfilter.nf_conntrack_max")
 
-// recountAfter is how many entries are written before the table's size is read again.
+// recountAfter is how many further entries may be written on one reading of the table's size.
 const recountAfter = 256
 
 // Size returns the number of entries in all zones, and their limit, which is 0 if there is none.

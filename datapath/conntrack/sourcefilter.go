@@ -12,6 +12,9 @@ import (
 
 // This file extends the classic BPF socket filter of a Listener (filter.go), so that the kernel selects conntrack events by
 // their source address.
+//
+// The loads extAttribute and extNested are the kernel's SKF_AD_NLATTR and SKF_AD_NLATTR_NEST. They search for the netlink
+// attribute of type X, from offset A on or inside the attribute at offset A. They leave its offset in A, or 0 if there is none.
 
 // appendChecks replaces a socket filter's last instruction, which accepts the event, by further checks.
 func appendChecks(program, end []bpf.Instruction) []bpf.Instruction {
@@ -32,10 +35,10 @@ func acceptSources(sources []netip.Addr) []bpf.Instruction {
 	accept := bpf.RetConstant{Val: math.MaxUint32}
 	program := slices.Concat(findAddresses, []bpf.Instruction{
 		bpf.LoadConstant{Dst: bpf.RegX, Val: ctaIPv4Src}, bpf.LoadExtension{Num: extNested},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, SkipTrue: 4},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, SkipTrue: 4}, // an IPv4 source was found, so skip the search for an IPv6 one
 		bpf.LoadScratch{Dst: bpf.RegA},
 		bpf.LoadConstant{Dst: bpf.RegX, Val: ctaIPv6Src}, bpf.LoadExtension{Num: extNested},
-		bpf.ALUOpConstant{Op: bpf.ALUOpAdd, Val: 12},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAdd, Val: 12}, // to the last 32 bits of the IPv6 address
 		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 4},
 	})
 	for _, source := range sources {
@@ -56,6 +59,7 @@ func dropSources(sources []netip.Addr) []bpf.Instruction {
 		var checks []bpf.Instruction
 		for _, source := range sources {
 			if bytes := source.AsSlice(); source.Is4() == (kind == ctaIPv4Src) {
+				// Each 32-bit word takes two instructions. A mismatch skips those of the remaining words, and the drop.
 				for at := 0; at < len(bytes); at += 4 {
 					checks = append(checks,
 						bpf.LoadIndirect{Off: uint32(unix.NLA_HDRLEN + at), Size: 4},
@@ -66,6 +70,7 @@ func dropSources(sources []netip.Addr) []bpf.Instruction {
 		}
 		program = slices.Concat(program, []bpf.Instruction{
 			bpf.LoadScratch{Dst: bpf.RegA}, bpf.LoadConstant{Dst: bpf.RegX, Val: kind}, bpf.LoadExtension{Num: extNested}, bpf.TAX{},
+			// If the event has no source of this family, skip the checks.
 			bpf.JumpIf{Cond: bpf.JumpNotEqual, SkipTrue: 1}, bpf.Jump{Skip: uint32(len(checks))},
 		}, checks)
 	}

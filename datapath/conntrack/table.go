@@ -37,24 +37,24 @@ type Entry struct {
 	Sent, Received Counters
 	Counted        bool
 
-	id         uint32     // CTA_ID: guards against deleting a successor of the same tuple
-	tcpFlags   uint8      // from a Dump: the flags that either direction has
-	replyAcked bool       // from a Dump: the reply direction has maxAckSet
-	change     flagChange // the TCP flags that an update is to change; see liberal.go
+	id         uint32     // CTA_ID: keeps Delete from hitting a later entry with the same tuple
+	tcpFlags   uint8      // from a Dump: the IP_CT_TCP_FLAG_* bits that either direction has
+	replyAcked bool       // from a Dump: the reply direction has sent an ACK (IP_CT_TCP_FLAG_MAXACK_SET)
+	change     flagChange // the IP_CT_TCP_FLAG_* bits that an update sets or clears; see liberal.go
 }
 
 // Counters of one direction.
 type Counters struct{ Packets, Bytes uint64 }
 
-// Callback reports whether the connection came to a VIP and was forwarded to a pod: its destination address is
-// translated and its source address is not. An outgoing connection has a translated source, and a translated
+// Callback reports whether the connection is an inbound one, which came to a VIP and was forwarded to a pod: its destination
+// address is translated and its source address is not. An outgoing connection has a translated source, and a translated
 // destination too if it went through a Service.
 func (e *Entry) Callback() bool {
 	return e.Reply.Src != e.Original.Dst && e.Reply.Dst == e.Original.Src
 }
 
-// VIP returns the VIP of a gateway's entry: the original destination of a callback, otherwise the translated source.
-// Where the VIP has an anchor, it returns that (see Anchors).
+// VIP returns the VIP of a gateway's entry: the original destination of a callback, otherwise the translated source. If a cloud
+// maps the VIP to a private address of this host (an anchor), the result is that address; Anchors maps it back to the VIP.
 func (e *Entry) VIP() netip.Addr {
 	if e.Callback() {
 		return e.Original.Dst
@@ -94,8 +94,8 @@ const (
 	ctaMarkMask   = 21
 )
 
-// Delete removes an entry. One that is gone already is no error. If e came from Dump or a Listener on this host, its id
-// protects a successor with the same tuple.
+// Delete removes an entry. One that is gone already is no error. If e came from Dump or a Listener on this host, the request
+// carries its id, so a later entry with the same tuple is not deleted.
 func Delete(e Entry) error {
 	if err := execute(e, (*Entry).deletion, "delete"); !errors.Is(err, unix.ENOENT) {
 		return err

@@ -11,10 +11,11 @@ import (
 
 // Timeouts are how long this host's kernel keeps entries without a packet.
 type Timeouts struct {
-	tcp            [tcpClose + 1]time.Duration
+	tcp            [tcpClose + 1]time.Duration // by state, as in enum tcp_conntrack
 	udp, udpStream time.Duration
 	icmp, icmpv6   time.Duration
-	// These two replace the timeout of an established connection that seems to be in trouble.
+	// These two replace the timeout of an established connection while it has unacknowledged data, or after several
+	// retransmissions.
 	unacknowledged, retransmitted time.Duration
 }
 
@@ -86,9 +87,9 @@ const MinStandbyTimeout = 24 * time.Hour
 func (t Timeouts) Standby(e Entry) time.Duration { return max(MinStandbyTimeout, t.Normal(e)) }
 
 // UpdateForHolder returns the update that a standby's entry needs when this host begins to forward its packets, or false if it
-// needs none. The timeout is cut to the normal one, and a TCP entry is made liberal: windows that were tracked here
-// earlier are stale, and conntrack would call packets beyond them invalid (nf_conntrack_proto_tcp.c, tcp_in_window).
-// The host's other connections stay strict.
+// needs none. The timeout is cut to the normal one, and a TCP entry is made liberal, as by every Update: conntrack no longer
+// checks its windows. Windows that were tracked here earlier are stale, and conntrack would call packets beyond them invalid
+// (nf_conntrack_proto_tcp.c, tcp_in_window). The host's other connections stay strict.
 func (t Timeouts) UpdateForHolder(e Entry) (Entry, bool) {
 	changed := Entry{Original: e.Original, Zone: e.Zone}
 	if normal := t.Normal(e); e.Timeout > normal {

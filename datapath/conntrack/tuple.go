@@ -28,7 +28,7 @@ var echoInverse = map[[2]uint8]uint8{
 	{unix.IPPROTO_ICMPV6, 129}: 128,
 }
 
-// Inverse returns the tuple of the answer to an untranslated packet.
+// Inverse returns the tuple of the reply direction, as it is without NAT.
 func (t Tuple) Inverse() Tuple {
 	t.Src, t.Dst = t.Dst, t.Src
 	t.SrcPort, t.DstPort = t.DstPort, t.SrcPort
@@ -46,7 +46,7 @@ func (t Tuple) Ports() (src, dst uint16) {
 	return t.SrcPort, t.DstPort
 }
 
-// WithPorts is the inverse of Ports.
+// WithPorts returns a copy with the two values set, in the form that Ports returns them.
 func (t Tuple) WithPorts(src, dst uint16) Tuple {
 	if t.icmp() {
 		t.ICMPID, t.ICMPType, t.ICMPCode = src, uint8(dst>>8), uint8(dst)

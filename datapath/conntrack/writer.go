@@ -10,14 +10,14 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// Writer changes the table in bulk, about a hundred entries for each system call. It is not safe for concurrent use.
+// Writer changes the conntrack table in bulk, about a hundred entries for each system call. It is not safe for concurrent use.
 type Writer struct {
 	sock *netlink.Socket
 	seq  uint32
 
 	request    netlink.Request // this and the slices below are reused by every call
-	put, ended []Entry
-	room       int // see roomFor
+	put, ended []Entry         // for Scope.Apply: the entries to write, and those to delete
+	room       int             // how many entries may be added before roomFor reads the table's size again
 }
 
 // requestsPerSend is how many requests are sent before the answers are read. The socket's buffer must have room for an
@@ -36,17 +36,18 @@ func NewWriter() (*Writer, error) {
 // Close closes the writer's socket.
 func (w *Writer) Close() { _ = w.sock.Close() }
 
-// Put creates the entries as Insert does, and updates those that exist. It deletes any other entry that has the
-// translated tuple of a given one: if two connections were mapped to one tuple, one of them has ended. The error lists
-// the entries that the kernel refused; the others are written.
+// Put creates the entries as Insert does, and updates those that exist. If another entry has the reply tuple of a given one,
+// Put deletes that other entry: two live connections cannot share a reply tuple, so the other has ended. The error lists the
+// entries that the kernel refused; the others are written.
 func (w *Writer) Put(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).insertion)
 	exist, errs := splitRefusals(entries, refused, unix.EEXIST, "create")
 	if len(exist) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
 	}
-	// EEXIST means that the original or the reply tuple is taken.
-	// An update cannot change the translation. An entry with another one is left from an earlier connection.
+	// EEXIST means that the original or the reply tuple is taken. If no entry has the reply tuple, the entry with the original
+	// tuple is left from an earlier connection with another SNAT port or address. An update cannot change NAT, so that entry is
+	// deleted here, and created again below.
 	if refused, err = w.each(exist, (*Entry).lookupByReply); err == nil {
 		outdated, _ := splitRefusals(exist, refused, unix.ENOENT, "look up")
 		_, err = w.each(outdated, (*Entry).deletion)
@@ -55,7 +56,9 @@ func (w *Writer) Put(entries []Entry) error {
 		return errors.Join(append(errs, err)...)
 	}
 	refused, err = w.each(exist, (*Entry).update)
-	var assured []Entry // the kernel never clears that flag, so these keep their status
+	// The kernel answers EBUSY to an update that would clear IPS_ASSURED. Those entries are updated again with Status 0, which
+	// leaves their status unchanged.
+	var assured []Entry
 	for i, e := range exist {
 		if errors.Is(refused[i], unix.EBUSY) {
 			delete(refused, i)
@@ -63,6 +66,8 @@ func (w *Writer) Put(entries []Entry) error {
 			assured = append(assured, e)
 		}
 	}
+	// ENOENT means that no entry has the original tuple. Whichever entry has the reply tuple is deleted, and the insertion is
+	// repeated.
 	clashing, more := splitRefusals(exist, refused, unix.ENOENT, "update")
 	errs = append(append(errs, more...), w.Update(assured))
 	if len(clashing) == 0 || err != nil {
@@ -118,7 +123,8 @@ func (e *Entry) lookupByReply(r *netlink.Request, seq uint32) error {
 	return nil
 }
 
-// splitRefusals returns the entries that were refused with the expected errno, and an error for each other refusal.
+// splitRefusals returns the entries that were refused with the expected errno, and an error for each other refusal. If expected
+// is 0, every refusal is an error. doing is the verb for the errors' texts.
 func splitRefusals(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
 	if len(refused) == 0 {
 		return nil, nil
@@ -191,12 +197,14 @@ func (e *Entry) wrap(doing string, err error) error {
 	return fmt.Errorf("%s conntrack entry %s in zone %d: %w", doing, e.Original, e.Zone, err)
 }
 
-// answers reads the kernel's replies to the requests with the sequence numbers first to until, and calls refuse for each error.
+// answers reads the kernel's replies to the requests with the sequence numbers first to last, and calls refuse for each error.
 func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)) error {
 	for done := false; !done; {
 		err := w.sock.Receive(func(h netlink.Header, body []byte) error {
+			// Skip the replies that are left from an earlier call that failed half way. The range test subtracts, because
+			// sequence numbers wrap around.
 			if h.Type != unix.NLMSG_ERROR || h.Seq-first > until-first {
-				return nil // the rest of an earlier call that failed half way
+				return nil
 			}
 			if err := netlink.ParseError(h, body); err != nil {
 				refuse(h.Seq, err)

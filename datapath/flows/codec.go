@@ -17,7 +17,8 @@ const (
 	deflate = 1
 	// minPackedBody is the smallest body worth compressing, several flows long. A single flow would only grow.
 	minPackedBody = 128
-	// maxBody is the size of MaxChanges IPv6 callbacks, the largest kind of change.
+	// maxBody is the size of MaxChanges changes of the largest kind, an inbound IPv6 connection (callback). The terms are op and
+	// protocol, two addresses, two ports, SNAT port with state, status and mark, and the pod's address and port.
 	maxBody = MaxChanges * (2 + 2*16 + 4 + 8 + 16 + 2)
 )
 
@@ -86,6 +87,8 @@ func (m *Message) appendTo(out []byte) []byte {
 	out = append(out, Version, byte(m.Kind), plain)
 	out = binary.BigEndian.AppendUint64(out, m.Term)
 	out = binary.BigEndian.AppendUint64(out, m.Seq)
+	// A Hello has two strings with a length byte, the position of the standby's table in the stream (Have), and whether the table
+	// has exactly that state (Exact).
 	if m.Kind == Hello {
 		for _, s := range []string{m.Name, m.VIP} {
 			s = s[:min(len(s), maxName)]
@@ -141,7 +144,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 			}
 			*s, body = string(body[1:1+int(body[0])]), body[1+int(body[0]):]
 		}
-		if len(body) < 17 {
+		if len(body) < 17 { // Have and Exact
 			return Message{}, errShort
 		}
 		m.Have = Position{Term: binary.BigEndian.Uint64(body), Seq: binary.BigEndian.Uint64(body[8:])}
@@ -190,8 +193,8 @@ func (d *Decoder) unpack(packing byte, body []byte) ([]byte, error) {
 // Bits of a change's first byte, beside its op.
 const (
 	flagIPv6     = 0x80
-	flagCallback = 0x40
-	flagBlock    = 0x20
+	flagCallback = 0x40 // an inbound connection: the pod's address and port follow
+	flagBlock    = 0x20 // SNATed to one of the VIP's further egress IPs: that address follows
 )
 
 // appendChange writes op and flags in one byte, then protocol, addresses and ports. Except for a Delete, translation,

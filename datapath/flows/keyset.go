@@ -5,9 +5,9 @@ import (
 	"hash/maphash"
 )
 
-// keySet is a set of keys that stores only their hashes. Whole keys would take megabytes in the seconds after an
-// election, which the garbage collector would have to scan just then. Two hashes collide once in some billion full
-// sets.
+// keySet is a set of connections' keys that stores only their hashes. A new holder notes in it each connection that changes in
+// the seconds after an election. Whole keys would take megabytes, which the garbage collector would have to scan at that busy
+// time. Only about one in some billion sets of the maximum size has a collision.
 type keySet struct {
 	seed   maphash.Seed
 	hashes map[uint64]struct{}

@@ -10,11 +10,11 @@ import (
 // snapshot and then numbered batches, into changes to the local conntrack table.
 type Standby struct {
 	term      uint64   // the highest known election term
-	have      Position // the table's position before the stream
+	have      Position // the last term and batch that the local table had before this stream
 	exact     bool     // the table had nothing beyond that position
 	phase     phase
 	next      uint64       // the number of the next batch
-	end       uint64       // the first batch that is wholly newer than the snapshot
+	end       uint64       // the first batch of which the snapshot contains nothing yet
 	unmatched map[Key]Flow // local flows that the snapshot has not listed so far
 }
 
@@ -49,7 +49,8 @@ func (s *Standby) Position() Position {
 	return Position{Term: s.term, Seq: s.next - 1}
 }
 
-// Exact reports whether the local table has nothing beyond its Position.
+// Exact reports whether the local table has nothing beyond its Position. A snapshot takes time, and so may already contain
+// changes of the batches before s.end.
 func (s *Standby) Exact() bool {
 	return s.phase == fresh && s.exact || s.phase == streaming && s.next >= s.end
 }
@@ -104,8 +105,8 @@ func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error
 	return nil, fmt.Errorf("received a message of kind %d out of order", m.Kind)
 }
 
-// compare marks each flow of the snapshot as Put or Replace, and leaves the local flows that it does not list for
-// sweep.
+// compare marks each flow of the snapshot as Put, or as Replace if the local entry has another NAT mapping. The local flows that
+// the snapshot does not list stay in unmatched, for sweep.
 func (s *Standby) compare(flows []Change) []Change {
 	for i, c := range flows {
 		own, there := s.unmatched[c.Flow.Key]

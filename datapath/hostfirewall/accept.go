@@ -24,7 +24,7 @@ import (
 // it. They accept the packets that Sallyport's own nftables table has let through. They come after all rules of other software,
 // so a packet that those drop, for a NetworkPolicy say, stays dropped.
 type Accepts struct {
-	Table         string // the owner of the rules: a host's agent and gateway each have their own
+	Table         string // the agent's or the gateway's nftables table, whose name tags these rules
 	Tunnel        tunnel.Config
 	HolderAPIPort uint16   // the holder's TCP port for agents
 	Inlets        []string // beside Cilium, the devices by which BPF programs hand packets to netfilter
@@ -34,8 +34,8 @@ type Accepts struct {
 const commentPrefix = "--comment sally_"
 
 // rules returns the accept rules by hook. A pod cannot forge a packet that matches them. Only our tables write the
-// connection marks, and those do not cross a pod's network namespace. Packets to or from the tunnel's port and pings of
-// the VIP are untracked only if our tables have let them through.
+// connection marks, and a mark that a pod sets does not leave its network namespace. Packets to or from the tunnel's port and
+// pings of the VIP are untracked only if our tables have let them through.
 func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
 	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
 	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
@@ -89,7 +89,7 @@ func (a Accepts) Pending(ctx context.Context, ipv6 bool, vips ...netip.Addr) []n
 	return pending(ctx, ipv6, "--comment "+a.Table, a.rules(ipv6, vips))
 }
 
-// RemoveAccepts takes away the rules of all our programs.
+// RemoveAccepts removes the rules of both the agent and the gateway.
 func RemoveAccepts() error {
 	ctx := context.Background()
 	return errors.Join(syncRules(ctx, false, commentPrefix, nil), syncRules(ctx, true, commentPrefix, nil))
@@ -119,7 +119,8 @@ func pending(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 	return found
 }
 
-// compare calls do for the chain of each hook, in each variant of iptables that is installed and may have rules.
+// compare calls do for the chain of each hook, in each variant of iptables (iptables-nft and iptables-legacy) that is installed
+// and may have rules. do gets the change that would bring the chain in line with want, which may be empty.
 func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string, do func(change) error) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
@@ -134,7 +135,7 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 			}
 			p, err := open()
 			if errors.Is(err, exec.ErrNotFound) {
-				break // doctor names the chains that drop
+				break // this variant is not installed; `sallyport doctor` reports the chains that drop our packets
 			}
 			var lines []string
 			if err == nil {
@@ -148,7 +149,9 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 				err = do(change{p, v.program(ipv6), chain, add, remove})
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
-				continue // nft made rules there, which may well accept our packets; the Counting table shows if they do not
+				// iptables cannot list a chain that has rules written with nft. Those may well accept our packets. If they do
+				// not, the counters of our table Counting reveal the drops.
+				continue
 			}
 			if err != nil {
 				errs = append(errs, fmt.Errorf("accept rules of %s in %s: %w", v.program(ipv6), chain, err))
@@ -177,7 +180,8 @@ func (c change) apply(ctx context.Context, tag string) error {
 		}
 	}
 	for _, line := range c.remove {
-		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
+		// Delete the rule as it was listed, without "-A CHAIN". If an equal rule has just been added, iptables deletes the first
+		// match, which is the old one.
 		if err := subprocess.WithTimeout(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
 			return err
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/subprocess"
 )
 
-// LegacyDigest returns a hash of the table filter of iptables-legacy, or 0 if there is none or it cannot be read.
+// LegacyDigest returns a hash of the rules in the "filter" table of iptables-legacy, by which the caller notices changes. It
+// returns 0 if there is no such table or it cannot be read.
 func LegacyDigest(ctx context.Context, ipv6 bool) uint64 {
 	if !hasLegacyFilter(ipv6) {
 		return 0
@@ -21,10 +22,10 @@ func LegacyDigest(ctx context.Context, ipv6 bool) uint64 {
 	sum := fnv.New64a()
 	for line := range strings.Lines(rules) {
 		switch line[0] {
-		case ':':
+		case ':': // a chain with its policy
 			policy, _, _ := strings.Cut(line, "[") // its counters follow
 			fmt.Fprint(sum, policy)
-		case '-':
+		case '-': // a rule
 			fmt.Fprint(sum, line)
 		}
 	}

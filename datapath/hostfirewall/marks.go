@@ -34,7 +34,8 @@ func LegacyWrites(ctx context.Context) ([]netfilter.Writes, error) {
 	return all, errors.Join(errs...)
 }
 
-// writesOf parses the output of the program's -save.
+// writesOf parses save, the output of iptables-legacy-save or its IPv6 counterpart, and returns one Writes for each chain that
+// has such rules. program names the tool in Writes.Where.
 func writesOf(program, save string) []netfilter.Writes {
 	var list []netfilter.Writes
 	index := map[string]int{}

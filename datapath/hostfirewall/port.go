@@ -7,10 +7,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Port is a UDP port that needs accept rules. Only its untracked packets match them, because Sallyport's own table marks the
-// allowed packets as untracked.
+// Port is a UDP port that needs accept rules in the host's iptables firewall. The rules accept only untracked packets:
+// Sallyport's own nftables table decides which packets are allowed, and marks those as untracked.
 type Port struct {
-	Table  string
+	Table  string // the name of that nftables table; the rules have it as their iptables comment
 	IPv6   bool
 	Number uint16 // 0: none
 }
@@ -23,12 +23,13 @@ func (p Port) rules() map[netfilter.Hook][][]string {
 	return map[netfilter.Hook][][]string{netfilter.InputFilter: admitted, netfilter.OutputFilter: admitted}
 }
 
-// Keep is Accepts.Keep for the port's packets. Without a Number, it removes the rules.
+// Keep puts the port's rules at the end of INPUT and OUTPUT, where those chains have the policy DROP. Without a Number, it
+// removes the rules.
 func (p Port) Keep(ctx context.Context) error {
 	return syncRules(ctx, p.IPv6, "--comment "+p.Table, p.rules())
 }
 
-// Pending is Accepts.Pending for the port's packets.
+// Pending returns the chains that lack the port's rules.
 func (p Port) Pending(ctx context.Context) []netfilter.Pending {
 	return pending(ctx, p.IPv6, "--comment "+p.Table, p.rules())
 }

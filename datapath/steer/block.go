@@ -8,7 +8,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A block is a CIDR of further egress IPs that belongs to a VIP. Its 16-bit ID fits the sequence number of a ping.
+// A block is a CIDR of further egress IPs that belongs to a VIP. Its ID is a hash of 16 bits, so that it fits into the sequence
+// number of a ping.
 
 // BlockProbe returns the name of a chain that an agent has only if it knows the block of egress IPs with this ID.
 func BlockProbe(id uint16) string { return fmt.Sprintf("block-probe-%x", id) }
@@ -24,6 +25,8 @@ func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
 		if vip.Is6() != t.IPv6 || find(BlockProbe(id)) >= 0 {
 			continue
 		}
+		// PoolProbe is the chain that handles all tunnelled pings of the gateways. nodeSet has the nodes' addresses, and
+		// nf.Original stands for an echo request.
 		pings := &t.Chains[find(PoolProbe)]
 		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{Match: nf.Match{SrcSet: nodeSet, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)}})
 		t.Chains = append(t.Chains, nf.Chain{Name: BlockProbe(id), Rules: []nf.Rule{{Action: nf.Return{}, Why: "this agent knows the block " + blocks[vip].String()}}})

@@ -32,7 +32,7 @@ type Caught struct {
 	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
 	// Classes has the destinations of each Sender.Class. A class keeps its name when its destinations change.
 	Classes map[string][]nf.Target
-	// Except has the destinations that no class has, whatever its targets.
+	// Except has the destinations whose packets are never caught, even if a class lists them.
 	Except []netip.Prefix
 	// NonPodAddrs may be in Ranges, but belong to no pod.
 	NonPodAddrs []netip.Addr
@@ -49,12 +49,15 @@ func NewCaught() *Caught {
 	return &Caught{Pods: map[netip.Addr]Sender{}, Ranges: map[netip.Prefix]Sender{}, Classes: map[string][]nf.Target{}}
 }
 
-// Add adds one address family's packets: those that Table, AddHairpin and Responses.AddTo act on. h has the node's pod CIDRs
-// and the pods that the agent knows.
+// Add adds one address family's packets: those that the rules of Table, AddHairpin and Responses.AddTo act on. podRanges has
+// the node's pod CIDRs and the pods that the agent knows. hairpin has the ports of VIPs that this node's pods may connect to,
+// and responses the pods whose DNS responses the agent inspects.
 func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r Responses) {
+	// A classifier's targets need a value other than 0. Only a match counts here, so all get the same value.
 	const found = 1
-	// Some packets to VIPs must be caught: those of hairpin connections, and those of pods without a usable route. So the
-	// excluded CIDRs that contain a VIP do not go into Except, and are subtracted only from the routes' own targets.
+	// plan.Excluded has the cluster's own CIDRs, which no route matches. But some packets to VIPs must be caught: those of
+	// hairpin connections, and those of pods without a usable route. So the excluded CIDRs that contain a VIP do not go into
+	// Except, and are subtracted only from the routes' own targets.
 	var ofVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
@@ -63,11 +66,14 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 			c.Except = append(c.Except, p)
 		}
 	}
+	// everyPod has the destinations that are caught for all pods, selected or not: those of exclusive routes, which other pods
+	// must not reach, and the hairpin ports.
 	everyPod := without(cluster.Exclusive(exclusiveClassifier, plan, found).DefaultTargets, ofVIPs)
 	for _, call := range hairpin.Callbacks {
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
 		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
 	}
+	// class adds the class that has its own targets and everyPod, and returns its name, or "" if it would be empty.
 	class := func(name string, own []nf.Target) string {
 		if len(own)+len(everyPod) == 0 {
 			return ""
@@ -78,6 +84,8 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 		}
 		return name
 	}
+	// A pod that the agent does not know yet may turn out to be selected, so it gets the destinations of all fail-closed
+	// routes.
 	for _, pods := range h.Ranges {
 		c.Ranges[pods] = Sender{Class: class("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, found).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
 	}
@@ -111,23 +119,28 @@ func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.
 func AddInlets(t *nf.Table, cfg tunnel.Config) {
+	// This loop changes three kinds of chain: those that mark a packet for a VIP, the one that classifies pods' packets, and
+	// the one that masquerades hairpin connections.
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
 		case strings.HasPrefix(c.Name, toVIPPrefix):
 			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
 		case c.Hook == nf.PreroutingTranslated:
+			// Position 1 is after the chain's first rule, which handles the packets that arrive with a fwmark.
 			c.Rules = slices.Insert(c.Rules, 1, nf.Rule{
 				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: knownPodSet}, Action: nf.Return{},
 				Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
 			})
 		case c.Name == hairpinSource:
+			// The chain's rule masquerades only connections to endpoints on this node. Add a copy for all endpoints.
 			rule := c.Rules[0]
 			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", knownPodSet, "the CNI would deliver any endpoint's reply past netfilter"
 			c.Rules = append(c.Rules, rule)
 		}
 	}
-	// A packet that has a zone is tracked in spite of a later NOTRACK rule. A gateway on this host gives its own zone to
-	// other packets than these, so the order of the two chains does not matter.
+	// Assigning a conntrack zone, here the default zone 0, makes the kernel track a packet in spite of Cilium's later NOTRACK
+	// rule. A gateway on this host also assigns a zone at this hook, but to other packets, so the order of its chain and this
+	// one does not matter.
 	track := nf.Zone{}
 	t.Chains = append(t.Chains, nf.Chain{Name: "inlets", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{In: ResponseInlet}, Action: nf.NoTrack{}, Why: "a DNS response on a detour to the agent"},

@@ -7,20 +7,22 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// ByClusterIP counts the packets to a route's destination that is a Service's address, which DNAT has sent to an address
-// outside the cluster and outside the pod's routes.
+// ByClusterIP names a counter of rejected packets. It counts this case: a route lists a Service's ClusterIP as a destination,
+// and kube-proxy DNATs the packet to an endpoint outside the cluster that none of the pod's routes lists. Routes match after
+// DNAT, so none steers the packet, and it would leave with the node's IP.
 const ByClusterIP = "held_cluster_ip"
 
-// RejectClusterIPs adds the rules that reject the packets which ByClusterIP counts. A route cannot steer them, because routes
-// match after DNAT. The rules come after the route lookups of Table and DropFromIPVS. They look up the destination twice:
-// before DNAT in c.Listed, and after DNAT in c.Outside. DNS and the API servers of s stay reachable.
+// RejectClusterIPs adds the rules that reject the packets which ByClusterIP counts. The rules come after the route lookups of
+// Table and DropFromIPVS. They look up the destination twice: before DNAT in c.Listed (the routes' ClusterIPs), and after DNAT
+// in c.Outside (all addresses outside the cluster). DNS and the API servers stay reachable. s is used only for its list of API
+// servers.
 func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 	if len(c.Listed.Sources) == 0 {
 		return
 	}
 	const listed, endpoints = "cluster-ips", "endpoints"
 	c.Listed.Name, c.Listed.BeforeDNAT = listed, true
-	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}}
+	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}} // every match in c.Listed has the value 1
 	for i := range t.Chains {
 		switch chain := &t.Chains[i]; {
 		case chain.Hook == nf.PreroutingTranslated:
@@ -29,7 +31,7 @@ func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 				return is && a.By == routeClassifier
 			})
 			chain.Rules = slices.Insert(chain.Rules, steering+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
-		case chain.Name == fromIPVS: // IPVS does not use netfilter's NAT
+		case chain.Name == fromIPVS: // no match on DNATed here: IPVS does not use netfilter's NAT
 			chain.Rules = append(chain.Rules, nf.Rule{Action: find})
 		}
 	}

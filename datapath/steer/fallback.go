@@ -10,10 +10,13 @@ import (
 // FallbackName is the name of the table that Fallback returns.
 const FallbackName = TableName + "_shut"
 
-// Fallback returns a simpler nftables table that fails closed while the kernel rejects t, a result of Table. It only filters,
-// so it needs no NAT. It rejects the connections that t would steer, and drops those that t would drop because the pod is
-// unknown or not selected, unless an earlier version of t still sends them into the tunnel device. It is built from t: the
-// chains that drop are copied, and every result of the route lookup leads to a reject instead of a VIP's mark.
+// Fallback returns a simpler nftables table that fails closed while the kernel rejects t, a result of Table. The fallback only
+// filters, so it needs no NAT. It rejects the connections that t would steer. It drops those that t would drop because the pod
+// is unknown or not selected. An earlier version of t may still be in the kernel, so the packets that are routed into the
+// tunnel device pass.
+//
+// The fallback is built from t. The chains that drop are copied, and every result of the route lookup leads to a reject instead
+// of a VIP's mark.
 func Fallback(t nf.Table, device string) nf.Table {
 	out := nf.Table{Name: FallbackName, IPv6: t.IPv6}
 	forward := nf.Chain{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{
@@ -23,15 +26,16 @@ func Fallback(t nf.Table, device string) nf.Table {
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}}
 	for _, c := range t.Chains {
-		// These are the chains of unmatchedDrops and DropRouteless.
+		// Copy the chains that drop: those of unmatchedDrops, which begin at "pods", and those of DropRouteless.
 		if slices.Contains([]string{"pods", UnknownPod, NotSelected, routeless, NoRoute}, c.Name) {
 			out.Chains = append(out.Chains, withoutRecording(c))
 		}
 		for _, r := range c.Rules {
+			// From t's base chains, take over the route lookup and the jumps to the copied chains.
 			if routeLookup, is := r.Action.(nf.Classify); is && c.Hook != "" && routeLookup.By == routeClassifier {
 				rejecting := nf.Classify{By: routeClassifier, To: map[uint32]string{}}
 				for value := range routeLookup.To {
-					rejecting.To[value] = NoVIPInFamily
+					rejecting.To[value] = NoVIPInFamily // t's name for the chain that rejects, defined again below
 				}
 				forward.Rules = append(forward.Rules, nf.Rule{Action: rejecting})
 			} else if to, is := r.Action.(nf.Goto); is && c.Hook != "" && (to.Chain == "pods" || to.Chain == routeless) {
@@ -47,8 +51,9 @@ func Fallback(t nf.Table, device string) nf.Table {
 	return out
 }
 
-// Blocked returns what to block by routing while the kernel refuses Fallback too: the destinations of all routes, on
-// every port, for the selected pods of t and for the pods that it does not know yet.
+// Blocked returns what the kernel's routing must block while the kernel rejects the Fallback table too. destinations are those
+// of all routes, on every port. sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to
+// no known pod.
 func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	var from, to []nf.Target
@@ -70,6 +75,7 @@ func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 	}
 	for _, c := range t.Chains {
 		for _, r := range c.Rules {
+			// The rules that go to the chain "pods" match the node's pod CIDRs.
 			if to, is := r.Action.(nf.Goto); is && to.Chain == "pods" && r.Match.SrcNet.IsValid() {
 				from = append(from, nf.Target{CIDR: r.Match.SrcNet, Except: knownPods})
 			}

@@ -8,11 +8,11 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-const hairpinSource = "hairpin-source"
+const hairpinSource = "hairpin-source" // the chain that masquerades these connections
 
-// AddHairpin adds the rules for connections from this node's pods to a VIP. They DNAT such a connection to an endpoint of the
-// port's Service, which makes it ordinary traffic between pods. Connections from pods that are not allowed go on to the holder,
-// which drops and counts them.
+// AddHairpin adds the rules for connections from this node's pods to a VIP. h.Callbacks are the VIPs' ports that a LoadBalancer
+// Service serves. The rules DNAT such a connection to an endpoint of the port's Service, which makes it ordinary traffic between
+// pods. Connections from pods that are not allowed go on to the holder, which drops and counts them.
 func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 	if len(h.Callbacks) == 0 {
 		return
@@ -23,10 +23,11 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 		addrs = append(addrs, c.VIP)
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(addrs)})
+	// The classifier, a lookup in nftables maps, yields 1 for a source that may connect to the port.
 	t.Classifiers = append(t.Classifiers, cluster.CallerClassifier(callers, h.Callbacks, func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }))
 	t.LoadBalancers = append(t.LoadBalancers, cluster.CallbackDNAT(endpoints, h.Callbacks))
 	t.Chains = append(t.Chains,
-		// A packet with a mark belongs to a gateway on this host.
+		// Match only packets without Sallyport's fwmark bits. A packet that has them belongs to a gateway on this host.
 		nf.Chain{Name: "hairpin", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
 			{Match: nf.Match{Mark: &nf.Masked{Mask: cfg.Marks.Mask}, NotIn: cfg.Device, DstSet: vips}, Action: nf.Goto{Chain: "hairpin-call"}},
 		}},

@@ -10,13 +10,13 @@ import (
 )
 
 // Marked describes the connections to which the agent's rules can have given a ct mark. Other software, such as Podman and mesh
-// VPNs, sets the same bits. So a ct mark is trusted only if it is one of Values, and the connection is from a sender or to a
-// callee. All lists are sorted.
+// VPNs, sets the same bits. So a ct mark is trusted only if it is one of Values, and the connection is from one of Senders or
+// to one of Callees. All lists are sorted.
 type Marked struct {
 	// Values are the ct marks of current and former VIPs, and the mark of connections that are to be reset (see ResetMark).
 	Values []uint32
-	// Senders are the addresses of the pods that a route selects or has selected. A connection stays steered after its pod is
-	// deselected.
+	// Senders are the addresses of the pods that a route selects or has selected. Formerly selected pods count, because an open
+	// connection keeps using its VIP.
 	Senders []netip.Addr
 	// Callees and CalleeRanges are the pod addresses and CIDRs that can receive callbacks, which are inbound connections
 	// through a VIP. They are empty unless a route has had callbacks. They then cover all of the node's pods, because the agent
@@ -57,9 +57,9 @@ func (m Marked) IsSender(addr netip.Addr) bool {
 	return is
 }
 
-// IsCallee reports whether the agent can have marked inbound connections to the address. The caller must exclude those that
-// this host has DNATed. A sender always counts. It may still have an inbound connection from a callback that the agent no
-// longer knows of, and its replies must not bypass the VIP.
+// IsCallee reports whether the agent can have marked inbound connections to the address. The caller must exclude the
+// connections that this host has DNATed. An address in Senders always counts as a callee too. Such a pod may still have an
+// inbound connection from a callback that the agent no longer knows of, and its replies must not bypass the VIP.
 func (m Marked) IsCallee(addr netip.Addr) bool {
 	_, is := slices.BinarySearchFunc(m.Callees, addr, netip.Addr.Compare)
 	return is || m.IsSender(addr) || slices.ContainsFunc(m.CalleeRanges, func(r netip.Prefix) bool { return r.Contains(addr) })

@@ -38,8 +38,9 @@ type Responses struct {
 	Aliases []string
 }
 
-// Queue describes the packets that go to the NFQUEUE with this number. Other packets with the same fwmark go into the tunnel.
-// The mark leaves the bits of tunnel.CiliumMagicMask alone, by which Cilium recognises the responses of its DNS proxy.
+// Queue describes the packets that go to the NFQUEUE with this number. They have the same fwmark as the replies that a gateway
+// tunnels to pods, so NotOut excludes the packets that leave by the tunnel device. The mark does not touch the bits of
+// tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
 	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
@@ -52,14 +53,16 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRan
 		return
 	}
 	tcp, udp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}
-	mark := r.Queue(0).Mark
+	mark := r.Queue(0).Mark // the mark does not depend on the queue's number
 	response := nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, SrcPorts: nf.Ports{First: dnsPort, Last: dnsPort}, NotOut: r.Tunnel.Device}
 	marked := response
 	marked.Mark = &mark
 
 	toPod := nf.Chain{Name: "dns-to-pod", Rules: []nf.Rule{
+		// A response without an answer gives the pod no address, so it needs no inspection.
 		{Match: nf.Match{Protocol: udp, NoDNSAnswer: true}, Action: nf.Return{}},
 		{Match: nf.Match{DstSet: dnsPodSet}, Action: nf.SetMark(mark)},
+		// Any other known pod has no FQDN destinations.
 		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
 	}}
 	for _, pods := range h.Ranges {
@@ -74,7 +77,7 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRan
 		nf.Chain{Name: "dns-after-queue", Hook: nf.AfterQueue, Rules: []nf.Rule{{Match: marked, Action: nf.Goto{Chain: "dns-uninspected"}}}},
 		toPod,
 		nf.Chain{Name: "dns-uninspected", Rules: []nf.Rule{
-			{Action: nf.SetMark{Mask: mark.Mask}},
+			{Action: nf.SetMark{Mask: mark.Mask}}, // clears the mark
 			{Match: nf.Match{Protocol: tcp}, Count: Uninspected, Action: nf.Drop{}, Why: "a rule cannot match names in DNS over TCP"},
 			{Action: nf.Goto{Chain: "dns-aliases"}},
 		}},
@@ -86,17 +89,18 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRan
 	addOwnHosts(t, plan, pods)
 }
 
-// mostOwnRules limits the rules of addOwnHosts. For pods beyond it, uninspected responses about any route's hostnames are
-// dropped.
+// mostOwnRules limits the number of rules that addOwnHosts adds. Pods whose chain would exceed the limit share the chain
+// dns-exact, which drops the uninspected responses about the exact hostnames of all routes.
 const mostOwnRules = 4096
 
 // addOwnHosts adds chains that drop a pod's uninspected responses only if they are about an exact hostname of its own routes.
-// That keeps one team's route from affecting the DNS of other teams' pods: a team's editor can add exact hostnames, but no
-// wildcards. Pods with the same hostnames share a chain, so a new pod usually changes only the set of that chain.
+// That keeps one team's route from affecting the DNS of other teams' pods: a team that may edit its own route can add exact
+// hostnames to it, but no wildcards. Pods with the same hostnames share a chain, so a new pod usually changes only the set of
+// that chain.
 func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
-	podsOf, rules := map[string][]netip.Addr{}, 0
-	nameOf := map[string]string{} // by the pod's routes
-	hostsOf := map[string][]string{}
+	podsOf, rules := map[string][]netip.Addr{}, 0 // podsOf is by chain name
+	nameOf := map[string]string{}                 // a pod's routes, as text → the name of their chain
+	hostsOf := map[string][]string{}              // by chain name
 	for _, p := range plan.Pods {
 		if !slices.Contains(pods, p.Addr) {
 			continue

@@ -9,16 +9,16 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// tcp is the number of the only protocol whose connections begin with a SYN.
+// tcp is TCP's IP protocol number.
 const tcp = 6
 
-// Retries describes the TCP connections that routes match, for which package sockops shortens the retransmission timeouts. It
-// is a lookup in two steps: the class of the source, then the longest prefix of the destination within that class. Pods with
-// the same routes share a class.
+// Retries describes the TCP connections that routes match, so that package sockops can shorten their retransmission timeouts,
+// and they recover sooner from a failover. It is a lookup in two steps: the class of the source, then the longest prefix of the
+// destination within that class. Pods with the same routes share a class.
 type Retries struct {
-	Classes      map[netip.Addr]int
-	Destinations map[Destination][]nf.Ports // sorted, disjoint, never empty
-	Except       []netip.Prefix             // destinations of no class
+	Classes      map[netip.Addr]int         // by pod address
+	Destinations map[Destination][]nf.Ports // the TCP ports: sorted, disjoint, never empty
+	Except       []netip.Prefix             // destinations that never match, in any class
 }
 
 // Destination is a prefix that the sources of a class connect to.
@@ -29,13 +29,14 @@ type Destination struct {
 
 // NewRetries returns the plan's Retries. No prefix of a class contains another prefix of that class.
 func NewRetries(plan cluster.Plan) Retries {
+	// It does not matter which route matches, so all get the value 1.
 	c := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return 1 })
 	r := Retries{Classes: make(map[netip.Addr]int, len(c.Sources)), Destinations: map[Destination][]nf.Ports{}, Except: c.Except}
 	for _, s := range c.Sources {
 		r.Classes[s.Addr] = s.Class
 	}
 	for class, targets := range c.Classes {
-		for _, box := range nf.Flatten(targets) {
+		for _, box := range nf.Flatten(targets) { // disjoint ranges of addresses, protocols and ports
 			if box.FirstProtocol > tcp || box.LastProtocol < tcp {
 				continue
 			}

@@ -8,11 +8,11 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A pod is routeless if it names an EgressRoute that it cannot use. To fail closed, its packets to addresses outside the
-// cluster are dropped.
+// A pod is routeless if it names an EgressRoute that it cannot use, such as one that does not exist. The intended destinations
+// are then unknown. To fail closed, its packets to addresses outside the cluster are dropped.
 
 // NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
-// packets to the destinations of a route that only blocks.
+// packets to the destinations of a route that only drops traffic, such as a deleted one (cluster.PlannedRoute.Blocks).
 const NoRoute = "held_no_route"
 
 const (
@@ -33,17 +33,21 @@ func exemptDNSAndAPIServer(s cluster.Routeless) []nf.Rule {
 }
 
 // DropRouteless adds the rules that block the external traffic of routeless pods. The rules come after those of Table and
-// DropFromIPVS, so that a pod's usable routes and the exclusive routes still apply.
+// DropFromIPVS, so that a pod's usable routes still apply, and so do the exclusive routes, which close their destinations to
+// other pods.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
 	}
+	// s.Ranges has the node's pod CIDRs while a routeless pod has no known address yet. Any unknown sender there may be that
+	// pod.
 	dispatch := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
 	for _, pods := range s.Ranges {
 		dispatch = append(dispatch, nf.Rule{
 			Match: nf.Match{SrcNet: pods, NotSrcSet: knownPodSet}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
 		})
 	}
+	// Add the dispatch to each chain in which a pod's packet can end up after no route has matched it.
 	for i := range t.Chains {
 		if c := &t.Chains[i]; c.Hook == nf.PreroutingTranslated || c.Name == "pods" || c.Name == fromIPVS {
 			c.Rules = append(c.Rules, dispatch...)
@@ -56,6 +60,8 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 		nf.Chain{Name: routeless, Rules: append(exemptDNSAndAPIServer(s), drop)},
 		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
 	)
+	// s.InPool has the parts of the CNI's pod address pool that may also contain partners. There, only the node's masquerading
+	// shows that a packet goes to a partner and not to a pod. So these rules run after SNAT, in postrouting (BeforeQueue).
 	if len(s.InPool) == 0 {
 		return
 	}
@@ -71,8 +77,10 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	)
 }
 
-// AddRouteless adds the packets that DropRouteless drops. Call it after Add.
+// AddRouteless adds the packets that DropRouteless drops to c, so that the BPF programs on a node with Cilium divert them to
+// netfilter. Call it after Caught.Add.
 func (c *Caught) AddRouteless(s cluster.Routeless) {
+	// widen moves a sender to a class that has its present destinations, plus all addresses outside the cluster.
 	widen := func(sender Sender) Sender {
 		name := sender.Class + " and " + s.Outside.CIDR.String()
 		c.Classes[name] = append(slices.Clone(c.Classes[sender.Class]), s.Outside)

@@ -10,8 +10,8 @@ import (
 )
 
 // Table returns the agent's nftables table for one address family's part of a plan. vips are the VIPs that this node has policy
-// routes for. h has the pod CIDRs in which packets from unknown pods are dropped. marked describes the connections that earlier
-// plans have marked.
+// routes for. unknownPods has the pod CIDRs in which packets from unknown pods are dropped. marked describes the connections
+// that earlier plans have marked.
 func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
 	b := newBuilder(cfg, v6, plan, vips, marked)
 	drops := newUnmatchedDrops(plan, h)
@@ -20,7 +20,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.UnknownPodRa
 	classify := b.classifyConnections(rejects.targets, drops.rules)
 	send := b.sendMarked()
 	receive := b.receiveFromTunnel()
-	calls := b.receiveCallbacks()
+	calls := b.receiveCallbacks() // a callback is a partner's inbound connection to a VIP
 	errors := b.sendOwnErrors()
 
 	return nf.Table{
@@ -53,7 +53,7 @@ type builder struct {
 	noMark         nf.Masked // matches a fwmark or ct mark in which Sallyport's bits are zero
 	tcp, udp, icmp nf.Protocols
 	marks          map[netip.Addr]uint32 // by VIP
-	vipTunnelAddrs []netip.Addr          // the VIPs' tunnel addresses
+	vipTunnelAddrs []netip.Addr          // where tunnel packets for the VIPs go (PolicyRoute.Inside)
 
 	// The names of the chains of chainsOfVIPs, by a VIP's mark: for a new connection, for one that is pinned to the VIP, and
 	// for a callback. chainByOuterSource finds the chain by a tunnel packet's source instead.
@@ -71,7 +71,9 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 		vip := v.VIP.String()
 		b.marks[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
 		b.chainForNew[v.Mark], b.chainForPinned[v.Mark], b.chainForCallback[v.Mark] = toVIPPrefix+vip, toVIPPrefix+"pinned-"+vip, "called-by-"+vip
-		if !v.OfNode { // otherwise Inside is a node's: replies through its other VIPs would pass for this one's callbacks
+		// OfNode means that the VIP's tunnel address is, by mistake, also a node's address. Tunnel packets from it may then be
+		// replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
+		if !v.OfNode {
 			b.chainByOuterSource[v.Inside] = atPortFromPrefix + vip
 		}
 	}
@@ -80,7 +82,8 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 
 func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: b.noMark.Mask} }
 
-// noVIPMark is the fwmark of a packet whose route has no VIP of this address family.
+// noVIPMark is the fwmark of a packet whose route has no VIP of this address family. It borrows the value that gateways use for
+// replies, which no VIP has.
 func (b *builder) noVIPMark() nf.Masked { return b.mark(b.cfg.Marks.Value(b.cfg.Marks.ReplySlot())) }
 
 // blockedValue is the classifier's value for a route that is not in effect. It is no VIP's mark.
@@ -88,7 +91,7 @@ func (b *builder) blockedValue() uint32 { return ^b.noMark.Mask }
 
 // markOf returns the classifier's value for a route's packets.
 func (b *builder) markOf(r cluster.PlannedRoute) uint32 {
-	if r.Blocks && !r.Rejects {
+	if r.Blocks && !r.Rejects { // the route only drops traffic, for example because it is deleted or invalid
 		return b.blockedValue()
 	}
 	if mark, known := b.marks[r.VIP()]; known {
@@ -100,7 +103,8 @@ func (b *builder) markOf(r cluster.PlannedRoute) uint32 {
 // nodeSets returns the sets of the addresses that may send and receive tunnel packets.
 func (b *builder) nodeSets(h cluster.UnknownPodRanges) []nf.Set {
 	return []nf.Set{
-		// A cloud provider may list a VIP as an address of the node that holds it.
+		// plan.Peers are the addresses of all nodes. The VIPs' tunnel addresses are left out of nodeSet, because a cloud
+		// provider may list a VIP as an address of the node that holds it.
 		{Name: nodeSet, Addrs: slices.DeleteFunc(slices.Clone(b.plan.Peers), func(a netip.Addr) bool { return b.chainByOuterSource[a] != "" })},
 		{Name: innerDstSet, Addrs: cluster.SortedAddrs(slices.Concat(h.Known, b.plan.Peers)), Inner: true},
 		{Name: tunnelEndSet, Addrs: cluster.SortedAddrs(slices.Concat(b.vipTunnelAddrs, b.plan.Peers))},

@@ -5,12 +5,12 @@ import "strings"
 // This file has the fwmark bits and the device names that let Sallyport run on a node with the CNI Cilium.
 
 // CiliumMagicMask has the fwmark bits in which Cilium puts the type of a mark, its "magic". They are nonzero in every mark of
-// Cilium. Sallyport's mask may include them, in addition to its own bits among the lowest seven, as in 0xf1f. Its own marks
-// then have zero there, so they never match a mark of Cilium, even one that uses the same low bits.
+// Cilium. Sallyport's mask may include them, in addition to its own bits among the lowest seven, as in 0xf1f. Sallyport's marks
+// then have zero in the magic bits, so they never match a mark of Cilium, even one that uses the same low bits.
 const CiliumMagicMask = 0xf00
 
-// SlotBits returns the bits of the mask that hold the slot, the number that stands for a VIP in a mark. That is the whole mask,
-// unless it includes CiliumMagicMask as described there.
+// SlotBits returns the bits of the mask that hold the slot, the number that stands for a VIP in a mark. If the mask is
+// CiliumMagicMask plus bits among the lowest seven, only those low bits hold the slot. Otherwise the whole mask does.
 func (m Marks) SlotBits() uint32 {
 	if low := m.Mask &^ CiliumMagicMask; m.Mask&CiliumMagicMask == CiliumMagicMask && 0 < low && low < 0x80 {
 		return low

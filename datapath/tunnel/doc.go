@@ -1,5 +1,5 @@
-// Package tunnel plans the device, ip rules and kernel routes that carry packets between the nodes and the holder of a
-// VIP. It is pure. Package vxlan applies its plans.
+// Package tunnel plans the device, ip rules and kernel routes that carry packets between the nodes and the holder of a VIP. It
+// does no I/O: package vxlan applies its plans.
 //
 // There is one VXLAN-GPE device in external mode. It needs no MAC, FDB or neighbour entries, because each kernel route
 // has the tunnel's remote address. Towards the gateways that address is the VIP itself, so a failover needs no change
@@ -7,9 +7,10 @@
 //
 // # Fwmarks and routing tables
 //
-// Each VIP has a slot in Sallyport's fwmark bits, and slot n selects the routing table --table-base + n. The highest
-// slot is for replies. If two VIPs want the same slot, the first one keeps it. A host's agent and gateway must agree on
-// the slots, so both record each slot's VIP in an ip rule of priority 32768, which does not affect routing.
+// Each VIP has a slot: a value of the fwmark bits that Sallyport uses. Slot n selects the routing table --table-base + n. The
+// highest slot is for replies. If two VIPs want the same slot, the first one keeps it. A host's agent and gateway must agree on
+// the slots, so both record each slot's VIP in an ip rule of priority 32768. That is after the kernel's default rules, so the
+// rule does not affect routing.
 //
 // Every packet of the host walks the ip rules. With more than two VIPs of one address family, a further rule therefore
 // lets unmarked packets skip the VIPs' rules. That rule is left out if it would also skip a rule of other software.

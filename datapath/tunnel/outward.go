@@ -9,7 +9,8 @@ import (
 // On a gateway with several networks, each VIP has an outward table: a routing table with its routes to the partners.
 // A packet from the tunnel selects that table by the VIP's fwmark.
 
-// OutwardTable returns the outward table of a VIP.
+// OutwardTable returns the number of a VIP's outward table. These tables follow the agent's last one, in the order of the VIPs'
+// own table numbers.
 func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
 
 // outwardPriority returns the priority of the ip rules for the outward tables. It comes before all rules of an agent, which
@@ -31,13 +32,15 @@ func (c Config) CheckOutwardRoom() error {
 // for one route lookup. Without it, such an error would match the agent's ip rule and go into the tunnel.
 func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask) }
 
-// Outward returns a plan without routes for the outward tables of one address family. A packet that has no route in its
-// table skips Sallyport's other rules, and follows the host's own routes.
+// Outward returns a plan with the ip rules for the outward tables of one address family. The caller adds the routes. A packet
+// that has no route in its table skips Sallyport's other rules, and follows the host's own routes.
 func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
 	if len(policyRoutes) == 0 {
 		return p
 	}
+	// Each VIP has two rules that look up its table: for packets from the tunnel, and for the host's own ICMP errors (iif lo).
+	// Two more rules jump to past, a no-op rule after all of Sallyport's, if that lookup has found no route.
 	lookUp := c.outwardPriority()
 	past := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()
@@ -55,13 +58,14 @@ func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 }
 
 // OutwardMarks returns the fwmark of each VIP for which Sallyport's ip rules select an outward table. The rules must be in the
-// kernel's order, in which the reservations are last.
+// kernel's order, in which the reservations are last. A reservation is a rule that routes nothing, and only records which VIP
+// (ReservedFor) has a fwmark.
 func OutwardMarks(rules []Rule) map[netip.Addr]uint32 {
 	selects := map[uint32]bool{}
 	marks := map[netip.Addr]uint32{}
 	for _, r := range rules {
 		switch {
-		case r.InDevice != "" && r.Goto == 0:
+		case r.InDevice != "" && r.Goto == 0: // a lookup rule of Outward
 			selects[r.Value] = true
 		case r.ReservedFor.IsValid() && selects[r.Value]:
 			marks[r.ReservedFor] = r.Value

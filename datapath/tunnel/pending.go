@@ -2,8 +2,8 @@ package tunnel
 
 import "net/netip"
 
-// Pending describes in words what the kernel lacks of a Plan: the faults of the tunnel device, and the missing ip rules and
-// kernel routes.
+// Pending describes in words how the kernel differs from a Plan: what is wrong with the tunnel device, and the missing ip rules
+// and kernel routes.
 type Pending struct {
 	Device []string `json:"device,omitempty"`
 	Rules  []string `json:"rules,omitempty"`

@@ -35,9 +35,9 @@ type Config struct {
 
 	// RejoinEvery sets how often missing peers are asked to join: each pause is one to two times this. Default 1 s.
 	RejoinEvery time.Duration
-	// ProbeInterval, ProbeTimeout and SuspicionMult set how soon memberlist declares a silent member dead: after about
-	// (2 + SuspicionMult) intervals. Its opinion is only for display and re-joining; an election must not rest on it.
-	// Defaults 1 s, 500 ms, 1. The timeout must be less than the interval.
+	// ProbeInterval, ProbeTimeout and SuspicionMult set how soon memberlist declares a silent member dead: after about (2 +
+	// SuspicionMult) intervals. memberlist's verdict is used only for display and for re-joining. An election must not rest on
+	// it. Defaults 1 s, 500 ms, 1. The timeout must be less than the interval.
 	ProbeInterval, ProbeTimeout time.Duration
 	SuspicionMult               int
 	// GossipToTheDead is how long members that were declared dead still get gossip. Default 30 s.
@@ -46,9 +46,8 @@ type Config struct {
 	LeaveTimeout time.Duration
 	// UnreachableAfter is how long a Join address must be silent to become a problem. Default 10 s.
 	UnreachableAfter time.Duration
-	// ConflictAfter is how long two members must use one name to become a problem:
-	// a member restarted on another address looks the same for about a second.
-	// Default 3 s.
+	// ConflictAfter is how long two members must use one name before that is reported as a problem. The delay is needed because
+	// a member that has restarted on another address looks like two for about a second. Default 3 s.
 	ConflictAfter time.Duration
 	// MaxDatagram is the largest UDP payload sent, in bytes; what does not fit in the
 	// path's MTU is fragmented, and many networks lose fragments. Default 1400.

@@ -5,6 +5,6 @@
 //
 // Delivery is best effort and not in order.
 //
-// The datagrams have a high socket priority, so that an upload cannot delay them. They have no DSCP, because some
-// networks drop marked packets.
+// The datagrams have a high socket priority, so that pods' traffic that fills this host's link cannot delay them. They have no
+// DSCP, because some networks drop marked packets.
 package gossip

@@ -154,7 +154,7 @@ func (g *Gossip) reportKnownWarning(text string) (known bool) {
 		g.noteNoUDP(name)
 		return true
 	case strings.HasPrefix(text, "Conflicting address for"):
-		return true // NotifyConflict says it better
+		return true // NotifyConflict reports it, with more detail
 	case strings.HasPrefix(text, "Got ping for unexpected node"):
 		return true // another member probes one that used to be at this address
 	}

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// answerValidFor is how long an answered ping proves that a member is there; silenceValidFor is how long silence
-	// proves that it is not.
+	// answerValidFor is how long an answered ping proves that a member is there; silenceValidFor is how long silence proves that
+	// it is not. muteFor is how long a member stops sending after it has heard an older one of its name, and nameBoundFor how
+	// long a name stays bound to an address (names.go).
 	answerValidFor, silenceValidFor = muteFor, nameBoundFor
 	// pingTimeout is how long a member is pinged before it counts as silent.
 	pingTimeout = nameBoundFor

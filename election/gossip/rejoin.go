@@ -46,9 +46,9 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		for _, addr := range g.peersToJoin(now) {
 			tasks.Go(func() { g.join(list, addr) })
 		}
-		// A member that restarted on another address sees the others. But they refused it while its old address still
-		// counted as alive, and do not know where to look; this frame tells them. An elder duplicate answers the frame,
-		// which keeps this member muted.
+		// Broadcast this member's name and address. If it has restarted on another address, the others refused it while its old
+		// address still counted as alive, and they do not know where to look. And if an older member has the same name, that one
+		// answers, which keeps this member silent (see muted).
 		_ = g.broadcast(presence, nil)
 		g.logProblems(told)
 		pause := g.cfg.RejoinEvery
@@ -78,6 +78,7 @@ func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 // only while the dead are gossiped to, which ends after GossipToTheDead.
 func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 	var err error
+	// Repeat the exchange until the peer counts as alive.
 	for range 3 {
 		if _, err = list.Join([]string{addr.String()}); err != nil || g.isAlive(addr) {
 			break
@@ -182,7 +183,8 @@ func (g *Gossip) SetPeers(addrs []netip.Addr) {
 	}
 }
 
-// logProblems logs the problems that began or ended since the last call.
+// logProblems logs the problems that have begun or ended. logged has those that it has logged as begun, and logProblems updates
+// it.
 func (g *Gossip) logProblems(told map[Problem]bool) {
 	now := map[Problem]bool{}
 	for _, p := range g.Problems() {

@@ -1,5 +1,6 @@
 // Package wire encodes and decodes the election's messages in CBOR (RFC 8949). It refuses any message that this version
-// does not understand completely: a half-understood promise is worse than none. Only the key 12 is ignored.
+// does not understand completely: acting on a part of a vote could lead to two holders. The one exception is the CBOR map key
+// 12, which is reserved for later releases and ignored.
 package wire
 
 import (
@@ -12,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/election"
 )
 
-// MaxSize is the largest size of a message in bytes. The messages of a Machine stay far below it.
+// MaxSize is the largest size of a message in bytes. The messages of an election.Machine stay far below it.
 const MaxSize = 64 << 10
 
 var (

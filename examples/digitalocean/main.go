@@ -1,5 +1,6 @@
-// Command digitalocean is an example of a mover. It assigns a Reserved IP to the Droplet that has the node's name.
-// It uses only the standard library, and builds to a static program, which runs in the gateway's image.
+// Command digitalocean is an example of a mover: a program that a gateway runs to move a VIP through a cloud's API
+// (docs/networks/cloud.md). It assigns a Reserved IP to the Droplet that has the node's name. It uses only the standard
+// library, and builds to a static program, which runs in the gateway's image.
 package main
 
 import (
@@ -17,7 +18,9 @@ import (
 	"strings"
 )
 
-// The exit statuses of the mover's contract.
+// The exit statuses that the gateway expects. ok means that the cloud delivers the VIP to this host (check), or has accepted
+// the request (move). elsewhere means that it delivers the VIP to another host, or to none. unsafe means that this host's
+// packets could leave with another address, so the gateway must not hold the VIP.
 const ok, failed, elsewhere, unsafe = 0, 1, 3, 78
 
 var errAPI = errors.New("cannot read from the API")
@@ -30,6 +33,8 @@ func main() {
 	os.Exit(status)
 }
 
+// run carries out the verb, check or move, and returns the exit status. source is the address that the gateway SNATs to. It
+// must be the Droplet's anchor IP, the private address that DigitalOcean maps to a Reserved IP.
 func run(verb, vip, source, node string) (int, error) {
 	if verb != "check" && verb != "move" || vip == "" || node == "" {
 		return failed, errors.New("set VIP, VIP_SOURCE and VIP_NODE, and give check or move")
@@ -59,7 +64,7 @@ func run(verb, vip, source, node string) (int, error) {
 	return status, err
 }
 
-// lookUp returns the ID of the node's Droplet, and the result of a check.
+// lookUp returns the ID of the node's Droplet, and the exit status for the verb check.
 func lookUp(vip, node string) (id int64, status int, err error) {
 	type droplet struct{ ID int64 }
 	var named struct{ Droplets []droplet }
@@ -84,7 +89,8 @@ func lookUp(vip, node string) (id int64, status int, err error) {
 		for _, r := range list.ReservedIPs {
 			if r.IP == vip {
 				found, here = true, r.Droplet == self
-			} else if r.Droplet == self { // a Droplet has one anchor IP
+			} else if r.Droplet == self {
+				// A Droplet has only one anchor IP, so its packets would leave with this other Reserved IP.
 				return 0, unsafe, fmt.Errorf("the Droplet %s has the Reserved IP %s, which partners would see: unassign that address", node, r.IP)
 			}
 		}
@@ -99,7 +105,8 @@ func lookUp(vip, node string) (id int64, status int, err error) {
 	return self.ID, elsewhere, nil
 }
 
-// assign does not unassign first, wait or retry. The gateway checks the result, and repeats the move if necessary.
+// assign asks for the Reserved IP to be assigned to the Droplet. It does not unassign the address first, wait or retry. The
+// gateway checks the result, and repeats the move if necessary.
 func assign(vip string, id int64) (int, error) {
 	if err := call(http.MethodPost, "/v2/reserved_ips/"+vip+"/actions", fmt.Appendf(nil, `{"type":"assign","droplet_id":%d}`, id), new(any)); err != nil {
 		return failed, err

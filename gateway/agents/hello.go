@@ -11,11 +11,12 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
-// Each agent periodically sends the holder a "hello", which lists the VIPs and blocks that the node's rules have. The holder
-// keeps the last hello of each node, and need not probe the node for what that hello confirms.
+// Each agent periodically sends the holder a "hello", which lists the VIPs that the node's rules have, and their blocks (CIDRs
+// of further egress IPs that move with a VIP). The holder keeps the last hello of each node, and need not probe the node for
+// what that hello confirms.
 
 const (
-	// hellosPerSecond is the rate that a holder asks of all agents together.
+	// hellosPerSecond is the total rate of hellos that a holder aims at. The more nodes there are, the longer each agent waits.
 	hellosPerSecond = 80
 	// helloDelay allows for a hello that is late, as when its first SYN went to the previous holder.
 	helloDelay = 2 * time.Second
@@ -24,17 +25,19 @@ const (
 	helloValidFor = time.Minute
 )
 
-// helloEvery returns the time between two hellos of an agent.
+// helloEvery returns the time between two hellos of an agent. Again keeps it within the protocol's limits. It is a multiple of
+// holderapi.HelloEvery, the agents' tick.
 func helloEvery(nodes int) time.Duration {
 	return holderapi.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(holderapi.HelloEvery)
 }
 
 // hello is an agent's last report of which of this gateway's VIPs its rules have.
 type hello struct {
-	until time.Time
-	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
-	// dropFaults has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire early, because
-	// an agent that restarts after the repair does not revoke them.
+	until time.Time             // when the hello expires
+	vips  map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
+	// dropFaults has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire after two
+	// missed hellos, at dropFaultsUntil. An agent that restarts after the repair has forgotten that it reported them, and so
+	// does not revoke them.
 	dropFaults      map[bool]cluster.Faults
 	dropFaultsUntil time.Time
 }

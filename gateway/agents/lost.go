@@ -17,18 +17,21 @@ import (
 )
 
 // After a node's reboot, its agent fetches its pods' connections from the holder, and reports those that the node has lost. The
-// holder then deletes their conntrack entries.
+// holder then deletes their conntrack entries. After a failover the comparison also goes the other way: the agent asks which of
+// its connections the new holder lacks.
 
 const (
-	// maxListed limits the answer to one node.
+	// maxListed is the most connections that Connections returns to one node.
 	maxListed = 250_000
-	// listingPauseFactor is the pause after a listing, as a multiple of its duration. Many nodes may boot at once.
+	// After Connections has dumped the conntrack table, it rejects further calls for listingPauseFactor times as long as the
+	// dump took. That limits the CPU time if many nodes boot at once.
 	listingPauseFactor = 4
 )
 
 var errBusy = errors.New("the holder is listing another node's connections: try again")
 
-// Connections implements holderapi.Nodes. It lists the open connections through the held VIPs of the pods on the node at from.
+// Connections implements holderapi.Nodes. It lists the open TCP connections that the pods of one node have through the VIPs
+// that this gateway holds. from is that node's address.
 func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err error) {
 	if !p.listingConnections.TryLock() {
 		return nil, errBusy
@@ -41,12 +44,15 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 	}
 	held := p.env.Held()
 	anchors := conntrack.AnchorsOf(p.env.PolicyRoutes)
+	// The dump is long work, so it runs on a thread of normal priority, where it cannot delay the election.
 	priority.Ordinary(func() {
 		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
+			// The entry's SNAT address may be a private address that a cloud maps to the VIP (an anchor), or one of the further
+			// egress IPs that move with the VIP (its block). Both are mapped back to the VIP.
 			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < maxListed {
 				open = append(open, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 			}
-			return false
+			return false // Dump need not keep the entry
 		})
 	})
 	return open, err
@@ -75,7 +81,8 @@ func (p *Probe) Forget(from netip.Addr, lost []holderapi.Connection) error {
 }
 
 // Lacking implements holderapi.Nodes. It returns those of a node's open connections that have no conntrack entry here. It
-// reveals nothing about the pods of other nodes. A pod that the view lacks has no entry.
+// reveals nothing about the pods of other nodes. An address of no known pod counts as the node's own, so its connections are
+// returned too.
 func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking []holderapi.Connection, err error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
@@ -105,6 +112,7 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 		switch e, err := table.Find(tupleOf(c), p.env.SNAT.Zone); {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
+		// Protocol 0 means TCP. An entry of a closed TCP connection counts as missing.
 		case own[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
 			lacking = append(lacking, c)
 		}
@@ -117,8 +125,9 @@ func tupleOf(c holderapi.Connection) conntrack.Tuple {
 	return t.WithPorts(c.Pod.Port(), c.Partner.Port())
 }
 
-// SendTicket implements holderapi.Nodes. It sends the ticket to the node in a ping through the tunnel, from the VIP's inside
-// address. The agent then presents the ticket, to prove that it owns the node's address.
+// SendTicket implements holderapi.Nodes. It sends the ticket, a secret, to the node in a ping through the tunnel. The ping's
+// source is inside, the address that nodes tunnel the VIP's packets to. The agent then presents the ticket, to prove that it
+// owns the node's address.
 func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	_, snap := p.env.Planned()
 	if _, err := nodeAt(snap, node); err != nil {
@@ -127,7 +136,8 @@ func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.TunnelEndpoint(node.Is6()), node, ticket)
 }
 
-// podsAt returns the addresses of the selected pods on the node with the address.
+// podsAt returns the addresses of the selected pods on the node with the address. It leaves out disputed addresses, which two
+// live pods claim.
 func (p *Probe) podsAt(addr netip.Addr) (map[netip.Addr]bool, error) {
 	plan, snap := p.env.Planned()
 	node, err := nodeAt(snap, addr)

@@ -22,12 +22,15 @@ func (p *Probe) outages(plan cluster.Plan) (outages []cluster.Outage) {
 				continue
 			}
 			for _, r := range pod.Routes {
-				hasWorkingNode[r] = hasWorkingNode[r] || dropping[pod.Node] == 0
+				hasWorkingNode[r] = hasWorkingNode[r] || dropping[pod.Node] == 0 // 0: the node has no fault
+				// max makes the choice independent of the pods' order.
 				exampleNode[r] = max(exampleNode[r], pod.Node)
 			}
 		}
 		for r, node := range exampleNode {
 			if node != "" && !hasWorkingNode[r] {
+				// Faults(0) says that this gateway is not at fault, so another holder would not help. Lasting has the outage
+				// reported without a further wait.
 				outages = append(outages, cluster.Outage{
 					Harm: cluster.Faults(0).OfFamily(v6), Route: plan.Routes[r].Name, Lasting: true,
 					Cause: fmt.Sprintf("all of its pods are on nodes that drop their traffic, such as node %s (%s): run kubectl sallyport status", node, dropping[node]),

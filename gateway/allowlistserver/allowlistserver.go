@@ -36,16 +36,18 @@ type List struct {
 	group    Group
 	listen   string
 	endpoint *endpoint.Endpoint
-	last     atomic.Pointer[func() computedList] // nil before the first view
+	last     atomic.Pointer[func() computedList] // computes the list of the last plan, once; nil before the first plan
 }
 
-// computedList is the allowlist of one plan. vipOf maps each egress IP to its VIP, which differs for an address of a block.
+// computedList is the allowlist of one plan. vipOf maps each egress IP to its VIP, which differs for an address of a block (a
+// CIDR of further egress IPs that moves with a VIP).
 type computedList struct {
 	list  allowlist.List
 	vipOf map[netip.Addr]netip.Addr
 }
 
-// New returns a List that has no addresses yet. If listen is not empty, the list is also served alone at that address.
+// New returns a List that has no addresses yet. If listen is not empty, the list also gets an HTTP server of its own at that
+// address, which serves nothing else.
 func New(env part.Env, view View, group Group, listen string) *List {
 	l := &List{env: env, view: view, group: group, listen: listen}
 	l.endpoint = endpoint.New(l.current)
@@ -67,7 +69,7 @@ func (l *List) Handlers() map[string]http.Handler {
 	return map[string]http.Handler{"GET " + endpoint.Path: l.endpoint}
 }
 
-// Learn sets the plan from which the list is computed, and the view that the plan was built from.
+// Learn sets the plan from which the list is computed, and the cluster state that the plan was built from.
 func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
 	l.last.Store(new(sync.OnceValue(func() computedList { return listOf(snap, plan) })))
 	l.endpoint.Changed()
@@ -75,12 +77,13 @@ func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
 
 // listOf computes the allowlist. Its cost grows with routes times hostnames, so it runs only when a client asks.
 func listOf(snap cluster.Snapshot, plan cluster.Plan) computedList {
+	// Empty tells clients that a list without addresses is no mistake. That is certain only if all objects could be read.
 	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Incomplete()}
 	vipOf := map[netip.Addr]netip.Addr{}
 	for _, route := range plan.Routes {
 		entry := allowlist.Entry{Name: route.Name, Addresses: route.EgressIPs()}
 		for i, addr := range entry.Addresses {
-			vipOf[addr] = route.VIPs[i]
+			vipOf[addr] = route.VIPs[i] // EgressIPs has one address for each VIP, in the same order
 		}
 		for name, addrs := range snap.Names[route.VIP()] {
 			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostMatches(h, name) }) {
@@ -95,8 +98,9 @@ func listOf(snap cluster.Snapshot, plan cluster.Plan) computedList {
 	return computedList{list, vipOf}
 }
 
-// current returns the list, or false before the first view. It leaves out the addresses that no gateway can hold,
-// because a partner would admit the host that has them.
+// current returns the list, or false before the first plan. It leaves out the addresses that no gateway can hold. Some other
+// host may have such an address, and partners' firewalls would then allow that host. List.Doubt tells clients why the list may
+// be out of date.
 func (l *List) current() (allowlist.List, bool) {
 	get := l.last.Load()
 	if get == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip/announce"
 )
 
-// A block is a CIDR of further egress IPs that moves with a VIP. If it is on-link, the holder also answers ARP or NDP for those
-// of its addresses that are in use, and announces them when it gets the VIP.
+// A block is a CIDR of further egress IPs that moves with a VIP. If it is on-link, that is in the router's own subnet, the
+// holder also answers ARP or NDP for those of its addresses that are in use, and announces them when it gets the VIP.
 
 // addBlocks creates an announcer for the block of egress IPs of each VIP that has one.
 func (a *Announcer) addBlocks() {
@@ -32,7 +32,7 @@ func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
 		b.SetRouteAddrs(plan.InBlock(vip))
 	}
-	a.dad.learn(plan.VIPs)
+	a.dad.learn(plan.VIPs) // duplicate address detection
 }
 
 // SetConnectedSources tells each block's announcer which source addresses have connections.

@@ -23,30 +23,31 @@ import (
 const conflictReportFor = time.Minute
 
 // conflicts tracks address conflicts: ARP or NDP packets in which another host uses a VIP that this gateway holds. Other
-// gateways cause none. They announce only after this gateway's lease has ended, and late frames of the previous holder are not
-// counted.
+// gateways cause no conflicts: the next holder announces only after this gateway's lease has ended, and late frames of the
+// previous holder are not counted.
 type conflicts struct {
 	host *layer2.Host
 	vips []vip.VIP
-	// heldSince reports whether this replica holds the VIP of an address, and since when.
+	// heldSince reports whether this gateway holds the VIP of an address, and since when.
 	heldSince func(addr netip.Addr) (heldSince time.Duration, held bool)
 	now       func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
-	// claimed is told of each conflict, and may be nil. It reports whether the VIP is spare (unused, and so not defended), and
-	// whether it is withheld (not announced, and so in no conflict). See duplicateDetector.claimedByOther.
+	// claimed is told of each conflict, and may be nil. spare means that no route or connection uses the VIP, so this gateway
+	// does not defend it. withheld means that this gateway has not added or announced the VIP, so there is no conflict. See
+	// duplicateDetector.claimedByOther.
 	claimed func(v vip.VIP) (spare, withheld bool)
 	log     *slog.Logger
 
 	mu   sync.Mutex
 	seen map[string]layer2.Conflict // the last conflict, by address and MAC
-	// counts by VIP
+	// counts has the number of conflicts of each VIP.
 	counts   map[netip.Addr]uint64
 	defences map[netip.Addr]*vip.Defence // decides when to announce a VIP again, by VIP
 }
 
-// listen watches the VIP's interfaces for conflicts until the context ends. moved signals that the VIP may be on other
-// interfaces now.
+// listen watches the VIP's interfaces for conflicts until the context ends. current returns the VIP with its present
+// interfaces. moved signals that the VIP may be on other interfaces now.
 func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-chan struct{}) {
 	var listener *layer2.ConflictListener
 	var listening sync.WaitGroup
@@ -63,7 +64,8 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 			return
 		case <-moved:
 			check = true
-		case <-links: // each pod that starts changes a link
+		// Every pod that starts changes a link, so check again only if there is no listener, or its interface was deleted.
+		case <-links:
 			check = listener == nil || listener.Orphaned()
 		}
 	}
@@ -73,7 +75,7 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 // works without one.
 func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGroup) (listener *layer2.ConflictListener, stop func()) {
 	failed := func(err error) {
-		if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) { // the owner reports a missing interface
+		if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) { // package holder reports a missing interface
 			c.log.Error("cannot watch for other hosts that claim the VIP", "vip", v.Addr, "error", err)
 		}
 	}
@@ -111,6 +113,7 @@ func (c *conflicts) handleConflict(found layer2.Conflict) {
 		return
 	}
 	for _, v := range c.vips {
+		// Addrs has the VIP and, if it is a separate one, the address that nodes tunnel to.
 		if !slices.Contains(v.Addrs(), found.Addr) {
 			continue
 		}
@@ -132,8 +135,8 @@ func (c *conflicts) handleConflict(found layer2.Conflict) {
 	}
 }
 
-// classify reports whether the packet counts as another host's, and if so records it. It also reports whether to announce the VIP
-// again.
+// classify reports whether the packet is a real conflict, and not a late frame of the previous holder, and if so records it. It
+// also reports whether to announce the VIP again.
 func (c *conflicts) classify(v vip.VIP, found layer2.Conflict, heldSince time.Duration) (foreign, announce bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

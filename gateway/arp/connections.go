@@ -10,16 +10,18 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// connections finds the VIPs that have open connections in conntrack. A connection keeps its VIP when its route gets another.
+// connections finds the VIPs that have open connections in conntrack. A VIP that no route uses can have some, because a
+// connection keeps its VIP when its route gets another.
 type connections struct {
 	zone uint16
 
 	mu      sync.Mutex
-	dumped  time.Time // when the last dump began
-	sources map[netip.Addr]bool
+	dumped  time.Time           // when the last dump began
+	sources map[netip.Addr]bool // the addresses that open connections are SNATed to
 }
 
-// exist reports whether the VIP or its block has a connection. Callers that wait at the same time share one dump.
+// exist reports whether the VIP, or its block of further egress IPs, has a connection. Callers that wait at the same time share
+// one dump.
 func (c *connections) exist(v vip.VIP) bool {
 	asked := time.Now()
 	c.mu.Lock()
@@ -35,7 +37,8 @@ func (c *connections) exist(v vip.VIP) bool {
 	return false
 }
 
-// dump reads the connections' VIPs from conntrack. It ignores a failure, which only causes a needless probe.
+// dump reads the connections' VIPs from conntrack. It ignores a failure: the VIP then seems unused, and the caller needlessly
+// probes whether another host has its address.
 func (c *connections) dump() {
 	c.dumped = time.Now()
 	c.sources = map[netip.Addr]bool{}

@@ -26,7 +26,8 @@ type LocalAnnouncer struct {
 	listeners []task.Task  // for conflicts, one for each VIP
 }
 
-// NewLocalAnnouncer returns a LocalAnnouncer. The relay takes over an address's packets just before the address is removed.
+// NewLocalAnnouncer returns a LocalAnnouncer. r is told just before an address is removed, so that it can forward the packets
+// that still arrive to the next holder.
 func NewLocalAnnouncer(env holder.Env, r announce.Relay) *LocalAnnouncer {
 	s := &LocalAnnouncer{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
 	s.announcer.SetRelay(r)
@@ -36,6 +37,7 @@ func NewLocalAnnouncer(env holder.Env, r announce.Relay) *LocalAnnouncer {
 	}
 	for _, v := range env.VIPs {
 		moved := make(chan struct{}, 1)
+		// OnMove calls back when a VIP may be on other interfaces. Its listener must then be reopened.
 		env.OnMove(func() {
 			select {
 			case moved <- struct{}{}:
@@ -58,6 +60,7 @@ func (s *LocalAnnouncer) Run(ctx context.Context) error {
 	))
 }
 
+// probeClaimed checks for each newly added VIP whether another host also answers for it.
 func (s *LocalAnnouncer) probeClaimed(ctx context.Context) {
 	for {
 		select {
@@ -69,7 +72,8 @@ func (s *LocalAnnouncer) probeClaimed(ctx context.Context) {
 	}
 }
 
-// Claim calls AddAndAnnounce, and then lets the VIP's packets take the fast path.
+// Claim calls AddAndAnnounce, and then lets the VIP's packets take the BPF fast path, which bypasses the fence (the nftables
+// rules that drop a VIP's packets without a lease).
 func (s *LocalAnnouncer) Claim(v vip.VIP) error {
 	if err := s.AddAndAnnounce(v); err != nil {
 		return err
@@ -84,7 +88,7 @@ func (s *LocalAnnouncer) AddAndAnnounce(v vip.VIP) error {
 	}
 	select {
 	case s.claimed <- v:
-	default: // earlier probes are still waiting
+	default: // the queue is full: skip this probe
 	}
 	return nil
 }
@@ -98,7 +102,7 @@ func (s *LocalAnnouncer) Release(v vip.VIP) error {
 func (s *LocalAnnouncer) Describe(status *status.Status) {
 	conflicts := s.conflicts.problems()
 	for _, v := range s.env.VIPs {
-		out := status.VIP(v.Addr)
+		out := status.VIP(v.Addr) // a method of the parameter: the VIP's entry in the status
 		out.DuplicateOwners = s.conflicts.count(v.Addr)
 		for _, p := range conflicts {
 			if slices.ContainsFunc(v.Addrs(), func(a netip.Addr) bool { return p.Object == vipObject(a) }) {

@@ -1,6 +1,6 @@
-// Package audit records which pod connected where and when, and from which port of a VIP. It tracks the connections of
-// audited routes, makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's
-// events, the view and the time.
+// Package audit records which pod connected where and when, and from which port of a VIP. It tracks the connections of audited
+// routes, makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's events, the cluster
+// state (the view) and the time.
 package audit
 
 import (
@@ -46,9 +46,10 @@ type Observation struct {
 	ID    uint32 // distinguishes the connection from an earlier one with the same key
 	VIP   netip.Addr
 	Port  uint16 // the VIP's port, as the partner sees it
-	Route uint16
-	// Callback says that the partner opened the connection, from the port Caller. The pod sees another port if two
-	// callers' connections would otherwise have the same tuple.
+	Route uint16 // the ID of the EgressRoute
+	// Callback says that the partner opened the connection, and Caller is then the partner's source port. Key has the port that
+	// the pod sees. The two differ if the gateway had to change the port, because two callers' connections would otherwise have
+	// had the same tuple.
 	Callback bool
 	Caller   uint16
 	Reset    bool // the connection was closed by a reset
@@ -66,12 +67,12 @@ type Traffic struct{ Packets, Bytes uint64 }
 // Pod identifies the pod of a connection.
 type Pod struct{ Namespace, Name, UID, Node string }
 
-// Directory maps addresses to pods and route ids to routes, as of one view.
+// Directory maps addresses to pods and route IDs to routes, as of one view.
 type Directory struct {
 	// Pods lists all pods of the view, because partners may call a pod that no route selects.
 	Pods []cluster.Pod
 
-	selected []cluster.PlannedPod // sorted by address
+	selected []cluster.PlannedPod // the pods that routes select, sorted by address
 	byAddr   map[netip.Addr]Pod   // an index of Pods, built on first use
 	routes   map[uint16]route     // by ID: the routes that are audited, or once were
 	// byName has the same routes. A route's ID can change, and can pass to another route.
@@ -82,12 +83,12 @@ type routeName = unique.Handle[string]
 
 type route struct {
 	name        string
-	key         routeName
-	audit, gone bool
+	key         routeName // the interned name
+	audit, gone bool      // whether the route is audited, and whether it was deleted
 }
 
-// NewDirectory returns the Directory of a plan. It keeps the routes that only before has, marked as gone, because their
-// connections outlive them.
+// NewDirectory returns the Directory of a plan. before is the previous Directory, or nil. Routes that the plan no longer has are
+// kept and marked as gone, because their connections outlive them.
 func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}, byName: map[routeName]route{}}
 	if before != nil {
@@ -124,7 +125,8 @@ func (d *Directory) AuditsRoute(route uint16) bool {
 	return ok
 }
 
-// pod returns the pod that has the address. Only the Tracker's goroutine may call it, because it builds byAddr.
+// pod returns the selected pod that has the address. For a callback, it also finds a pod that no route selects. Only the
+// Tracker's goroutine may call it, because it builds byAddr.
 func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {
 	i, found := slices.BinarySearchFunc(d.selected, addr, func(p cluster.PlannedPod, a netip.Addr) int { return p.Addr.Compare(a) })
 	if found {

@@ -15,9 +15,12 @@ type Missing struct {
 	id  uint32
 }
 
-// Compare reconciles the tracker with a dump of the table. It enters the connections that the tracker lacks. If first is
-// true, it does not record those that have closed already: that was an earlier run's job. It returns the connections
-// that only the tracker has, whose Gone observations may still be on their way; see EndMissing.
+// Compare reconciles the tracker with present, a dump of the table. It adds the connections that the tracker lacks. first is
+// true if a route has just become audited, as at the gateway's start. Connections that have closed already then get no record:
+// they are older than the audit, or recording them was an earlier run's job.
+//
+// Compare returns the connections that only the tracker has. It does not end them, because the kernel's events about their
+// deletion may still be on their way; see EndMissing.
 func (b *Tracker) Compare(out []Record, present []Observation, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
 	there := make(map[Key]bool, len(present))
 	for i := range present {
@@ -30,11 +33,14 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		if known && e.id == s.ID {
 			continue
 		}
+		// The tracker has an earlier connection with the same key, and has missed its end.
 		if known {
 			out = b.appendUnobserved(out, s.Key, e, at, d)
 		}
 		e = b.newEntry(s, d)
 		b.found++
+		// The connection has closed. written means that it needs no further end record, and skipped that it never got one. If
+		// the kernel counts traffic (Counting), the record waits for the entry's deletion, which brings the counters.
 		if s.Over {
 			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
 			if !b.Counting && !e.written {
@@ -58,7 +64,8 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
-		// While this gateway has lost the VIP and knows no new holder, Holder decides about the ends.
+		// successorUnknown means that this gateway has lost the VIP, and does not know its new holder yet. The connection then
+		// stays, and Tracker.Holder later decides whether this gateway records its end.
 		if known && e.id == m.id && !e.state.successorUnknown {
 			delete(b.open, m.key)
 			out = b.appendUnobserved(out, m.key, e, at, d)
@@ -67,8 +74,9 @@ func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *D
 	return out
 }
 
-// appendUnobserved appends the end record of a connection whose end the kernel's events did not show, if this gateway
-// is the one to record it.
+// appendUnobserved appends the end record of a connection whose end the kernel's events did not show, if this gateway is the
+// one to record it. That requires that no end record is written yet. It also requires that the connection is known to have
+// closed, or that this gateway holds its VIP.
 func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
 	if e.written || e.closed == 0 && !e.state.held {
 		return out
@@ -76,8 +84,8 @@ func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d
 	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)
 }
 
-// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. The log then does
-// not count as complete for the time until the next start, in which another gateway may hold the VIP.
+// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. Another gateway
+// may hold the VIP until this one starts again. The event tells the log's readers that this log is not complete for that time.
 func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 	for vip, p := range b.vips {
 		if p.held {
@@ -91,7 +99,8 @@ func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 // other gateway has taken over.
 func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
-		if p.successorUnknown { // no other holder became known
+		// This gateway has lost the VIP, but has learnt of no other holder. So it records the ends that it had deferred.
+		if p.successorUnknown {
 			p.held, p.successorUnknown = true, false
 			out = b.replayEnds(out, p, d)
 		}

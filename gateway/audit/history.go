@@ -30,10 +30,11 @@ type Loss struct {
 	Previous time.Time
 }
 
-// Add takes the next record of a log.
+// Add processes the next record of the log that is being read. Call EndLog after a log's last record.
 func (h *History) Add(r *Record) {
 	var previous time.Time
-	i, known := len(h.Spans)-1, len(h.reading) == 1 && h.Spans[len(h.Spans)-1].Gateway == r.Gateway // saves the look-up
+	// Most logs have one gateway, whose Span is then the last one. That saves the map lookup.
+	i, known := len(h.Spans)-1, len(h.reading) == 1 && h.Spans[len(h.Spans)-1].Gateway == r.Gateway
 	if !known {
 		i, known = h.reading[r.Gateway]
 	}
@@ -76,15 +77,16 @@ type Gap struct {
 	To      time.Time  `json:"to"`
 	VIP     netip.Addr `json:"vip,omitzero"`      // zero if no log names a holder
 	Gateway string     `json:"gateway,omitempty"` // the VIP's holder
-	// Cause is that of a LostEvent. Without one, the holder's log was not read, or does not cover the time.
+	// Cause is that of a LostEvent. It is empty if the gap has another reason: the holder's log was not read, or does not cover
+	// the time.
 	Cause string `json:"cause,omitempty"`
 }
 
 const (
 	// agreeWithin is how far apart two gateways may record one change of the holder.
 	agreeWithin = 5 * time.Second
-	// writtenWithin is how long after its time a record may be written. With accounting, it waits two minutes for the
-	// entry to expire, and up to one more for the kernel to collect it.
+	// writtenWithin is how long after its time a record may be written. With conntrack accounting, a closed connection's record
+	// waits for the final byte counts: two minutes for the entry to expire, and up to one more for the kernel to collect it.
 	writtenWithin = 3 * time.Minute
 )
 
@@ -95,7 +97,8 @@ type term struct {
 	from, to time.Time
 }
 
-// holdersOf returns the holder records of a source address, or of all if it is zero, sorted by VIP and time.
+// holdersOf returns the holder records of the VIP that is the source address or has it in its block (a CIDR of further egress
+// IPs), or of all VIPs if source is zero, sorted by VIP and time.
 func (h *History) holdersOf(source netip.Addr) []Record {
 	all := slices.DeleteFunc(slices.Clone(h.Holders), func(r Record) bool {
 		return source.IsValid() && r.VIP != source && !r.Block.Contains(source)
@@ -117,6 +120,7 @@ func termsOf(holders []Record, end time.Time) (terms []term) {
 	var current *term
 	for _, r := range holders {
 		if current != nil && current.vip == r.VIP {
+			// An empty Holder says that the record's writer has stopped holding the VIP. So it ends only the writer's own term.
 			if r.Holder == current.holder || r.Holder == "" && r.Gateway != current.holder {
 				continue
 			}
@@ -153,15 +157,17 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 		for _, l := range h.Losses {
 			switch r := &l.Record; {
 			case r.Cause == HolderFailed:
+				// The next holder has written this record. If it did so at the end of this term, this term's holder has failed,
+				// and may not have written its last records.
 				if r.Time.Sub(t.to).Abs() <= agreeWithin && t.to != to {
 					add(Gap{laterOf(t.from, t.to.Add(-writtenWithin)), t.to, t.vip, t.holder, r.Cause})
 				}
-			case r.Gateway == t.holder:
+			case r.Gateway == t.holder: // the holder has lost events since its previous line
 				add(Gap{laterOf(t.from, l.Previous.Add(-writtenWithin)), earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
 			}
 		}
 	}
-	for _, s := range uncovered(time.Time{}, to, held) {
+	for _, s := range uncovered(time.Time{}, to, held) { // the times without a known holder
 		add(Gap{From: s.From, To: s.To})
 	}
 	return mergeGaps(gaps)
@@ -189,8 +195,8 @@ func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
 	return spans
 }
 
-// uncovered returns the parts of a range that no span covers, if they are longer than agreeWithin or no span touches the
-// range. It sorts the spans.
+// uncovered returns the parts of a range that no span covers, and that are longer than agreeWithin. Without any span, it returns
+// the whole range, however short. It sorts the spans.
 func uncovered(from, to time.Time, spans []Span) (parts []Span) {
 	if len(spans) == 0 {
 		return []Span{{From: from, To: to}}

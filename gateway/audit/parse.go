@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// parseConnection decodes a start or end record that is exactly as Append writes it, several times faster than
-// encoding/json. It returns false for any other line. The record's texts share the line's memory.
+// parseConnection decodes the audit log's record of a connection's start or end. It accepts only the exact layout that Append
+// writes, and is several times faster than encoding/json. It returns false for any other line. The record's strings share the
+// line's memory.
 func parseConnection(line string, r *Record) bool {
 	c := cursor{rest: line}
 	r.Time = c.time(`{"time":"`)
@@ -28,10 +29,11 @@ func parseConnection(line string, r *Record) bool {
 	}
 	if r.Event == EndEvent {
 		if !c.skip(`,"seconds":null`) {
+			// The duration is checked, but not stored.
 			c.number(`,"seconds":`, 64)
 			c.digits(".")
 		}
-		if r.Counted = !c.skip(uncounted); r.Counted {
+		if r.Counted = !c.skip(uncounted); r.Counted { // uncounted is the text of a record without byte and packet counts
 			r.Sent.Bytes, r.Received.Bytes = c.number(`,"bytesSent":`, 64), c.number(`,"bytesReceived":`, 64)
 			r.Sent.Packets, r.Received.Packets = c.number(`,"packetsSent":`, 64), c.number(`,"packetsReceived":`, 64)
 		}
@@ -44,7 +46,8 @@ func parseConnection(line string, r *Record) bool {
 	return !c.failed && c.rest == "}\n" && !r.Time.IsZero()
 }
 
-// cursor reads a line from left to right. Each method takes the text that must come before its value.
+// cursor reads a line from left to right. Each method takes the text that must come before its value. A mismatch sets failed,
+// which the caller checks once at the end.
 type cursor struct {
 	rest   string
 	failed bool
@@ -87,8 +90,9 @@ func (c *cursor) digits(before string) string {
 	return s[:n]
 }
 
+// number reads an unsigned integer that fits into that many bits. As in JSON, it must have no leading zero.
 func (c *cursor) number(before string, bits int) uint64 {
-	const fitsAlways = 19 // digits in 64 bits
+	const fitsAlways = 19 // every number with this many digits fits into 64 bits
 	digits, n := c.digits(before), uint64(0)
 	for i := range len(digits) {
 		n = n*10 + uint64(digits[i]-'0')

@@ -36,7 +36,7 @@ const (
 	Unobserved Reason = "unobserved" // it ended before the record's time; events were lost
 )
 
-// HolderFailed is the Cause of the lost record that a gateway writes for its predecessor.
+// HolderFailed is the Cause of the LostEvent that a new holder writes if the VIP's previous holder has failed.
 const HolderFailed = "the holder failed without a handover"
 
 // Record is one line of the audit log.
@@ -54,8 +54,8 @@ type Record struct {
 	Destination     netip.Addr
 	DestinationPort uint16
 	Protocol        string
-	// Callback says that the partner opened the connection. Source is still the pod and Destination the partner, so
-	// that a reader written for older records understands these too.
+	// Callback says that the partner opened the connection. Source is still the pod and Destination the partner, so that software
+	// written for outbound records understands these too.
 	Callback bool
 	Start    time.Time // zero: before this gateway knew of it
 	Answered bool      // the side that did not open the connection has answered
@@ -65,10 +65,10 @@ type Record struct {
 	Sent, Received Traffic
 	Reason         Reason
 
-	Holder string       // of a HolderEvent; "": the writer has stopped as the holder, and knows no successor
-	Block  netip.Prefix // of a HolderEvent's VIP, if it has one
-	// In a LostEvent, Lost is how many lines are missing and Cause says why. A nil Lost means an unknown number, few if
-	// any.
+	Holder string       // of a HolderEvent; "": the writer has stopped as the holder, and knows no next one
+	Block  netip.Prefix // of a HolderEvent: the VIP's CIDR of further egress IPs, if it has one
+	// In a LostEvent, Lost is how many lines are missing and Cause says why. Lost is nil if the number is unknown. Few lines are
+	// missing then, or none.
 	Lost  *uint64
 	Cause string
 }
@@ -81,8 +81,8 @@ func ProtocolName(number uint8) string {
 	return strconv.Itoa(int(number))
 }
 
-// Append appends the record to b as one line of JSON. It avoids encoding/json, which would be most of the cost of a
-// connection, at ten thousand connections a second.
+// Append appends the record to b as one line of JSON. It avoids encoding/json, which would be most of the gateway's cost for a
+// connection, and there can be ten thousand a second.
 func (r *Record) Append(b []byte) []byte {
 	b = append(b, `{"time":"`...)
 	b = AppendTime(b, r.Time)
@@ -235,7 +235,8 @@ type line struct {
 	Block netip.Prefix `json:"block"`
 }
 
-// Parse replaces the record by that of a line, as the function Parse does. It is fast for the lines that Append wrote.
+// Parse decodes a line into r, with the same result as the function Parse. It is faster for the connection records that Append
+// wrote.
 func (r *Record) Parse(line string) (err error) {
 	if *r = (Record{}); !parseConnection(line, r) {
 		*r, err = Parse([]byte(line))

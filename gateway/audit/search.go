@@ -15,7 +15,7 @@ type Question struct {
 	Route          string
 	Namespace, Pod string
 	VIP            netip.Addr
-	Port           uint16 // of the VIP
+	Port           uint16 // the port at the VIP, which is the source port after SNAT
 	Protocol       string
 	// Partner is the other end. Port 0 matches any port.
 	Partner netip.AddrPort
@@ -29,19 +29,20 @@ func (q *Question) matches(r *Record) bool {
 		(!q.Partner.IsValid() || r.Destination == q.Partner.Addr() && (q.Partner.Port() == 0 || q.Partner.Port() == r.DestinationPort))
 }
 
-// Search finds the connections of a Question in the records of any number of gateways. It passes an end record on at
-// once, so its memory grows only with the connections that are open or have outlived a holder. A connection whose start
-// is unknown is found, although it may have begun after the range.
+// Search finds the connections of a Question in the records of any number of gateways. A connection has an end record, and may
+// have a start record. Search passes an end record to Found at once, so its memory grows only with the connections that are open
+// or have moved to another holder. A connection whose start is unknown is found, although it may have begun after the range.
 type Search struct {
 	Question
-	// Found gets each record with its line. It must copy what it keeps, also the texts.
+	// Found gets each matching record with its line of the log. It must copy whatever it keeps, including the strings.
 	Found func(r *Record, line string)
-	// Partial says that another Search combines the results with those of other logs. Found then also gets the earlier
-	// ends of connections that may have begun in such a log.
+	// Partial says that another Search combines the results with those of other logs. Found then also gets the ends from before
+	// From of connections that may have begun in such a log. Without the end, the other Search would take such a connection for
+	// still open.
 	Partial bool
 
-	open  map[connection][]opened
-	ended map[connection]int64 // the last end, in Unix milliseconds
+	open  map[connection][]opened // the records that no end has superseded yet
+	ended map[connection]int64    // the last end, in Unix milliseconds
 }
 
 // connection identifies the records that can belong to one connection.
@@ -60,14 +61,16 @@ func connectionOf(r *Record) connection {
 	return c
 }
 
-// opened is the record of a connection that may still have been open. An end record at or after until supersedes it.
+// opened is a record after which its connection may still have been open: a start record, or the end record of a gateway that
+// stopped. An end record at or after until, in Unix milliseconds, supersedes it.
 type opened struct {
 	until int64
 	line  string
 }
 
-// endsInAnyOrder is for how many connections a Search remembers every end. Beyond that, a start must come before its
-// end if both are in one log, as a gateway writes them.
+// endsInAnyOrder is the number of connections whose ends a Search remembers, in case their start record is added later. Beyond
+// that, it remembers only the ends of connections that may have begun in another log. That is enough, because within one log a
+// gateway writes a start before its end.
 const endsInAnyOrder = 10_000
 
 // Add takes a start or end record, and its line.
@@ -88,7 +91,7 @@ func (s *Search) Add(r *Record, line string) {
 			delete(s.open, c)
 		}
 	}
-	inherited := r.TakenOver || r.Start.IsZero()
+	inherited := r.TakenOver || r.Start.IsZero() // its start may be in another gateway's log
 	if inherited || len(s.ended) < endsInAnyOrder {
 		s.ended[c] = max(s.ended[c], at)
 	}
@@ -96,17 +99,19 @@ func (s *Search) Add(r *Record, line string) {
 	case !r.Time.Before(s.From) || s.Partial && inherited:
 		s.Found(r, line)
 	case r.Reason == Stopped:
+		// The gateway stopped before the range, but the connection may have continued. Only a later end supersedes that.
 		s.keep(c, opened{at + 1, line})
 	}
 }
 
+// keep stores o as open, unless an end that supersedes it was added already.
 func (s *Search) keep(c connection, o opened) {
 	if s.ended[c] < o.until {
 		s.open[c] = append(s.open[c], opened{o.until, strings.Clone(o.line)})
 	}
 }
 
-// Finish finds the connections that have no end on record. Call it after the last Add.
+// Finish passes to Found the connections that have no end on record. Call it after the last Add.
 func (s *Search) Finish() {
 	all := slices.Concat(slices.Collect(maps.Values(s.open))...)
 	slices.SortFunc(all, func(a, b opened) int { return strings.Compare(a.line, b.line) })

@@ -13,11 +13,11 @@ type Group struct {
 	Route     string     `json:"route"`
 	Namespace string     `json:"namespace"`
 	VIP       netip.Addr `json:"vip"`
-	// Destination is zero in the Row of all destinations beyond maxRows.
+	// Destination is zero in a catch-all Row, which counts the new destinations once the Summary has maxRows rows.
 	Destination     netip.Addr `json:"destination,omitzero"`
-	DestinationPort uint16     `json:"destinationPort,omitempty"` // 0 for callbacks, whose callers choose any port
+	DestinationPort uint16     `json:"destinationPort,omitempty"` // 0 for inbound connections: clients use any port
 	Protocol        string     `json:"protocol,omitempty"`
-	Callback        bool       `json:"callback,omitempty"`
+	Callback        bool       `json:"callback,omitempty"` // the connections are inbound
 }
 
 // Row counts the connections of a Group, with their earliest and latest time on record.
@@ -47,6 +47,7 @@ func (s Summary) Add(r *Record) {
 	}
 	first := cmp.Or(r.Start, r.Time)
 	if row == nil {
+		// The record's strings are valid only during the call.
 		g.Route, g.Namespace, g.Protocol = strings.Clone(g.Route), strings.Clone(g.Namespace), strings.Clone(g.Protocol)
 		row = &Row{Group: g, First: first}
 		s[g] = row

@@ -1,21 +1,25 @@
-// Package blocks checks that the other gateways have the same blocks of egress IPs, and that the routers deliver them.
-// The same test finds a VIP whose own IP packets a switch port drops.
+// Package blocks checks that the other gateways have the same blocks, and that the routers deliver them. A block is a CIDR of
+// further egress IPs that moves with a VIP. The test of delivery also finds out if a switch port drops the IP packets from the
+// VIP itself.
 //
-// A block's addresses are on no interface, so there is nothing to claim or to remove. The rules of the fence and of the
-// relays match the block's prefix, and test the state of its VIP.
+// A block's addresses are on no interface, so a holder has nothing to add or to remove. Two sets of rules match the block's
+// prefix, and act on it as they do on its VIP: the fence, which silences a VIP when its lease expires, and the relays, which
+// pass its packets to the new holder after a move.
 //
-// Gateways advertise their blocks in the answers to gossip probes, and one that lacks a block in use is impaired.
+// Gateways advertise their blocks in the answers to gossip probes, and a gateway that lacks a block in use counts as impaired:
+// the election prefers the others.
 //
-// The holder of an on-link block does not answer ARP or NDP for unused addresses, so a mistyped block takes no other
-// host's traffic. At those addresses only packets from the link count as replies, so that the pods of the gateway's
-// node still reach such a host.
+// The holder of an on-link block does not answer ARP or NDP for unused addresses, so a mistyped block takes no other host's
+// traffic. A packet to an unused address is treated as a partner's reply only if it arrives from the link. So the pods of the
+// gateway's own node still reach a host that has such an address.
 //
 // # The test of delivery
 //
-// Every 5 seconds, the holder pings its routers from the VIP, from the first and the last address in use, and from five
-// others in turn. A new address goes first. A router that answers only the VIP may just filter pings, so that is a note
-// until the block's TCP connections get no reply either. A holder that has seen those connections make progress despite
-// the filter keeps to the note, because a partner that is down looks the same.
+// Every 5 seconds, the holder pings its routers from the VIP, from the first and the last used address of the block, and from
+// five other used addresses in turn. A newly used address is tested first. A router that answers only the VIP may just filter
+// pings. So the status shows that as a note, and as a problem only once the block's TCP connections get no reply either. It
+// stays a note if this holder has seen those connections make progress while the pings were lost: the router is then known to
+// filter, and a partner that is down would look the same as a fault.
 //
 // The holder gives up a VIP whose own packets are dropped only if all of this is true in two tests in a row:
 //

@@ -10,17 +10,19 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// When the routers do not answer pings from a VIP or from its block of egress IPs, real traffic shows whether they drop its
-// packets or only filter pings. This file has the two measures: nftables counters, and samples of TCP acknowledgements.
+// When the routers do not answer pings from a VIP or from its block (a CIDR of further egress IPs), real traffic shows whether
+// they drop its packets or only filter pings. This file has the two measures: nftables counters, and samples of TCP
+// acknowledgements.
 
 // traffic is a reading of the nftables counters of a block or VIP. They miss packets on the fast path, but each direction of a
 // busy connection passes through netfilter once a second.
 type traffic struct {
-	sent    uint64 // TCP segments other than resets; a datagram may need no reply
+	sent    uint64 // TCP segments other than resets; UDP is left out, because a datagram may need no reply
 	replies uint64
 }
 
-// Counters are of a VIP's block, or of the VIP itself.
+// ofBlock and ofVIP are the values of the parameter "of". They say whether counters are for a VIP's block, or for the VIP
+// itself.
 const (
 	ofBlock = "block"
 	ofVIP   = "vip"
@@ -79,7 +81,8 @@ func (p *progressWatch) stop() {
 	*p = progressWatch{}
 }
 
-// seen reports whether a connection has made progress since the last call.
+// seen reports whether a connection has made progress since the previous call of seen: its partner has acknowledged more data,
+// or has sent more than it could without receiving acknowledgements.
 func (p *progressWatch) seen() bool {
 	return slices.ContainsFunc(p.read(), p.connections.Advances)
 }

@@ -1,18 +1,20 @@
 package blocks
 
-// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop sees no fault. The holder
-// therefore pings the routers from each VIP, as it does from a block. A ping from the host's own address is the control.
+// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop, which probes the routers
+// by ARP, sees no fault. The holder therefore pings the routers from each VIP, as it does from a block (a CIDR of further egress
+// IPs that moves with a VIP). A ping from the host's own address shows whether the router replies to pings at all.
 //
 // A VIP is "in doubt" while its routers reply to pings from the host, and to nothing from the VIP. A router that filters pings
-// may still reject a UDP datagram, as at the end of a traceroute, and that counts as a reply too. Rules count only the traffic
-// of a VIP in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the router
-// merely ignores the VIP's pings, and lost pings prove nothing from then on.
+// may still reject a UDP datagram, as at the end of a traceroute, and that counts as a reply too. nftables rules count only the
+// traffic of a VIP in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the
+// router merely ignores the VIP's pings, and lost pings prove nothing from then on.
 //
 // Any reply from a partner also outweighs lost pings, until the next unanswered segment. A TCP segment counts as a reply only
 // if it differs from the connection's last one. A partner's retransmissions and keepalives continue even while the switch port
 // drops the VIP's packets.
 //
-// Routed and cloud VIPs are not tested. Their replies may come through another gateway, or not at all from a first hop.
+// VIPs that move by BGP or by a cloud's API (VIP.Routed) are not tested. Their replies may come through another gateway, or not
+// at all from a first hop.
 
 import (
 	"context"
@@ -35,9 +37,9 @@ const pauseBetweenVIPs = 50 * time.Millisecond
 
 // vipWatch is what the tests of one VIP remember.
 type vipWatch struct {
-	progress progressWatch
-	index    int  // of the router's interface
-	advanced bool // a connection has made progress since the last test
+	progress progressWatch // samples the VIP's incoming TCP segments
+	index    int           // of the router's interface
+	advanced bool          // a connection has made progress since the last test
 	// latest has the last sampled segment of each connection, and newSegments counts those that differed from the one before.
 	latest      map[[2]netip.AddrPort]layer2.Acknowledgement
 	newSegments uint64
@@ -71,7 +73,8 @@ func (v *vipWatch) stop() {
 	v.advanced = false
 }
 
-// inDoubt reports whether the VIP is in doubt after this test, so that its traffic must be counted.
+// inDoubt reports whether the VIP is in doubt after this test, so that its traffic must be counted: all its pings were lost, and
+// the router is not known to merely filter them.
 func (t deliveryTest) inDoubt() bool { return t.allLost && !t.filtered }
 
 // watchVIPs tests the held VIPs that routes use, until the context ends.
@@ -84,13 +87,15 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 		plan := w.env.Plan()
 		for i, v := range w.env.VIPs {
 			used := !v.Routed && slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return sendsAs(r, v.Addr) })
-			if used && w.env.Fence.IsOpen(v.Addr) {
+			if used && w.env.Fence.IsOpen(v.Addr) { // the fence is open while this gateway has the VIP's lease
 				time.Sleep(pause)
 				pause = pauseBetweenVIPs
 				tests.Go(func() { w.testVIP(ctx, v.Addr, &watches[i]) })
 				continue
 			}
 			watches[i].stop()
+			// Forget the last result, unless it is a fault of this gateway (impairs). A fault is kept for a while after the VIP
+			// has left: only a holder can repeat the test, and a gateway that forgot at once would get the VIP back.
 			if last := w.vipTests.last(v.Addr); !used || !last.impairs || time.Since(last.at) > vip.RefusalLasts {
 				w.recordVIPTest(v.Addr, deliveryTest{})
 			}
@@ -109,6 +114,7 @@ func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
 	t.filtered = t.allLost && watch.advanced
+	// Reach tells all gateways, through the election, whether a router is known to reply to this VIP's pings.
 	switch reach := w.env.State(addr).Reach; {
 	case reach == election.Announced && t.passed:
 		w.env.Owner.SetReach(addr, election.Answered)
@@ -116,7 +122,7 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 		w.env.Owner.SetReach(addr, election.Announced)
 	}
 	t.answered = w.env.State(addr).Reach == election.Answered
-	if w.env.Fence.IsOpen(addr) { // or a handover has cut the test short
+	if w.env.Fence.IsOpen(addr) { // otherwise a handover has cut the test short
 		w.recordVIPTest(addr, t)
 	}
 	if !w.vipTests.last(addr).inDoubt() {
@@ -126,7 +132,9 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	}
 }
 
-// pingFromVIP returns a total loss if a router answers the host and none answers the VIP.
+// pingFromVIP pings the routers from the VIP. In the result, passed is true if a router answers the VIP, and allLost is true if
+// a router answers the host and none answers the VIP. The result also has the VIP's traffic counters from before and after the
+// pings.
 func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) (t deliveryTest) {
 	before, err := w.vipTraffic(ctx, addr, watch)
 	if err != nil {
@@ -150,7 +158,8 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 	return t
 }
 
-// vipTraffic returns zeroes, from which new counters start, if the last test has asked for none.
+// vipTraffic reads the VIP's traffic counters. They exist only if the last test has left the VIP in doubt. Otherwise it returns
+// zeroes, which is where new counters will start.
 func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch) (traffic, error) {
 	if !w.vipTests.last(addr).inDoubt() {
 		watch.newSegments = 0
@@ -162,7 +171,8 @@ func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch
 	return t, err
 }
 
-// recordVIPTest records a test, and has the counting rules and the election follow it.
+// recordVIPTest records a test. If the result has changed, it has the counting rules rewritten (Reapply), or this gateway's
+// health in the election updated (Reassess).
 func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 	last := w.vipTests.last(addr)
 	w.vipTests.record(addr, t)
@@ -175,9 +185,10 @@ func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 	}
 }
 
-// vipCounterRules returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
-// healthy site, after a firewall has forgotten an idle connection. So keepalives never count. Data, and the datagrams of
-// flows that have had a reply, count only if a router has answered the VIP's pings before, on any gateway.
+// vipCounterRules returns the rules for the VIPs in doubt. out counts the sent packets that need a reply, and in counts the
+// replies. A SYN always needs a reply. Other segments also go unanswered on a healthy site, after a firewall has forgotten an
+// idle connection. So keepalives never count. Data, and the datagrams of flows that have had a reply, count only if a router has
+// answered the VIP's pings before, on any gateway.
 func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 	zone := w.env.SNAT.Zone
 	for _, v := range w.env.VIPs {

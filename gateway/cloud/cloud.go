@@ -21,9 +21,10 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Announcer implements holder.Announcer for cloud VIPs. It adds a VIP as the routed Announcer does, and has a mover (package
-// mover) reassign the address in the cloud. A VIP is "settled" once the cloud reliably delivers it to its holder. Until then,
-// the other gateways relay its packets in both directions.
+// Announcer implements holder.Announcer for cloud VIPs. It puts a VIP on the host by way of routed.Announcer. It then has the
+// VIP's mover, which calls the cloud's API, reassign the address to this host. A VIP is "settled" once the cloud reliably
+// delivers it to its holder. Until then, the other gateways relay its packets in both directions: they pass incoming packets to
+// the holder, and send out copies of the holder's outgoing packets (the outbound relay).
 type Announcer struct {
 	env    holder.Env
 	routed *routed.Announcer
@@ -38,11 +39,11 @@ type Announcer struct {
 type state struct {
 	claimed  bool   // the VIP's address is on this host
 	settled  bool   // the outbound relay is off in the kernel
-	received uint64 // packets that other gateways had relayed at the last look
+	received uint64 // the count of packets relayed to this gateway, at the last syncMovers
 	failure  string // the error that was logged last
 }
 
-// New returns an Announcer for VIPs that the routed Announcer also has.
+// New returns an Announcer for env.VIPs. r must be configured with those VIPs too.
 func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	a := &Announcer{env: env, routed: r, states: map[netip.Addr]*state{}}
 	a.loop = reconcile.New("delivery", env.Log, func(context.Context) error {
@@ -65,7 +66,8 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	for _, v := range env.VIPs {
 		a.states[v.Addr] = &state{}
 	}
-	// Until the mover's check has passed, the cloud may map this host's private address to another public address.
+	// This gateway sends out the holder's copies only once the mover has checked the VIP on this host. Until then, the cloud
+	// may map this host's private address to another public address, which partners would see.
 	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].WhyIneligible() == "" })
 	return a
 }
@@ -102,7 +104,7 @@ func (a *Announcer) syncMovers() (holds bool) {
 		s, m := a.states[v.Addr], a.movers[v.Addr]
 		var term uint64
 		if e := a.env.Election.State(v.Addr); e.Role == election.Holder {
-			term, holds = e.Term+1, true
+			term, holds = e.Term+1, true // +1, because 0 means "not held" to the mover
 		}
 		m.Hold(term)
 		if c, counted := counts[v.Addr]; counted {
@@ -135,7 +137,8 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 	return err
 }
 
-// Unfit implements holder.Announcer. A fault of the host comes first, because it also fails the mover's check.
+// Unfit implements holder.Announcer. It returns why this gateway cannot hold the VIP, or "". A fault of the host comes first,
+// because it would be the cause of the mover's failed check too.
 func (a *Announcer) Unfit(v vip.VIP) string {
 	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].WhyIneligible())
 }
@@ -165,7 +168,7 @@ func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err erro
 }
 
 // Drain implements holder.Announcer. It delays the shutdown, and so a node's drain, until the cloud has moved the addresses
-// away. It does not wait if no other gateway holds a VIP.
+// away. It does not wait if no other gateway holds a VIP, because nobody would then move them.
 func (a *Announcer) Drain(ctx context.Context) {
 	a.syncMovers()
 	if slices.ContainsFunc(a.env.VIPs, func(v vip.VIP) bool {

@@ -1,5 +1,6 @@
 // Package egress makes packets with a VIP as their source leave by the VIP's interface.
 //
-// Unlike the other steps of an apply, this one remembers its result. It skips the route lookups for the partners until
-// the destinations change, the kernel reports a change, or a timer expires.
+// The gateway reapplies its desired state after every change in the cluster, and most of its steps then start from scratch.
+// This package instead remembers the kernel's routes to the partners, because looking them up is slow. It looks them up again
+// when the destinations change, the kernel reports a change, or a timer expires.
 package egress

@@ -22,8 +22,8 @@ import (
 const (
 	// maxFormerPartners limits the former partners, because each costs a kernel route and its lookups.
 	maxFormerPartners = 4096
-	// pruneEvery is how often former partners without connections are removed. It also gives a standby the time to receive its
-	// conntrack entries after a boot.
+	// pruneEvery is how often former partners without connections are removed. The first removal waits that long too, which
+	// gives a standby the time to receive its conntrack entries after a boot.
 	pruneEvery = time.Minute
 	// heldPollEvery is how often recoverFormerPartners looks for a VIP that the gateway has begun to hold.
 	heldPollEvery = 250 * time.Millisecond
@@ -43,18 +43,22 @@ func (f former) isDestinationOf(routes []cluster.PlannedRoute) bool {
 	})
 }
 
-// formerPartners keeps kernel routes for the former partners. The host's own routes would send their connections into another
-// network, or its reverse-path filter would drop the replies. It keeps single addresses, because a removed CIDR can contain the
-// cluster's own addresses.
+// formerPartners keeps kernel routes for the former partners. Without them, the host's own routes would send their connections
+// into another network, or its reverse-path filter would drop the replies. It keeps single addresses instead of the removed
+// CIDR, because that CIDR can contain the cluster's own addresses.
+//
+// The kernel routes are in the "shared table": the routing table that has the destinations of all VIPs (see package
+// sourceroute).
 type formerPartners struct {
 	file string
 	// connected returns the partners of the outbound connections.
 	connected func() (map[former]bool, error)
 
-	recovered sync.Map // the VIP's interface for each former partner that was found in conntrack since the last follow
+	// recovered maps each former that recoverFromConntrack has found to its VIP's interface, until follow takes it over.
+	recovered sync.Map
 
-	kept   []former
-	pruned time.Time
+	kept   []former                     // the current former partners
+	pruned time.Time                    // when the interval until the next pruning began
 	routes map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
 }
 
@@ -92,10 +96,12 @@ func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Ti
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f former) bool { return prune && !connected[f] })
 	for f := range connected {
+		// To is not empty if one of the lost routes covered the partner.
 		if len(kept) < maxFormerPartners && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
 			kept = append(kept, f)
 		}
 	}
+	// The first entries of an empty list also get a whole interval.
 	if p.routes[v6] = routes; prune || len(p.kept) == 0 {
 		p.pruned = now
 	}
@@ -125,6 +131,8 @@ func (o *Routes) connected() (map[former]bool, error) {
 	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == o.env.SNAT.Zone && !e.Callback() && !e.Over() {
+			// The entry has the SNAT address. That may be a cloud's private address for the VIP (an anchor), or a further
+			// egress IP that moves with the VIP (of its block). Both are mapped back to the VIP.
 			found[former{o.env.Blocks.VIP(anchors.VIP(e.VIP())), e.Original.Dst}] = true
 		}
 		return false
@@ -172,6 +180,6 @@ func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 		}
 	}
 	if found > 0 {
-		o.Moved()
+		o.Moved() // asks for an apply, which calls follow
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// lookups caches the results of the kernel route lookups of one apply, so that outdated can later detect a change.
+// lookups caches the results of the kernel route lookups of one Routes.Apply. The method outdated repeats them later, to detect
+// that the host's routes have changed.
 type lookups struct {
 	lookUpDevice func(to netip.Addr) string // "" if there is no route
 

@@ -12,11 +12,14 @@ import (
 )
 
 // unnumberedInterfaces returns those of the VIPs' interfaces that have no IPv4 address. The kernel's reverse-path filter
-// (rp_filter) is strict on such an interface even in loose mode, so they need the special routes of
-// sourceroute.ThroughUnnumbered. It returns none if a sysctl makes any of the interfaces strict, because that needs the usual
-// routes in the table that the VIPs share.
+// (rp_filter) is strict on such an interface even in loose mode: it accepts a partner's packet only if the route back uses the
+// same interface. sourceroute.ThroughUnnumbered builds such routes, in the routing table that all VIPs share.
+//
+// The result is nil if the sysctl makes any of the interfaces strict, because that interface needs the usual routes in that
+// table.
 func (o *Routes) unnumberedInterfaces(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
+		// A VIP that names no interface uses that of the host's default route.
 		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {
 		case vxlan.StrictBySysctl:
 			return nil
@@ -27,7 +30,7 @@ func (o *Routes) unnumberedInterfaces(h sourceroute.Host) (names []string) {
 	return names
 }
 
-// podRanges returns the ranges in which this node can have a pod that the plan lacks.
+// podRanges returns the CIDRs in which this node may have a pod that the gateway does not know yet.
 func (o *Routes) podRanges(view cluster.Snapshot) []netip.Prefix {
 	ranges := slices.Clone(view.InternalRanges())
 	for _, n := range view.Nodes {

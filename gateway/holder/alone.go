@@ -14,14 +14,16 @@ import (
 func (o *Owner) RunAlone(confirmed bool) (status.Alone, error) {
 	answer := status.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
 	machine := o.electionLoop.machine
+	// This error stands if the election loop has ended, and so does not run the function.
 	err := errors.New("it is stopping")
 	o.electionLoop.runOnLoop(func(now time.Duration) election.Ready {
 		ready := machine.Tick(now)
+		// RunAlone repeats the check of MayRunAlone.
 		if err = machine.MayRunAlone(); confirmed {
 			err = machine.RunAlone()
 		}
 		answer.Alone = machine.Alone()
-		answer.Voters = machine.Status()[0].Voters
+		answer.Voters = machine.Status()[0].Voters // the same for every VIP
 		return ready
 	})
 	if err != nil {

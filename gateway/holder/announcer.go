@@ -15,10 +15,11 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Announcer is one way of making the network deliver a VIP's packets to its holder, such as ARP or a cloud's API. The lease and
-// the fence decide who SNATs, so a late or failing Announcer can delay packets but cannot cause two holders.
+// Announcer is one way of making the network deliver a VIP's packets to its holder, such as ARP or a cloud's API. The lease
+// decides who SNATs, and the fence enforces it: nftables rules that drop a VIP's packets on a host without the lease. So a late
+// or failing Announcer can delay packets but cannot cause two holders.
 type Announcer interface {
-	// Start prepares the host. The fence is installed and closed, and the election has not begun.
+	// Start prepares the host. The fence is installed and drops the packets of all VIPs, and the election has not begun.
 	Start(ctx context.Context) error
 	// Run serves until the context ends, which is after the last Release.
 	Run(ctx context.Context) error
@@ -29,7 +30,8 @@ type Announcer interface {
 	Claim(v vip.VIP) error
 	// Release undoes Claim, also a failed one.
 	Release(v vip.VIP) error
-	// Relay keeps the VIP's packets from being lost during a handover, whose end the caller reports by done.
+	// Relay keeps the VIP's packets from being lost during a handover, a planned move to another gateway. The caller calls done
+	// when the handover has ended.
 	Relay(ctx context.Context, v vip.VIP) (done func(), err error)
 	// Drain returns when the network no longer needs this host for VIPs that it has handed over.
 	Drain(ctx context.Context)
@@ -52,12 +54,12 @@ type Election interface {
 	OtherGateways() []netip.Addr
 }
 
-// Env is what the Owner provides to an Announcer.
+// Env is what the Owner, which runs the election and claims the VIPs, provides to an Announcer.
 type Env struct {
-	// VIPs are those that it announces, as the flags give them. Current fills in the interfaces that a VIP has now.
+	// VIPs are those that the Announcer handles, as the flags give them. Current fills in the interfaces that a VIP has now.
 	VIPs     []vip.VIP
 	Current  func(vip.VIP) vip.VIP
-	OnMove   func(tell func()) // see Owner.OnMove
+	OnMove   func(tell func()) // registers tell, to be called when a VIP's interface changes
 	Host     *layer2.Host
 	Fence    *fence.Fence
 	Election Election
@@ -67,7 +69,7 @@ type Env struct {
 	Log      *slog.Logger
 }
 
-// Announce builds and registers an Announcer for the VIPs for which takes is true. Call it before Run.
+// Announce builds and registers an Announcer for the VIPs for which handles is true. Call it before Run.
 func Announce[A Announcer](o *Owner, handles func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
 	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !handles(v) })
 	a, err := build(Env{
@@ -90,7 +92,7 @@ type announcers struct {
 	all     []Announcer
 	byVIP   map[netip.Addr]Announcer
 	current func(vip.VIP) vip.VIP
-	// claimed is told whether a claim has announced the VIP.
+	// claimed is called after each Claim that has not failed. announced is false if the VIP was withheld.
 	claimed func(vip netip.Addr, announced bool)
 }
 

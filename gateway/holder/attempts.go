@@ -5,10 +5,10 @@ import "time"
 const (
 	claimRetryMin = 50 * time.Millisecond
 	claimRetryMax = time.Second
-	// claimTimeout is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
-	// that time.
+	// claimTimeout is how long a holder retries a claim, which adds the VIP to its host, before it leaves the VIP to another
+	// gateway. The VIP carries no traffic for all that time.
 	claimTimeout = time.Second
-	// hangLeases is how many leases a Claim may take before it counts as hung, if that is longer than claimTimeout.
+	// A claim counts as hung after hangLeases times the length of a lease, or after claimTimeout if that is longer.
 	hangLeases = 3
 	// minIneligible and maxIneligible bound how long a gateway stays ineligible for a VIP that it has failed to add.
 	minIneligible = 2 * time.Second

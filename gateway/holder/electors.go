@@ -13,8 +13,8 @@ import (
 // --replicas could elect two holders.
 type electors struct {
 	names    []string
-	previous []string // while the names change
-	addrs    map[netip.Addr]bool
+	previous []string            // from --previous-members, while a rollout changes the names
+	addrs    map[netip.Addr]bool // used only if names is nil
 }
 
 var errUnnamedVoters = errors.New("the voters are not named, so a surplus gateway could form a second quorum (split brain): " +
@@ -36,8 +36,9 @@ func (e electors) flag() string {
 	return "--join"
 }
 
-// electors returns the electors by name from --members. Without that flag it returns them by address, and --join and
-// this member's own address must list all of them. A pod keeps its name when it moves; a host keeps its address.
+// electors returns the electors by name from --members. Without that flag it returns them by address: --join and this member's
+// own address together must then list every gateway. Names suit pods, which keep their name when they move. Addresses suit
+// plain hosts.
 func (c Config) electors() (electors, error) {
 	if len(c.Members) > 0 {
 		names := slices.Compact(slices.Sorted(slices.Values(c.Members)))
@@ -78,7 +79,9 @@ func (c Config) electors() (electors, error) {
 		return electors{}, fmt.Errorf("--join and --node-ip %s are %d gateways where --replicas says %d, so two quorums of %d could form (split brain): make them agree",
 			c.NodeIP, len(addrs), c.Replicas, c.Replicas/2+1)
 	}
-	if c.Replicas == 1 { // with its name, a sole gateway can hand over to the group that it becomes part of
+	if c.Replicas == 1 {
+		// A sole gateway may later become part of a larger group. It can hand its VIPs over to that group only if it has a list
+		// of names, so give it one with its own name.
 		return electors{names: []string{c.Name}, addrs: addrs}, nil
 	}
 	return electors{addrs: addrs}, nil

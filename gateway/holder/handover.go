@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// offerEvery is how often the others are asked whether they would hold a VIP.
+	// offerEvery is how often the holder asks the other gateways whether they would hold a VIP.
 	offerEvery = 20 * time.Millisecond
-	// prepareTimeout is how long a successor may take to catch up before packets wait.
+	// prepareTimeout is how long the successor, the gateway that gets the VIP, may take to catch up on the replicated
+	// connections while traffic still flows.
 	prepareTimeout = 500 * time.Millisecond
 	// pauseTimeout is the longest that packets wait for the successor to catch up, before this gateway takes the VIP back.
 	// The waiting packets are then lost: they are queued for a neighbour, and a host is not its own neighbour. The
@@ -66,9 +67,11 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 // HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
 // the name of a gateway or of its node; "" means any eligible gateway.
 //
-// Nothing changes until the successor has all connections but the latest. Then the address is removed and packets wait at
-// the relay; the successor gets the remaining connections; the fence closes; the successor is elected, announces itself, and
-// receives the waiting packets.
+// Nothing changes until the successor has all connections but the latest. Then:
+//  1. This gateway removes the address. Its relay (package vip/relay) queues the packets that still arrive.
+//  2. The successor gets the remaining connections.
+//  3. This gateway gives up its lease, and its kernel stops using the VIP.
+//  4. The successor is elected, announces the VIP, and receives the queued packets.
 func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
 	return o.checkAndHandOver(ctx, addr, successorChoice{to: to})
 }
@@ -136,6 +139,7 @@ func (o *Owner) handOver(ctx context.Context, v vip.VIP, w successorChoice) (sta
 			if err != nil {
 				return done, err
 			}
+			// Uneven warns the user that the gateways will move a VIP again, to even out the load.
 			done.Uneven = o.wouldSpread(done.To, o.electionLoop.State(addr).Voters)
 			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
 			return done, nil
@@ -174,7 +178,7 @@ func (o *Owner) resolveGateway(to string) (string, error) {
 	return "", fmt.Errorf("no gateway is called %s or runs on a node of that name: there are %s", to, strings.Join(names, ", "))
 }
 
-// OtherGateways implements Election.
+// OtherGateways implements Election. It returns all addresses of the other gateways' nodes.
 func (o *Owner) OtherGateways() []netip.Addr {
 	var addrs []netip.Addr
 	_, snap := o.cfg.View()
@@ -208,7 +212,8 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice
 		var why, suitable []string
 		willing := o.electionLoop.accepted(v.Addr, began)
 		waited := o.electionLoop.now() - began
-		// While the voters change, a gateway may be willing that has no vote here.
+		// Consider the voters, and also those that have accepted an offer: while the list of voters changes, such a gateway may
+		// have no vote here.
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
 			if name == o.cfg.Name || (w.to != "" && name != w.to) {
 				continue
@@ -216,7 +221,7 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice
 			_, accepts := willing[name]
 			impaired := w.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
 			switch lack := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
-			case !accepts && !selection.Admits(v.Addr.String(), name):
+			case !accepts && !selection.Admits(v.Addr.String(), name): // the VIP's node= excludes it, which needs no mention
 			case !accepts:
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
 			case impaired != "":
@@ -244,7 +249,8 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice
 // transfer lets the successor catch up, withdraws the address, and gives up the lease. It returns the time at which packets
 // began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
 func (o *Owner) transfer(ctx context.Context, v vip.VIP, successor string) (since time.Time, err error) {
-	// Let the successor work off its present backlog before packets have to wait.
+	// Let the successor work off its present backlog of replicated connections before packets have to wait. Mirror.Finish waits
+	// until the successor has them all.
 	before, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	if err := o.cfg.Mirror.Finish(before, v.Addr, successor); err != nil {

@@ -9,20 +9,22 @@ import (
 )
 
 // CheckVotersReachable is a readiness check. It returns an error unless this gateway could form a quorum with each of the live
-// voters: they must count each other's votes, and gossip datagrams must pass both ways. Each voter has to reply only once.
-// Otherwise a gateway that later stops receiving would make all others unready.
+// voters (the gateways whose votes count): they must count each other's votes, and gossip datagrams must pass both ways. Once
+// all live voters have replied (votersReached), replies are no longer required. Otherwise a gateway that later stops receiving
+// would make all others unready.
 func (o *Owner) CheckVotersReachable() error {
 	e := o.electionLoop
 	e.mu.Lock()
 	othersVoters := e.machine.OthersVoters()
 	e.mu.Unlock()
-	var recent []string
+	var recent []string // the voters that the election has heard within the last lease
 	if states := e.states(); len(states) > 0 {
 		recent = states[0].Recent
 	}
 	live := slices.DeleteFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		return m.Self || m.Name == "" || (!m.Alive && !slices.Contains(recent, m.Name))
 	})
+	// A member with an RTT has answered a gossip probe, and needs no ping.
 	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
 	if err == nil && len(live) > 0 {
 		o.votersReached.Store(true)
@@ -30,8 +32,9 @@ func (o *Owner) CheckVotersReachable() error {
 	return err
 }
 
-// checkReachable implements CheckVotersReachable for the gateway named self. othersVoters are the voters that the others count,
-// or nil if that is not known. answers reports whether a member replies to datagrams.
+// checkReachable implements CheckVotersReachable for the gateway named self. e has the voters that this gateway counts.
+// othersVoters are the voters that the others count, or nil if that is not known. answers reports whether a member replies to
+// datagrams.
 func (e electors) checkReachable(self string, live []gossip.Member, othersVoters []string, answers func(gossip.Member) bool) error {
 	if othersVoters != nil && !slices.Contains(othersVoters, self) {
 		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(othersVoters, ", "), self, e.flag())

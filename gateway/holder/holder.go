@@ -45,28 +45,31 @@ type Config struct {
 	VoteOnly         bool
 	VoteOnlyNodes    []string
 	Timing           election.Timing
-	Longest, Slowest time.Duration // see election.Config
+	Longest, Slowest time.Duration // election.Config's LongestLease and SlowestLease
 	HandoverTimeout  time.Duration
-	// Configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	// Configured are the VIPs as the flags give them, without this host's uplinks and anchors (the private addresses that a cloud
+	// maps the VIPs to). So they are the same on all gateways.
 	Configured  []vip.VIP
 	SpreadDelay time.Duration
 	StateDir    string
 
 	Host       *layer2.Host
-	Fence      *fence.Fence
+	Fence      *fence.Fence   // the nftables rules that block a VIP on this host unless it has the lease
 	Gossip     *gossip.Gossip // the Owner runs it
 	GossipPort uint16
 	Mirror     Mirror
 	Metrics    *server.Metrics
-	// View returns the current plan and the view that it was made of.
+	// View returns the current plan (the routes with their pods), and the cluster state that it was made of.
 	View func() (cluster.Plan, cluster.Snapshot)
 	// Changed is called when the holder or the term of a VIP has changed.
 	Changed func()
-	// Examine is called when a holder has found a fault that this host may share. It must not block.
+	// Examine is called when another gateway, as a holder, has found a fault that this host may have too, so that this host can
+	// check itself. It must not block.
 	Examine func()
 	// Reassess asks for a call of Owner.SetFaults. It must not block.
 	Reassess func()
-	// Reapply is called when the result of Owner.Occupied has changed. It must not block.
+	// Reapply is called when the result of Owner.Occupied has changed: the VIPs that must have no rules, because some host uses
+	// the address. It must not block.
 	Reapply func()
 }
 
@@ -78,7 +81,8 @@ type Owner struct {
 	log     *slog.Logger
 	started time.Time
 	lease   time.Duration
-	// spreadSlot is the length of this replica's time slot for rebalancing the VIPs; 0: spreading is off.
+	// The gateways take turns to hand over VIPs until they are spread evenly. spreadSlot is the length of a turn; 0: spreading is
+	// off.
 	spreadSlot time.Duration
 
 	announcers    announcers      // add the VIPs to this host and announce them
@@ -86,8 +90,8 @@ type Owner struct {
 	electionLoop  *electionLoop   // drives the election's state machine
 	leaseApplier  *leaseApplier   // opens the fence and adds the address for each lease
 	handovers     handovers       // those in progress
-	impairedMoves *reconcile.Loop // hands VIPs over while this gateway is impaired
-	assessed      atomic.Bool     // SetFaults was called since the last confirmedImpairedMoves
+	impairedMoves *reconcile.Loop // hands VIPs over while this gateway has a fault
+	assessed      atomic.Bool     // SetFaults was called since impairedMoves last asked to confirm the faults
 	listings      *nodeListings   // the Nodes that list a VIP as their address
 	votersReached atomic.Bool     // all live voters have answered once
 }
@@ -152,7 +156,7 @@ func digests(vips []vip.VIP) map[string]uint64 {
 	return all
 }
 
-// Start installs the fence, closed, and removes what an earlier run left.
+// Start installs the fence, which at first blocks all VIPs, and removes what an earlier run left.
 func (o *Owner) Start(ctx context.Context) (err error) {
 	all, anchors := o.watch.fencedAddrs(), map[netip.Addr]netip.Addr{}
 	for _, v := range o.cfg.VIPs {
@@ -162,7 +166,8 @@ func (o *Owner) Start(ctx context.Context) (err error) {
 	}
 	o.cfg.Fence.SetAnchors(anchors)
 	o.updateOccupied()
-	// Install the fence at ordinary priority: no VIP is held yet, and other hosts' packets may be passing through.
+	// Install the fence at ordinary priority: no VIP is held yet, and the nftables transaction must not take the CPU from other
+	// hosts' packets.
 	priority.Ordinary(func() { err = o.cfg.Fence.Install(ctx, all, o.lease) })
 	if err != nil {
 		return err
@@ -207,6 +212,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			return nil
 		}},
 		{Name: "gossip", Priority: priority.Urgent, Run: func(context.Context) error {
+			// If the port is in use, the error names the process that has it.
 			return portowner.PortTaken(portowner.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
 		}},
 		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
@@ -245,6 +251,8 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
 	}
 	err := task.RunTasks(ctx, tasks)
+	// Wait before the process ends, if it has promised a lease that is longer than the shortest one. The next process may not
+	// know of that promise, and would wait out only the shortest lease.
 	o.electionLoop.mu.Lock()
 	exitAt := o.electionLoop.machine.ExitAt()
 	o.electionLoop.mu.Unlock()
@@ -290,11 +298,13 @@ func (o *Owner) fenceInterface(ctx context.Context, iface string) (err error) {
 	return err
 }
 
-// Learn takes note of this Node's labels, of the Nodes that list a VIP as their address, and of the VIPs that routes use.
+// Learn takes note of this Node's labels, of the Nodes that list a VIP as their address, and of the VIPs that routes use (used).
 func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 	o.updateExclusions(nodes)
 	for _, addr := range o.Occupied() {
-		if o.listings.isSpare(addr) { // a new route must not take it back
+		// Another host has this address, and no route uses the VIP. Mark it as never announced, or the next route to use the VIP
+		// would take the address from that host.
+		if o.listings.isSpare(addr) {
 			o.setAnnounced(addr, false)
 		}
 	}

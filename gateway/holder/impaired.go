@@ -69,7 +69,7 @@ func (o *Owner) MarkSynced(addr netip.Addr) {
 }
 
 // handOverWhileImpaired hands VIPs to healthier gateways while faults of this host harm their traffic. It returns when stop
-// ends, but first finishes the handovers that have begun.
+// ends, but first finishes the handovers that have begun. Those run under ctx.
 func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
@@ -99,14 +99,16 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	_ = o.impairedMoves.RunNow(stop) // it has no error
 }
 
-// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. It returns them only if SetFaults was
-// called since its last call, and otherwise requests a new health check. Routine checks are further apart than the time for
-// which the election tolerates a fault. Without this confirmation, a fault of a millisecond could move a VIP.
+// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. It returns them only if a health check
+// has called SetFaults since the previous call of confirmedImpairedMoves, and otherwise requests such a check. Routine checks
+// are further apart than the time for which the election tolerates a fault. So without a fresh check, a fault that lasted a
+// millisecond would still be on record then, and would move a VIP.
 func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}
 	for name, successors := range o.electionLoop.impairedMoves() {
 		addr := o.electionLoop.vips[name].Addr
+		// A successor must have the VIP's conntrack entries, which Mirror replicates.
 		successors = slices.DeleteFunc(successors, func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" })
 		harmed := o.watch.faultsOf(addr).OfHolder() != 0 // the election learns of a fault's end a moment later
 		if harmed && len(successors) > 0 && !o.handovers.isActive(addr) {
@@ -120,16 +122,18 @@ func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	return due
 }
 
-// tooImpaired returns why a gateway that has accepted an offer is not the successor yet, or "". The handover has waited for
-// the given time. own are the holder's faults, and voters counts the holder too.
+// tooImpaired returns why the faults of the gateway name keep it from being the successor now, or "". accepted has the gateways
+// that have agreed to take the VIP, including that one. own are the holder's faults, and voters counts the holder too. The
+// handover has lasted for waited, and fails at timeout.
 func (w successorChoice) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
 	switch {
-	case faults == 0, w.leaving && waited > timeout/2:
+	case faults == 0, w.leaving && waited > timeout/2: // a holder that is stopping takes any successor in the end
 		return ""
+	// The holder is healthier and can stay, or another candidate is healthier.
 	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
 		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
-	case len(accepted) < voters-1 && waited < min(waitForAllAnswers, timeout/2):
+	case len(accepted) < voters-1 && waited < min(waitForAllAnswers, timeout/2): // a healthier gateway may still answer
 		return fmt.Sprintf("is impaired (%s)", faults)
 	}
 	return ""

@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// fenceOpener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
+// fenceOpener controls the fence: the nftables rules that drop a VIP's packets and ARP on a host without its lease. RenewUntil
+// opens the fence for addresses, which lets their packets pass, at most until an instant of CLOCK_BOOTTIME.
 type fenceOpener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
@@ -41,7 +42,7 @@ type leaseApplier struct {
 	giveUp func(v vip.VIP, why string, pause time.Duration)
 
 	mu     priority.Mutex
-	states map[string]*vipState
+	states map[string]*vipState // by VIP
 	wake   chan struct{}
 	jobs   sync.WaitGroup
 
@@ -55,7 +56,8 @@ func newLeaseApplier(f fenceOpener, c claimer, now func() time.Duration, log *sl
 }
 
 // lease sets until when the VIP may be held. 0 ends the lease: when that call returns, the fence is closed and the other
-// members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
+// gateways may be told that the VIP is free. If the kernel hangs, this call and the election hang too, and so the lease runs
+// out.
 func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
 	k.fenceMu.Lock()
 	defer k.fenceMu.Unlock()
@@ -152,8 +154,8 @@ func (k *leaseApplier) reconcile() (busy bool) {
 	return busy
 }
 
-// noteProgress restarts the timeouts of the claims and releases in progress, because another one has ended. An
-// announcer changes one VIP at a time, so waiting for other VIPs does not count as a hang. The caller holds mu.
+// noteProgress restarts the timeouts of the claims and releases in progress, because another one has ended. The claimer changes
+// one VIP at a time, so waiting for other VIPs does not count as a hang. The caller holds mu.
 func (k *leaseApplier) noteProgress() {
 	for _, p := range k.states {
 		p.busySince = k.now()
@@ -166,7 +168,7 @@ func (k *leaseApplier) claim(p *vipState) {
 	err := k.claimer.Claim(p.vip)
 	k.mu.Lock()
 	fresh, recovered, pause := p.noteClaim(k.now(), err)
-	if err == nil || p.withheld {
+	if err == nil || p.withheld { // withheld: left out on purpose, as another host may have the address
 		k.noteProgress()
 	}
 	k.mu.Unlock()
@@ -181,8 +183,8 @@ func (k *leaseApplier) claim(p *vipState) {
 	}
 }
 
-// release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the
-// meantime. If off is set, the address was withdrawn already.
+// release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the meantime.
+// If alreadyWithdrawn is set, withdraw has removed the address before.
 func (k *leaseApplier) release(p *vipState, off bool) {
 	defer k.kick()
 	k.fenceMu.Lock()
@@ -198,6 +200,7 @@ func (k *leaseApplier) release(p *vipState, off bool) {
 		err = k.claimer.Release(p.vip)
 	}
 	k.mu.Lock()
+	// If a new lease has come, the VIP stays claimed, and is added and announced again.
 	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
 	k.noteProgress()
 	k.mu.Unlock()
@@ -206,7 +209,8 @@ func (k *leaseApplier) release(p *vipState, off bool) {
 	}
 }
 
-// withdraw removes the address of a VIP but keeps its lease: incoming packets wait, and packets in flight still leave.
+// withdraw removes the address of a VIP for a handover, but keeps its lease. The fence stays open, so packets in flight still
+// leave, while the handover queues incoming ones.
 func (k *leaseApplier) withdraw(v vip.VIP) error {
 	k.mu.Lock()
 	p := k.states[v.Addr.String()]

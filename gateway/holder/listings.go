@@ -19,9 +19,9 @@ type nodeListings struct {
 
 	mu    sync.Mutex
 	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
-	all   []cluster.Node
-	used  []netip.Addr     // the VIPs of routes
-	held  map[listing]bool // a gateway on the node was seen to hold the VIP
+	all   []cluster.Node              // every Node of the cluster
+	used  []netip.Addr                // the VIPs of routes
+	held  map[listing]bool            // a gateway on the node was seen to hold the VIP
 }
 
 type listing struct {
@@ -29,7 +29,7 @@ type listing struct {
 	node string
 }
 
-// learn records which Nodes of a view list a VIP, and which VIPs its routes use.
+// learn records which of the cluster's Nodes list one of vips, and the VIPs that routes use.
 func (l *nodeListings) learn(nodes []cluster.Node, vips, used []netip.Addr) {
 	listed := map[netip.Addr]cluster.Node{}
 	for _, n := range nodes {
@@ -52,7 +52,7 @@ func (l *nodeListings) isUsed(vip netip.Addr) bool {
 	return slices.Contains(l.used, vip)
 }
 
-// isSpare reports whether a view has shown that no route uses the VIP.
+// isSpare reports whether no route uses the VIP. It is false until learn has been called.
 func (l *nodeListings) isSpare(vip netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,7 +71,7 @@ func (l *nodeListings) owner(vip netip.Addr) string {
 }
 
 // isNodeOf reports whether n, which lists the VIP, is the Node of the host with address host. If the VIP has replaced the
-// Node's address, n no longer lists host. It then counts if no other Node lists host.
+// Node's address, n no longer lists host. n is then taken for the host's Node if no other Node lists host.
 func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
 	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
 	l.mu.Lock()
@@ -84,7 +84,8 @@ func hasOnly(n cluster.Node, vip netip.Addr) bool {
 	return !slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
 }
 
-// wasHeldOn reports whether a gateway on the node was seen to hold the VIP.
+// wasHeldOn reports whether a gateway on the node was seen to hold the VIP. It also checks whether one holds it now, and
+// remembers that.
 func (l *nodeListings) wasHeldOn(vip netip.Addr, node string) bool {
 	l.mu.Lock()
 	n, seen := l.nodes[vip], l.held[listing{vip, node}]

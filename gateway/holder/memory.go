@@ -47,7 +47,9 @@ func (c Config) loadElectionState(log *slog.Logger) election.Memory {
 	if err != nil || stored.Name != c.Name {
 		return election.Memory{}
 	}
-	if stored.Promise < c.longestLease() { // after a crash, the next run must not trust it
+	// This run may promise longer leases than the file says. If it crashed before saving, the next run would wait too briefly
+	// for those promises to expire. So remove the file before this run votes.
+	if stored.Promise < c.longestLease() {
 		if err := os.Remove(c.electionStateFile()); err != nil {
 			log.Warn("cannot remove the outdated election state: delete it before you shorten --timing", "error", err)
 		}

@@ -14,13 +14,14 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A gateway drops the packets to a VIP that belong to no SNATed connection, and its fence silences a VIP that it does not
-// hold. Both would cut off a host that has that address. Such an address is *occupied*: no gateway holds it, the fence
-// leaves it alone, and the rules lack its VIP. There are two kinds:
+// A gateway drops the packets to a VIP that belong to no SNATed connection, and its fence (a packet filter tied to the lease)
+// blocks a VIP that it does not hold. If a VIP is by mistake an address of some host, both would cut that host off. Such an
+// address is *occupied*: no gateway holds it, the fence leaves it alone, and no rules are installed for its VIP. There are two
+// kinds:
 //
 //   - A host's *own* address is always occupied.
-//   - A *floating* address, which software such as keepalived has added beside the own one, is occupied unless a
-//     route uses it and the gateways have announced it. Then it must not stop the route's traffic.
+//   - A *floating* address, which software such as keepalived has added to a host, is occupied unless a
+//     route uses it and the gateways have announced it. An address that appears later must not stop that traffic.
 
 // occupied is the list of occupied addresses.
 type occupied struct {
@@ -36,7 +37,7 @@ type occupied struct {
 	exempt   map[netip.Addr]bool
 
 	mu   sync.Mutex
-	list map[netip.Addr]string
+	list map[netip.Addr]string // why each address is occupied
 }
 
 // update recomputes the list, and exempts its addresses from the fence. An address leaves the list only when it is fenced
@@ -69,7 +70,7 @@ func (o *occupied) update() {
 	}
 }
 
-// of returns why a VIP or its inside address is occupied, or "".
+// of returns why a VIP or its via= address, to which nodes send tunnel packets, is occupied, or "".
 func (o *occupied) of(v vip.VIP) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -106,7 +107,8 @@ func (o *Owner) updateOccupied() {
 	o.watch.occupied.update()
 }
 
-// hostAddresses returns the VIPs' addresses that this host has, apart from those that a gateway has added.
+// hostAddresses returns the VIPs' addresses that this host has, apart from those that a gateway has added. own and floating are
+// the two kinds described at the top of this file.
 func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 	own = slices.Clone(o.watch.own)
 	for _, added := range o.watch.addedByOthers() {
@@ -114,10 +116,12 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
 		switch {
 		case slices.Contains(own, addr), slices.Contains(floating, addr):
-		case addr == o.cfg.NodeIP, i < 0: // no other system has left a via= address behind
+		// If i < 0, addr is a via= address. Software such as keepalived would have left behind only a VIP, so addr is the host's
+		// own.
+		case addr == o.cfg.NodeIP, i < 0:
 			own = append(own, addr)
-		case o.cfg.VIPs[i].Cloud: // a cloud's guest agent adds the addresses that the cloud routes to the host
-		case o.listings.owner(addr) == o.cfg.NodeName:
+		case o.cfg.VIPs[i].Cloud: // neither kind: a cloud's guest agent adds the VIPs that the cloud routes to the host
+		case o.listings.owner(addr) == o.cfg.NodeName: // this host's Node object lists it as its address
 			own = append(own, addr)
 		default:
 			floating = append(floating, addr)
@@ -127,8 +131,8 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 }
 
 // occupant returns who else has the address, for a message, or "". It implements occupied.why. Each gateway judges by its own
-// view whether a route uses a floating address, so a standby with an outdated view cannot stop the holder. Before the first
-// view, no route uses any.
+// copy of the cluster state whether a route uses a floating address, so a standby with an outdated copy cannot stop the holder.
+// Until a gateway has that state, every address counts as unused.
 func (o *Owner) occupant(addr netip.Addr) string {
 	own, floating := o.hostAddresses()
 	o.electionLoop.mu.Lock()
@@ -173,7 +177,8 @@ func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
 	o.electionLoop.machine.SetReach(addr.String(), reach)
 }
 
-// occupiedProblems names this host's occupied addresses. It also returns the VIPs' other addresses.
+// occupiedProblems returns a problem for each occupied address on this host. others are the VIPs' remaining addresses, which are
+// fenced as usual.
 func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.Addr) {
 	own, floating := o.hostAddresses()
 	others = o.watch.fencedAddrs()
@@ -191,7 +196,7 @@ func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.A
 		default:
 			continue
 		}
-		if o.listings.owner(added.Addr) == "" { // otherwise every gateway names the Node
+		if o.listings.owner(added.Addr) == "" { // otherwise nodeListings.problems reports it, on every gateway
 			problems = append(problems, p)
 		}
 		others = slices.DeleteFunc(others, func(a netip.Addr) bool { return a == added.Addr })

@@ -13,15 +13,15 @@ import (
 
 // pauseLog logs each stall of the election loop that is nearly long enough for a failover, with its cause, such as page faults
 // or CPU throttling. The kernel's counters only grow, so finding the cause needs a reading from shortly before the stall: the
-// baseline. The loop's steps start the readings, and do not wait for them.
+// baseline. The loop starts a reading about once a second, in a goroutine, and does not wait for it.
 type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
 
-	lastStep    time.Duration
-	tolerated   time.Duration // between that step and the next
+	lastStep    time.Duration // when the loop last ran
+	tolerated   time.Duration // the longest time from lastStep to the next step that is no pause
 	nextReading time.Duration
-	baseline    *priority.Counters // the latest reading at that step; a later one may include the pause
+	baseline    *priority.Counters // the value of latest at lastStep; a later reading may include the pause
 	latest      atomic.Pointer[priority.Counters]
 	readers     sync.WaitGroup
 }
@@ -33,7 +33,7 @@ func (p *pauseLog) noteStep(now, lease time.Duration) {
 	p.baseline = p.latest.Load()
 	paused := before != nil && gap > p.tolerated
 	p.lastStep = now
-	p.tolerated = lease * 2 / 3 // an idle election takes two steps in a lease
+	p.tolerated = lease * 2 / 3 // above lease/2, which is the normal gap of an idle election
 	if !paused && now < p.nextReading {
 		return
 	}
@@ -52,8 +52,9 @@ func (p *pauseLog) noteStep(now, lease time.Duration) {
 // maxPauses limits the pauses that a gateway remembers.
 const maxPauses = 64
 
-// notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed. The
-// pause is extended by one lease, in which the gateway catches up. The caller holds e.mu.
+// notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed: at
+// least a second, and at least a lease. These pauses are for Owner.Pauses, and separate from pauseLog. The pause is extended by
+// one lease, in which the gateway learns the current holders. The caller holds e.mu.
 func (e *electionLoop) notePause(now time.Duration) {
 	gap := now - e.lastStep
 	if e.lastStep == 0 || gap < time.Second {

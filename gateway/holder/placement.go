@@ -31,11 +31,11 @@ func (w *watch) followHost(ctx context.Context) {
 		case <-addresses:
 		case <-links:
 			if linked = w.readLinks(ctx); !linked {
-				continue // each pod that starts changes a link
+				continue // the event is about another interface, such as a new pod's
 			}
 		}
 		moved, err := w.resolveInterfaces()
-		if err = errors.Join(err, w.readAdded()); err != nil {
+		if err = errors.Join(err, w.readAdded()); err != nil { // VIP addresses that other software has added
 			w.log.Warn("cannot read the host's interfaces", "error", err)
 			retry = time.After(time.Second)
 		}
@@ -53,6 +53,8 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 	var names []string
 	guarded := map[string]bool{}
 	for _, v := range w.vips() {
+		// Interface has the VIP, and ViaInterface the separate address that nodes tunnel to, if any. Both are announced, and so
+		// need the fence: nftables rules that stop announcements without a lease. Uplink only carries a routed VIP's packets.
 		names = append(names, v.Interface, v.ViaInterface, v.Uplink)
 		guarded[v.Interface] = true
 		guarded[v.ViaInterface] = true
@@ -114,7 +116,7 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 		w.absent[name] = !now.OnInterfaces(seen)
 		w.mu.Unlock()
 		switch {
-		case w.exclusions.of(configured):
+		case w.exclusions.of(configured): // node= excludes this gateway, so there is nothing to report
 		case faulted && err != nil:
 			w.log.Error("VIP cannot be held here", "vip", configured.String(), "error", err)
 		case faulted:
@@ -203,12 +205,13 @@ func (w *watch) problems() (problems []cluster.Problem) {
 // Outdated says how the host differs from what the gateway was set up with. The zero value means that it does not.
 type Outdated struct {
 	Why string
-	// MayReturn is true if something has gone or was replaced, which a network manager's restart does for a moment.
+	// MayReturn is true if the change may undo itself: an address or a router has gone, as it does for a moment when a network
+	// manager restarts.
 	MayReturn bool
 }
 
-// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the
-// election were set up without those addresses.
+// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the election
+// were set up to leave alone those that it had then, so a change needs a restart.
 func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	own, err := h.PrimaryAddrs(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
@@ -228,7 +231,8 @@ func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
 	return difference(addrs, o.watch.routers, routers, "this host's router"), nil
 }
 
-// difference describes one of addrs that has gained a role, or else one that has lost it.
+// difference describes one of addrs that has gained a role, or else one that has lost it. before and now are the addresses with
+// that role.
 func difference(addrs, before, now []netip.Addr, role string) (lost Outdated) {
 	for _, a := range addrs {
 		switch is := slices.Contains(now, a); {

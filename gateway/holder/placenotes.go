@@ -11,8 +11,9 @@ import (
 )
 
 // placementNotes returns the status notes about which gateway holds a VIP. The option node= of --vip restricts a VIP to some
-// nodes, and prefer= names those that it should return to. A note says that prefer= has no effect, that a VIP does not return to
-// this gateway after a fault, or that it may need node= because the gateways are in several subnets.
+// nodes, and prefer= names those that it should return to. That return is a part of spreading, the periodic rebalancing of the
+// VIPs. A note says that prefer= has no effect, that a VIP does not return to this gateway after a fault, or that it may need
+// node= because the gateways are in several subnets.
 func (o *Owner) placementNotes() (notes []cluster.Problem) {
 	note := func(v vip.VIP, format string, args ...any) {
 		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Placement, Message: fmt.Sprintf(format, args...)})
@@ -27,9 +28,11 @@ func (o *Owner) placementNotes() (notes []cluster.Problem) {
 		case v.Prefer == nil || o.State(v.Addr).Role != election.Holder:
 		case len(all.preferred(v)) == 0:
 			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
-		case o.spreadSlot == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
+		case o.spreadSlot == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name): // spreading is off
 			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread on", v.Prefer)
 		}
+		// Distrusted means that this gateway has had a fault as the VIP's holder. The note is needed only while no fault is
+		// reported.
 		if state := o.State(v.Addr); state.Distrusted && state.Role != election.Holder && o.watch.faultsOf(v.Addr) == 0 {
 			note(v, "it does not return to gateway %s by itself, because that host's firewall or switch port has dropped its traffic: after the repair, run `sallyport handover --vip %s --to %[1]s`",
 				o.cfg.Name, v.Addr)

@@ -30,8 +30,9 @@ func (o *Owner) roster() roster {
 	return newRoster(o.cfg.Gossip.Members(), own, view.Nodes, o.cfg.VoteOnlyNodes)
 }
 
-// newRoster builds the roster from the gossip's members. It lists a gateway that has moved only where it was last heard, and a
-// node with several addresses only once.
+// newRoster builds the roster from the members of the gateways' gossip group. own is this gateway's node, and voteOnly names the
+// nodes whose gateways never hold a VIP. It lists a gateway that has moved only where it was last heard, and a node with several
+// addresses only once.
 func newRoster(members []gossip.Member, own cluster.Node, nodes []cluster.Node, voteOnly []string) (all roster) {
 	slices.SortStableFunc(members, func(a, b gossip.Member) int { return b.LastHeard.Compare(a.LastHeard) })
 	for _, m := range members {
@@ -69,8 +70,8 @@ func (r roster) nodes() (names []string) {
 	return names
 }
 
-// checkSelector returns an error if the terms of a node= option match fewer than two gateways, unless they are the name of one
-// gateway's node.
+// checkSelector returns an error if the terms of a node= option match fewer than two gateways, so that the VIP could not fail
+// over. A term is a node's name or a label. One match is allowed if the option is just that node's name.
 func (r roster) checkSelector(terms cluster.NodeTerms) error {
 	const cure = "correct node=, or run gateways on two nodes that match"
 	switch nodes := r.matching(terms).nodes(); {

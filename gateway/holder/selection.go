@@ -16,20 +16,21 @@ import (
 )
 
 // The option node= of a --vip flag *excludes* the gateways of all other nodes. They vote, but are not candidates for the VIP
-// and do not receive its conntrack entries. Each gateway excludes only itself, so views that differ cannot cause two holders.
+// and do not receive its conntrack entries. Each gateway excludes only itself, so gateways that see different Node labels
+// cannot cause two holders.
 //
-// A lost label must stop no traffic. The gateway that last held a VIP is therefore not excluded until another one holds
-// it, even if its lease lapses meanwhile.
+// Removing a label from a Node must not stop any traffic. The gateway that last held a VIP is therefore not excluded until
+// another one holds it, even if its lease lapses meanwhile.
 
-// exclusions are the VIPs that node= keeps from this gateway.
+// exclusions tracks which VIPs this gateway may not hold, because its node does not match their node=.
 type exclusions struct {
-	restricted []vip.VIP // those with node=
-	updating   sync.Mutex
+	restricted []vip.VIP  // the VIPs that have node=
+	updating   sync.Mutex // serializes update, the only writer of the fields below
 
 	mu       sync.Mutex
-	node     cluster.Node // this gateway's, as last seen; before that, it has only its name
-	seen     bool
-	heldLast map[netip.Addr]bool
+	node     cluster.Node        // this gateway's, as last seen; before that, it has only its name
+	seen     bool                // the cluster state has included this gateway's Node
+	heldLast map[netip.Addr]bool // the VIPs whose last known holder is this gateway
 }
 
 func newExclusions(vips []vip.VIP, node string) *exclusions {
@@ -37,7 +38,7 @@ func newExclusions(vips []vip.VIP, node string) *exclusions {
 	return &exclusions{restricted: restricted, node: cluster.Node{Name: node}}
 }
 
-// of reports whether the VIP is excluded.
+// excludes reports whether this gateway may not hold the VIP.
 func (x *exclusions) of(v vip.VIP) bool {
 	if v.Nodes == nil {
 		return false
@@ -47,14 +48,16 @@ func (x *exclusions) of(v vip.VIP) bool {
 	return !v.Nodes.Match(x.node) && !x.heldLast[v.Addr]
 }
 
-// ownNode returns this gateway's node, and whether a view has had it.
+// ownNode returns this gateway's node, and whether the cluster state has ever included it.
 func (x *exclusions) ownNode() (node cluster.Node, seen bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.node, x.seen
 }
 
-// update returns the VIPs whose exclusion has changed. If nodes lacks this gateway's Node, its last labels count.
+// update takes in the current Nodes and holders, and returns the VIPs whose exclusion has changed. If nodes lacks this
+// gateway's Node, the labels seen last still apply. self is this gateway's name, and holder returns the name of a VIP's holder,
+// or "".
 func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip.Addr) string) (changed []vip.VIP) {
 	x.updating.Lock()
 	defer x.updating.Unlock()
@@ -77,13 +80,14 @@ func (o *Owner) ExcludedByNodeSelector(addr netip.Addr) bool {
 	return o.watch.exclusions.of(o.electionLoop.vips[addr.String()])
 }
 
-// KnowsLabels reports whether a view has had this gateway's Node. Until then, only its name can match a node=.
+// KnowsLabels reports whether the cluster state has ever included this gateway's Node. Until then, only its name can match a
+// node=.
 func (o *Owner) KnowsLabels() bool {
 	_, seen := o.watch.exclusions.ownNode()
 	return seen
 }
 
-// updateExclusions updates the exclusions, and tells all that depend on them.
+// updateExclusions updates the exclusions, and wakes the tasks that depend on them.
 func (o *Owner) updateExclusions(nodes []cluster.Node) {
 	changed := o.watch.exclusions.update(nodes, o.cfg.Name, func(addr netip.Addr) string { return o.State(addr).Holder })
 	for _, v := range changed {
@@ -98,8 +102,8 @@ func (o *Owner) updateExclusions(nodes []cluster.Node) {
 	}
 }
 
-// followSelection tells the election which gateways may hold each VIP, and hands over the VIPs whose node= no longer
-// matches this node. It returns when stop ends, but first finishes the handovers that have begun.
+// followSelection tells the election which gateways may hold each VIP, and hands over the VIPs whose node= no longer matches
+// this node. It returns when stop ends, but first finishes the handovers that have begun, which only ctx can interrupt.
 func (o *Owner) followSelection(ctx, stop context.Context) {
 	if len(o.watch.exclusions.restricted) == 0 {
 		return
@@ -107,12 +111,14 @@ func (o *Owner) followSelection(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
 	reconcile.Every(stop, time.Second, func(context.Context) {
-		o.updateExclusions(nil)
+		o.updateExclusions(nil) // no new Nodes, but a holder may have changed
 		selection := o.selection(o.roster())
 		o.electionLoop.mu.Lock()
 		o.electionLoop.machine.Select(selection)
 		o.electionLoop.mu.Unlock()
 		for _, v := range o.watch.exclusions.restricted {
+			// The list includes this gateway as long as it holds the VIP, so another candidate exists only if there are two or
+			// more.
 			if successors := selection[v.Addr.String()]; len(successors) > 1 && o.misplaced(v) {
 				moving.Go(func() { o.moveToMatchingNode(ctx, v, successors) })
 			}
@@ -126,9 +132,11 @@ func (o *Owner) misplaced(v vip.VIP) bool {
 	return !v.Nodes.Match(node) && o.State(v.Addr).Role == election.Holder
 }
 
-// moveToMatchingNode hands the VIP to one of the successors, if one has its connections and is as healthy as this gateway.
+// moveToMatchingNode hands the VIP to one of the gateways in successors. That gateway must have the VIP's conntrack entries,
+// and be at least as healthy as this one. If none qualifies, the VIP stays.
 func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []string) {
 	began := o.electionLoop.now()
+	// Ask the others whether they would take the VIP, and wait for their answers. Timing.Spread exceeds a round trip.
 	o.electionLoop.offer(v.Addr)
 	reconcile.Pause(ctx, max(offerEvery, o.cfg.Timing.Spread))
 	accepted := o.electionLoop.accepted(v.Addr, began)
@@ -150,7 +158,8 @@ func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []
 	}
 }
 
-// selection returns the gateways that may hold each VIP with node=.
+// selection returns the gateways that may hold each VIP with node=. all lists the gateways with their nodes. This gateway is
+// included while it is not excluded, even if its node no longer matches.
 func (o *Owner) selection(all roster) election.Selection {
 	selection := election.Selection{}
 	for _, v := range o.cfg.VIPs {
@@ -166,8 +175,8 @@ func (o *Owner) selection(all roster) election.Selection {
 	return selection
 }
 
-// CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's
-// node.
+// CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, so that the VIP could not fail over. A
+// node= that just names one gateway's node is accepted.
 func (o *Owner) CheckNodeSelector(addr netip.Addr) error {
 	terms := o.electionLoop.vips[addr.String()].Nodes
 	if terms == nil {
@@ -176,7 +185,8 @@ func (o *Owner) CheckNodeSelector(addr netip.Addr) error {
 	return o.roster().checkSelector(terms)
 }
 
-// selectionProblems reports the VIPs that have too few gateways. A gateway that is down is not missing here.
+// selectionProblems reports the VIPs that have too few gateways. A gateway that is down still counts, because the check is
+// about the configuration.
 func (o *Owner) selectionProblems() (problems []cluster.Problem) {
 	if !o.KnowsLabels() || len(o.watch.exclusions.restricted) == 0 {
 		return nil

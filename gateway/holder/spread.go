@@ -13,17 +13,20 @@ import (
 )
 
 // "Spreading" rebalances the VIPs, so that the gateways carry similar shares of them. The election computes the moves
-// (election.Layout), and this file carries them out as handovers. It also chooses the successor for other handovers.
+// (election.Layout), and this file carries them out as handovers. It also chooses the next holder (the successor) for other
+// handovers.
 
-// spread hands VIPs over, one at a time, until the used ones are evenly spread. It returns when stop ends, but first
-// finishes a handover that has begun: an interrupted one loses the packets that wait.
+// spread hands VIPs over, one at a time, until the VIPs that routes use are evenly spread. It returns when stop ends, but first
+// finishes a handover that has begun, which only ctx can interrupt. An interrupted handover would lose the packets that are
+// queued for the next holder.
 func (o *Owner) spread(ctx, stop context.Context) {
+	// The gateways take turns to move a VIP. spreadSlot is the length of one turn, or 0 if spreading is off.
 	if o.spreadSlot == 0 {
 		<-stop.Done()
 		return
 	}
 	var pools [][]string
-	var since time.Duration
+	var since time.Duration // when pools last changed
 	reconcile.Every(stop, o.spreadSlot/4, func(context.Context) {
 		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
 			pools, since = now, boottime.Now()
@@ -40,7 +43,8 @@ func (o *Owner) spread(ctx, stop context.Context) {
 	})
 }
 
-// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections.
+// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections. It first asks
+// the other gateways whether they would take each VIP, and waits for their answers.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	offered, began := map[string]bool{}, o.electionLoop.now()
 	for _, m := range moves {
@@ -50,7 +54,7 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 		}
 	}
 	if len(moves) > 0 {
-		roundTrip := o.cfg.Timing.Spread
+		roundTrip := o.cfg.Timing.Spread // an upper bound of a round trip; despite its name, unrelated to spreading
 		time.Sleep(max(offerEvery, min(roundTrip, o.spreadSlot/4)))
 	}
 	for _, m := range moves {
@@ -62,7 +66,7 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	return election.Move{}, false
 }
 
-// pools returns the lists of VIPs that routes use, as election.Layout needs them.
+// pools returns one list of VIPs (a pool) for each route and address family, as election.Layout needs them.
 func (o *Owner) pools() (pools [][]string) {
 	plan, _ := o.cfg.View()
 	for _, vips := range plan.Pools() {
@@ -75,7 +79,8 @@ func (o *Owner) pools() (pools [][]string) {
 	return pools
 }
 
-// zones returns the zones and the preferred gateways of the VIPs, and the zones of the gateways' nodes.
+// zones returns each VIP's topology zone and preferred gateways (the options zone= and prefer= of --vip), and the zones of the
+// gateways' nodes.
 func (o *Owner) zones(gateways roster) election.Zones {
 	z := election.Zones{VIPs: map[string]string{}, Members: map[string]string{}, Preferred: map[string][]string{}}
 	for name, v := range o.electionLoop.vips {
@@ -116,7 +121,7 @@ func (o *Owner) chooseSuccessor(addr netip.Addr, candidates []string) string {
 	return h.successors[addr.String()]
 }
 
-// wouldSpread reports whether spreading would take a VIP from the gateway.
+// wouldSpread reports whether spreading would move a VIP from the gateway named holder to one of the voters.
 func (o *Owner) wouldSpread(holder string, voters []string) bool {
 	return o.spreadSlot > 0 && len(o.layout().Moves(holder, voters)) > 0
 }
@@ -127,8 +132,8 @@ func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time
 	return e.machine.Spread(e.now(), pools, zones, since)
 }
 
-// acceptsMove reports whether the move's target has accepted an offer made at or after since, and is neither impaired nor
-// recovering.
+// acceptsMove reports whether the move's target has accepted an offer made at or after since, and neither has a fault nor is
+// recovering from one.
 func (e *electionLoop) acceptsMove(move election.Move, since time.Duration) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -40,10 +40,12 @@ func (o *Owner) Compare() election.Comparison {
 	return o.electionLoop.machine.Compare()
 }
 
-// CanBeHeld reports whether this gateway or another live one is configured with the VIP, and no host has its address.
+// CanBeHeld reports whether this gateway or another live one is configured with the VIP, and no host uses its address otherwise.
 func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
 		state := o.State(addr)
+		// If a VIP has a holder but is still unannounced, the holder is probing the address, or has found that another host has
+		// it.
 		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Unannounced || state.Holder == "")
 	}
 	o.electionLoop.mu.Lock()
@@ -59,7 +61,7 @@ func (o *Owner) HasQuorum() bool {
 // Changed returns a channel that is closed when the holder or term of any VIP next changes.
 func (o *Owner) Changed() <-chan struct{} { return o.electionLoop.Changed() }
 
-// HeldSince implements Election.
+// HeldSince reports whether this gateway holds the VIP, and since when, on the clock of package boottime.
 func (o *Owner) HeldSince(addr netip.Addr) (since time.Duration, held bool) {
 	return o.electionLoop.heldSince(addr)
 }
@@ -99,7 +101,7 @@ func (o *Owner) Healthy() error {
 	return nil
 }
 
-// Describe adds the state of each VIP to a status, and what the announcers have to say.
+// Describe adds the state of each VIP to a status, and the state of the announcers, which put the VIPs on the network.
 func (o *Owner) Describe(s *status.Status) {
 	o.electionLoop.mu.Lock()
 	lease := o.electionLoop.machine.Lease()
@@ -130,6 +132,7 @@ func (o *Owner) Describe(s *status.Status) {
 
 // Problems returns what keeps this gateway from holding VIPs or from voting.
 func (o *Owner) Problems() []cluster.Problem {
+	// occupied reports the VIPs whose address this host uses otherwise. others are the remaining addresses of the VIPs.
 	occupied, others := o.occupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	for _, p := range o.cfg.Gossip.Problems() {

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// vipState is the leaseApplier's state of one VIP: its lease, whether its fence is open, and how far its claim has got. A claim
-// adds the VIP's address to an interface and announces it. All times are of CLOCK_BOOTTIME.
+// vipState is the leaseApplier's state of one VIP: its lease, whether its fence is open, and how far its claim has got. The
+// fence is the nftables rules that drop the VIP's packets, except while a lease keeps it "open". A claim adds the VIP's address
+// to an interface and announces it. All times are of CLOCK_BOOTTIME.
 type vipState struct {
 	vip         vip.VIP
 	until       time.Duration // end of the lease; 0: no lease
@@ -19,19 +20,20 @@ type vipState struct {
 	renewErr error // why renewing the fence fails; nil while it works
 	// giveUpAt is when to give the VIP up if renewing the fence still fails.
 	giveUpAt      time.Duration
-	renewFailures claimBackoff
+	renewFailures claimBackoff // lengthens the pause each time that renewErr makes this gateway give the VIP up
 
 	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
 	reclaim bool // the address must be put back
 	// withdrawn is true while the address is off on purpose although the VIP is held.
 	withdrawn bool
-	withheld  bool          // the last claim returned ErrWithheld
+	withheld  bool          // the last claim left the address out, as another host may have it
 	warnAfter time.Duration // no further warning about a removed address before this time
 	// busy is true while the address is being added or removed.
-	busy      bool
-	busySince time.Duration // when the change began, or the last change of another VIP that it may have waited for ended
+	busy bool
+	// busySince is when the change began. The end of another VIP's change resets it, because this one may have waited for that.
+	busySince time.Duration
 	failed    string        // why the last claim failed
-	tries     *claimBackoff // nil unless the last claim failed or hangs
+	tries     *claimBackoff // when to retry or give up; nil unless the last claim failed or hangs
 }
 
 // noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
@@ -42,9 +44,9 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool)
 		wasClosed := p.renewErr != nil || p.openUntil <= now
 		p.reclaim = p.reclaim || (p.claimed && wasClosed)
 		p.openUntil, p.renewErr, p.renewFailures = until, nil, claimBackoff{}
-	case errors.Is(err, fence.ErrTooLate): // the lease is as good as over
+	case errors.Is(err, fence.ErrTooLate): // no failure: the lease was about to end anyway
 	case p.renewErr == nil:
-		// From the end of this lease on, another gateway could hold the VIP.
+		// The first failure. Keep trying until this lease ends, because no other gateway could hold the VIP before then.
 		p.renewErr, p.giveUpAt = err, until
 		return true
 	default:
@@ -64,7 +66,7 @@ func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duratio
 		return "", 0
 	}
 	if p.renewErr != nil && now >= p.giveUpAt {
-		p.giveUpAt = now + claimTimeout // report only once, though the lease may take a moment to end
+		p.giveUpAt = now + claimTimeout // the lease takes a moment to end: do not give up twice
 		return p.renewErr.Error(), p.renewFailures.giveUp(now)
 	}
 	if p.hangs(now) {
@@ -76,15 +78,16 @@ func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duratio
 	return "", 0
 }
 
-// hangs reports whether a change of the address is overdue. An operator who chose a long lease expects long stalls.
+// hangs reports whether a change of the address is overdue. The timeout grows with the lease, because an operator who chose a
+// long lease expects long stalls.
 func (p *vipState) hangs(now time.Duration) bool {
 	return p.busy && now-p.busySince >= max(claimTimeout, hangLeases*p.leaseLength)
 }
 
 const hangReason = "the kernel has not answered a request to add or remove the VIP for a second or more (rtnetlink): check this host's kernel log"
 
-// wantsClaim reports whether the address should be put in place now. That needs an open fence, which would otherwise
-// drop the announcement.
+// wantsClaim reports whether the address should be put in place now. That needs an open fence, because a closed one would drop
+// the announcement.
 func (p *vipState) wantsClaim(now time.Duration) bool {
 	if p.until <= now || p.openUntil <= now {
 		return false
@@ -114,7 +117,7 @@ func (p *vipState) begin(now time.Duration) {
 }
 
 // noteClaim records the result of a claim. It returns whether the error is a new one, whether the claim succeeded after
-// failures, and how long to leave the VIP to other replicas.
+// failures, and how long to leave the VIP to other gateways.
 func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered bool, pause time.Duration) {
 	p.busy = false
 	p.withheld = errors.Is(err, ErrWithheld)

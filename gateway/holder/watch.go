@@ -23,34 +23,36 @@ type watch struct {
 	host    *layer2.Host
 	changes chan eligibility
 	log     *slog.Logger
-	// fenceInterface extends the fence to the announcements on an interface.
+	// fenceInterface makes the fence also filter the ARP announcements that leave by an interface. The fence is the nftables
+	// rules that drop a VIP's packets while this host has no lease on it.
 	fenceInterface func(ctx context.Context, iface string) error
 	warnUnfenced   sync.Once // logs a failure of fenceInterface only once
 
 	voteOnly   bool      // no VIP may be held here
 	configured []vip.VIP // as the flags give them
-	// own are the VIP addresses that are this host's own, and routers are the host's routers. See Owner.OwnOutdated.
+	// own are the configured VIP addresses that are, by mistake, this host's own primary addresses. routers are the host's
+	// routers. Both are read once, at the start: see Owner.OwnOutdated.
 	own, routers []netip.Addr
 	// moved are called when a VIP's interface has come, gone or changed. They must not block.
 	moved      []func()
-	occupied   occupied    // VIP addresses that belong to some host
+	occupied   occupied    // VIP addresses that some host uses outside the election
 	exclusions *exclusions // VIPs whose node= does not match this node
 	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
 	unannounceable func(v vip.VIP) string
 
 	kick          chan struct{} // signals a change of the fields below
 	mu            sync.Mutex
-	resolved      map[string]vip.VIP     // with their interfaces, as far as these are known
+	resolved      map[string]vip.VIP     // the VIPs by address, with their interfaces as far as these are known
 	misconfigured map[string]string      // why each VIP cannot be held here, or ""
 	absent        map[string]bool        // whether an interface of each VIP is missing
-	links         map[string]layer2.Link // by name
-	seen          []vip.Interface        // as of the last call of resolveInterfaces
+	links         map[string]layer2.Link // the state of the VIPs' interfaces, by name
+	seen          []vip.Interface        // the host's interfaces, as resolveInterfaces last listed them
 	// unfit has the reason for each VIP that could not be claimed here and is left to other gateways for a while.
 	unfit map[string]string
 	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
 	rulesApplied map[netip.Addr]bool
 	added        []layer2.ForeignAddr          // VIP addresses that other software has put on this host
-	faults       map[netip.Addr]cluster.Faults // by VIP
+	faults       map[netip.Addr]cluster.Faults // by VIP: what the health checks have found
 }
 
 func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceInterface func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
@@ -82,8 +84,8 @@ func (w *watch) fencedAddrs() []netip.Addr {
 	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.own, a) || slices.Contains(w.routers, a) })
 }
 
-// run sends every change of eligibility to the election until the context ends. A replica is not eligible before the
-// state of its links is known.
+// run sends every change of eligibility to the election until the context ends. A gateway is not eligible before the state of its
+// links is known. updateOccupied refreshes w.occupied.
 func (w *watch) run(ctx context.Context, updateOccupied func()) error {
 	var following sync.WaitGroup
 	defer following.Wait()
@@ -130,7 +132,7 @@ func (w *watch) changed() {
 	}
 }
 
-// setIneligibleFor makes this replica ineligible for the VIP for the length of the pause.
+// setIneligibleFor makes this gateway ineligible for the VIP for the length of the pause.
 func (w *watch) setIneligibleFor(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
 	w.setUnfit(name, why)
@@ -177,6 +179,7 @@ func (w *watch) eligibilityOf(name string) eligibility {
 	if !w.rulesApplied[v.Addr] {
 		return eligibility{vip: name, reason: "the SNAT rules are not in the kernel yet: the cluster state has not been loaded, or could not be applied"}
 	}
+	// ViaInterface is set if the nodes tunnel to a second address (the option via=) instead of the VIP.
 	for _, iface := range []string{v.Interface, v.ViaInterface} {
 		switch link, known := w.links[iface]; {
 		case iface == "":

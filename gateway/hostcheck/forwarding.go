@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// forwardingProblems reports the VIPs whose interface does not forward the partners' replies. The tunnel's check covers
-// ip_forward and the interface of the node's address. IPv6 has no such setting for an interface.
+// forwardingProblems reports the VIPs whose interface does not forward the partners' replies. It skips two cases that the check
+// of the tunnel device reports already: forwarding is off for the whole host, or the VIP's interface is the one that has nodeIP.
+// It also skips IPv6, whose forwarding cannot be turned off for one interface. seen are the host's interfaces.
 func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, seen []vip.Interface) (problems []cluster.Problem) {
 	isOff := func(iface string) bool {
 		value, err := sysctl.OfDevice(iface, "forwarding")

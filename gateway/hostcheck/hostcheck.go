@@ -24,6 +24,8 @@ func New(env part.Env, egressMark func(vip netip.Addr) uint32) part.Part {
 		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.ExcludedByNodeSelector(v.Addr) })
 		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, egressMark)...)
 	}
+	// A nearly full conntrack table is always reported, but moves the VIPs away only once the kernel has dropped packets for
+	// it.
 	table := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return table.ignoreUnlessDropping(check.Obstacles("gateway", nil)) }
 	arpIgnored := func() []cluster.Problem { return arpIgnoreProblems(env) }
@@ -32,11 +34,12 @@ func New(env part.Env, egressMark func(vip netip.Addr) uint32) part.Part {
 	}
 	return part.Part{
 		HealthChecks: []status.ProblemSource{rpFilter, obstacles, arpIgnored, forwarding},
+		// watched has the latest problems from the health checks of all parts.
 		Outages: func(watched []cluster.Problem) []cluster.Outage {
 			return rpFilterOutages(env, env.Owner.Holdable(), env.Plan(), watched)
 		},
 		Trace: func(out *trace.Gateway, _ cluster.Packet, _ netip.Addr) {
-			if !out.View.Addr.IsValid() {
+			if !out.View.Addr.IsValid() { // the traced pod has no address
 				return
 			}
 			for _, p := range slices.Concat(rpFilter(), arpIgnored(), forwarding(), obstacles()) {

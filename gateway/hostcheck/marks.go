@@ -19,17 +19,17 @@ import (
 
 const (
 	countUnmarkedEvery = 5 * time.Second
-	// unmarkedReportFor is how long the problem is reported after the last drop. It keeps the VIP from returning at once, because
-	// only a holder can see the fault.
+	// unmarkedReportFor is how long the problem is reported after the last drop. The problem makes this gateway hand its VIPs
+	// over, and then it sees no more drops. Without the delay it would look healthy, and could get the VIPs back at once.
 	unmarkedReportFor = 5 * time.Minute
 )
 
 // dropTrend watches a drop counter. A bad firewall rule makes it grow steadily, because retransmissions are dropped too. A
 // packet that was in flight during a change of the rules makes it grow only once.
 type dropTrend struct {
-	hasReading bool // the first reading may have the drops of an earlier process
+	hasReading bool // the first reading is only a baseline: it may include drops from before this process
 	packets    uint64
-	grew       bool
+	grew       bool // the last reading was higher than the one before
 }
 
 // keepsGrowing takes in a reading, and reports whether the count has grown twice in a row.
@@ -39,11 +39,13 @@ func (d *dropTrend) keepsGrowing(packets uint64) bool {
 	return before.grew && d.grew
 }
 
-// LostMarks returns the part that reports the connections that were dropped because the host had overwritten their ct mark.
+// LostMarks returns the part (a feature) of the gateway that reports overwritten ct marks. The SNAT rules depend on that mark,
+// so the gateway drops a connection whose mark another rule of the host has overwritten. counters reads the nftables counters.
 func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilter.Counts, error)) part.Part {
 	var lastDrop atomic.Pointer[time.Time]
 	var drops dropTrend
 	count := func(ctx context.Context) {
+		// Only a holder has traffic to drop, so a standby reads the counter just once, as the baseline.
 		if drops.hasReading && len(env.Held()) == 0 {
 			return
 		}
@@ -53,7 +55,7 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 		}
 		if now := time.Now(); drops.keepsGrowing(counts[snat.RefusedUnmarked].Packets) {
 			lastDrop.Store(&now)
-			env.Reassess()
+			env.Reassess() // run the health checks now
 		}
 	}
 	problems := func() []cluster.Problem {

@@ -10,12 +10,17 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// podRouteProblems reports selected pods to which this host has no route. No reply uses that route, but even the tunnel device's
-// loose reverse-path filter drops a packet without it. IPv6 has no such filter.
+// podRouteProblems reports selected pods to which this host has no route. Replies do not need that route, because they take the
+// tunnel. But the tunnel device's reverse-path filter, although loose, drops a pod's packet if there is no route to its source.
+// IPv6 has no such filter.
 //
-// It asks about one pod of each other node. A pod of this node loses its route before it leaves the view, and then falls under
-// Calico's blackhole route for the node's block. A dead node's pods can lose their route too, so the gateway is impaired only if
-// no pod has one. egressMark returns the fwmark with which a VIP's packets to partners are routed.
+// It asks the kernel about one pod of each other node. It skips this node's pods: a deleted one loses its route before the
+// gateway learns of the deletion, and Calico's blackhole route for the node's pod CIDR then makes it look unreachable. A dead
+// node's pods can lose their route too. So the problem makes the gateway give up its VIPs (Harm) only if none of the pods has a
+// route.
+//
+// vips are the VIPs that this gateway may hold. egressMark returns the fwmark with which a VIP's packets to partners are
+// routed.
 func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMark func(vip netip.Addr) uint32) []cluster.Problem {
 	holdable := func(a netip.Addr) bool {
 		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })
@@ -24,7 +29,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 	var unrouted []cluster.PlannedPod
 	for _, pod := range plan.Pods {
 		if pod.Addr.Is6() || len(asked) == rpFilterSamples {
-			break // the pods are sorted by address
+			break // enough samples, or only IPv6 is left: the pods are sorted by address
 		}
 		if asked[pod.Node] || pod.Node == env.Node {
 			continue
@@ -52,6 +57,8 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
 	}
 	if len(unrouted) == len(asked) {
+		// The fault stops all (AsTotal) IPv4 traffic (OfFamily(false)). The subject tells it from other faults of the same
+		// filter.
 		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()
 	}
 	return []cluster.Problem{p}

@@ -14,16 +14,20 @@ import (
 // rpFilterSamples limits how many nodes, and how many partners, are checked per VIP. The others usually give the same result.
 const rpFilterSamples = 50
 
-// rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. That hits tunnel packets if
-// the reverse lookup uses our mark (src_valid_mark), and the replies of partners that are routed by another interface.
+// rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. The filter can drop the nodes'
+// tunnel packets, if the reverse lookup uses our fwmark (src_valid_mark). It can also drop the replies of a partner to which the
+// host routes by another interface. vips has the VIPs that this gateway may hold, by address.
 func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
 	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
-	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
-	var checked netip.Addr                                         // the VIP
-	var unnumbered []string                                        // these harm only their own VIPs, so each VIP gets a problem
-	// check asks the kernel whether it would accept a packet on iface from the address from to end. to is the VIP to name in the
-	// problem, and who says whether from is a node or a partner.
+	// strictness caches each interface's mode. An interface that has a problem becomes NotStrict, so it is reported only once.
+	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict}
+	var checked netip.Addr // the VIP that the loop below is at
+	// unnumbered has the reported interfaces without an IPv4 address. They are made strict again for each VIP, because their
+	// problem names one VIP.
+	var unnumbered []string
+	// check asks the kernel whether it would accept a packet on iface with the source from and the destination end, which is the
+	// address after any NAT. to is the VIP to name in the problem, and who says whether from is a node or a partner.
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := strictness[iface]; !known {
 			strictness[iface] = env.Tunnel.StrictnessOf(iface)
@@ -56,26 +60,27 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, iface := range unnumbered {
 			strictness[iface] = vxlan.StrictWithoutAddress
 		}
+		// Peers are the nodes' addresses. They send tunnel packets to v.Inside(): the VIP's via= address, or else the VIP.
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
 			check(nodeFacingInterface(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
 		// Check partners' packets with a pod as their destination: only then does the kernel consult package sourceroute's
-		// table.
+		// table. Any pod will do, such as plan.Members[0]. v.Outside() is the interface that faces the partners.
 		partner := func(within netip.Prefix, pod netip.Addr, mark uint32) {
 			if asked++; asked > rpFilterSamples {
 				return
 			}
 			check(v.Outside(), cluster.SampleAddr(within), v.Addr, pod, mark, "partner")
 		}
-		for _, c := range plan.Callbacks {
+		for _, c := range plan.Callbacks { // inbound connections have the VIP's fwmark
 			for _, from := range c.From {
 				if c.VIP == v.Addr && len(c.Pods) > 0 {
 					partner(from, c.Pods[0].Addr(), marks.Value(marks.Given[v.Addr]))
 				}
 			}
 		}
-		for _, route := range plan.Routes {
+		for _, route := range plan.Routes { // the replies of outbound ones have the fwmark for replies
 			for _, d := range route.Destinations {
 				if slices.Contains(route.VIPs, v.Addr) && len(plan.Members) > 0 {
 					partner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
@@ -92,18 +97,20 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	return problems
 }
 
-// nodeFacingInterface returns the interface on which the nodes' tunnel packets meet a filter, or "".
+// nodeFacingInterface returns the interface on which the nodes' tunnel packets arrive, or "" if no strict filter can apply to
+// them.
 func nodeFacingInterface(v vip.VIP) string {
 	switch {
 	case v.Via.IsValid():
 		return v.ViaInterface
-	case v.Cloud: // nodes' packets arrive on the segment, whose filter is loose
+	case v.Cloud: // they arrive on Sallyport's own VXLAN device for cloud VIPs, whose filter is loose
 		return ""
 	}
 	return v.Outside()
 }
 
-// rpFilterOutages returns the VIPs whose filter drops all nodes' packets, and the routes whose filter drops all partners'.
+// rpFilterOutages returns an outage for each VIP if rp_filter drops the packets of every node, and for each route if it drops
+// those of every destination. It checks only the VIPs for which watched, the host's current problems, has one of rp_filter.
 func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []cluster.Problem) (outages []cluster.Outage) {
 	marks := env.SNAT.Tunnel.Marks
 	for _, v := range vips {

@@ -1,6 +1,7 @@
-// Package news carries the facts that a gateway tells the others outside the election, such as its failing partners. They are
-// appended to the advertised blocks of egress IPs in the acks to memberlist's probes. So they need no packet of their own, and
-// arrive within a few seconds.
+// Package news carries the facts that a gateway tells the others outside the election, such as its failing partners.
+//
+// Each ack to a memberlist probe has a payload, the "advert". It begins with the gateway's blocks (CIDRs of further egress IPs),
+// and a zero byte and the news in CBOR follow. So the news need no packet of their own, and arrive within a few seconds.
 package news
 
 import (
@@ -16,7 +17,7 @@ import (
 
 // News of one gateway. It is zero until that gateway has answered a probe.
 type News struct {
-	// Keys are the fingerprints of the keys in the key file, and Encrypts is that of the key in use.
+	// Keys are the fingerprints of the keys in the gossip key file, and Encrypts is the fingerprint of the key that encrypts.
 	Keys     []string `cbor:"1,keyasint,omitempty"`
 	Encrypts string   `cbor:"2,keyasint,omitempty"`
 	// Failing are the failing partners of the VIPs that the gateway holds.
@@ -25,9 +26,9 @@ type News struct {
 
 // Failing is a partner that has stopped answering a route.
 type Failing struct {
-	_      struct{} `cbor:",toarray"`
-	Route  uint16
-	Source netip.Addr
+	_      struct{}   `cbor:",toarray"`
+	Route  uint16     // the route's ID
+	Source netip.Addr // the egress IP that the partner sees
 	To     netip.AddrPort
 	// Answered is the Unix time of the last answer.
 	Answered int64
@@ -67,6 +68,7 @@ func (b *Board) Edit(change func(*News)) {
 // Of returns the news of another gateway.
 func Of(m gossip.Member) (n News) {
 	advert := []byte(m.Advert)
+	// Encoding the blocks again gives their length. rest begins with the zero byte.
 	if rest := advert[len(cluster.DecodeBlocks(advert).Encode()):]; len(rest) > 1 && cbor.Unmarshal(rest[1:], &n) != nil {
 		return News{}
 	}

@@ -9,11 +9,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds. A
-// router with a frozen ARP entry does that, although it answers the VIP's ARP requests. IPv6 needs no ping: the answer to a
-// neighbour solicitation follows the entry, so it goes missing too. PingProblems takes up to two seconds.
+// PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds.
+// A router with a frozen ARP entry does that, although it answers the VIP's ARP requests. IPv6 needs no ping: a router sends
+// its answer to a neighbour solicitation to the MAC in its entry, so with a frozen entry the regular solicitations go
+// unanswered too. PingProblems takes up to two seconds.
 func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
+	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and own is this host's own address
+	// there.
 	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.own.IsValid() || !w.holds(p.From) })
 	w.mu.Unlock()
 	problems := make([]cluster.Problem, len(paths))
@@ -23,6 +26,7 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 			if replied, err := w.cfg.Host.Ping(ctx, p.index, p.From, p.Hop); replied || err != nil {
 				return
 			}
+			// If the VIP's lease has ended meanwhile, its ping was bound to fail.
 			if replied, _ := w.cfg.Host.Ping(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
 				problems[i] = cluster.Problem{
 					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,

@@ -2,18 +2,18 @@
 // neighbour discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also
 // teaches the new holder to a router that ignores gratuitous ARP.
 //
-// Silence is counted in timer ticks and not in elapsed time, so a stall of this host does not count as missed answers.
-// A standby reports silence sooner and for longer than a holder. During an outage of the router, no standby therefore
-// looks healthier than the holder, and no VIP moves.
+// Silence is counted in timer ticks and not in elapsed time, so a stall of this host does not count as missed answers. A standby
+// reports silence sooner and for longer than a holder. A VIP moves to a standby that looks healthier than its holder, and this
+// margin prevents such a useless move when the router is down for all gateways.
 //
-// Working traffic outranks these requests. While no next hop of an interface answers, the holder samples the TCP
-// headers that arrive there for the VIP. An acknowledgement that advances proves both directions, and turns the problem
-// into a note for two seconds. Other packets prove nothing, because retransmissions and UDP streams also arrive after a
-// cut in one direction. If one next hop answers, replies may have come through it, and prove nothing about a silent
-// one.
+// Working traffic is better evidence than these requests. While no next hop of an interface answers, the holder samples the TCP
+// headers that arrive there for the VIP. An acknowledgement number that advances proves that both directions work. For the next
+// two seconds the silence is then only a note in the status, and no fault of this gateway. Other packets prove nothing, because
+// retransmissions and UDP streams also arrive after a cut in one direction. TCP is not sampled while any next hop of the
+// interface answers: the packets may have come through that one, and would prove nothing about a silent one.
 //
-// A limit on a switch port's ARP rate looks like a silent next hop while TCP is idle. Repeats are broadcast, because
-// some routers ignore unicast ARP.
+// A limit on a switch port's ARP rate looks like a silent next hop while TCP is idle. Repeated requests are broadcast too,
+// because some routers ignore unicast ARP.
 //
 // # Which next hops are asked
 //
@@ -21,9 +21,10 @@
 //
 //   - Each router of a multipath route or a nexthop group, up to eight for a VIP.
 //   - For a VIP that no route uses, the router of gateway=, or of the interface's default route.
-//   - For a VIP with via=, also the routers to the nodes in other subnets, from the inside address.
+//   - For a VIP with via=, also the routers to the nodes in other subnets, from the via= address, to which nodes tunnel.
 //   - A destination on the link that is a single address, up to four for a VIP.
-//   - For a routed VIP, or an IPv4 route with an IPv6 next hop, the router only from the host's own address.
+//   - For a VIP that the network delivers by a route, or for an IPv4 route with an IPv6 next hop, the router only from the
+//     host's own address.
 //
 // Some next hops need not answer, so their silence counts only after they have answered once:
 //
@@ -32,6 +33,6 @@
 //     gateway's own subnet.
 //   - An IPv6 router, for a standby whose interface has only a link-local address.
 //
-// A holder whose router answers neither its own address nor the VIP is impaired, even if that router has never
-// answered.
+// A holder whose router answers neither its own address nor the VIP reports a fault, so that a healthier gateway can take over.
+// It does so even if that router has never answered.
 package nexthop

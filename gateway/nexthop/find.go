@@ -21,10 +21,10 @@ import (
 // When a VIP is added, all its next hops get an ARP or NDP request at once, so their number is limited.
 const (
 	maxRouters  = 8
-	maxPartners = 4 // on the link
+	maxPartners = 4 // partners on the VIP's own link, each of which is its own next hop
 )
 
-// flow is a sample of the packets that come out of the tunnel. Pod is the zero Addr if the route selects none.
+// flow is a sample of the packets that come out of the tunnel. pod is the zero Addr if the route selects no pod.
 type flow struct {
 	pod netip.Addr
 	to  cluster.Destination
@@ -36,14 +36,16 @@ type finder struct {
 	plan     cluster.Plan
 	floating []netip.Addr                // the addresses of all VIPs
 	tunnel   int                         // the index of the tunnel device
-	marks    map[netip.Addr]uint32       // of the VIPs that have their own routing table
+	marks    map[netip.Addr]uint32       // the fwmarks of the VIPs that have their own routing table
 	subnets  map[string][]netip.Prefix   // the host's addresses, by interface
 	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
 
 	hops   map[lookup][]uplink.Hop
-	static map[int]map[netip.Addr]net.HardwareAddr // neighbours, by interface
+	static map[int]map[netip.Addr]net.HardwareAddr // the MACs of static neighbour entries, by interface
 }
 
+// lookup is one query of the kernel's routes. With from, it is for a packet forwarded from the tunnel, and otherwise for one of
+// the host's own. index, unless 0, is the only interface that counts.
 type lookup struct {
 	from, to netip.Addr
 	index    int
@@ -77,14 +79,16 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 			continue // the hypervisor answers for the router, whatever the state of the network
 		}
 		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
+		// The last argument of paths says whether the hops are routers.
 		toRouters := f.paths(v, v.Addr, routers, true)
 		toPartners := toRouters
 		for _, p := range f.paths(v, v.Addr, partners, false) {
-			p.reportOnly = len(toRouters) > 0
+			p.reportOnly = len(toRouters) > 0 // with a router, a silent partner is no fault of this gateway
 			toPartners = append(toPartners, p)
 		}
+		// Record which next hops each route depends on, for the reports of outages.
 		paths = append(paths, attachRouteHops(f.needs(v), toPartners)...)
-		if v.Via.IsValid() {
+		if v.Via.IsValid() { // nodes reach the VIP at a second address, on another network
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
 	}
@@ -109,7 +113,8 @@ func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Ho
 	return firstSorted(maxRouters, routed), firstSorted(maxPartners, onLink)
 }
 
-// flows returns one flow for each destination and each range of callers. A VIP without any uses the default route.
+// flows returns one flow for each destination and each CIDR that may open inbound connections. A VIP without any uses the
+// default route.
 func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	for i, route := range f.plan.Routes {
 		if !slices.Contains(route.VIPs, addr) {
@@ -136,7 +141,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 
 // hopsOf returns the flow's next hops. It asks the kernel how it would forward the flow, which takes ip rules and the VIP's
 // table into account. That lookup fails without a pod, or if the reverse-path filter rejects it. hopsOf then chooses as package
-// sourceroute does.
+// sourceroute does: the VIP's configured router, or else the host's own route.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.DefaultRouteProbe(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {
@@ -153,7 +158,7 @@ func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	return f.lookUp(lookup{to: to, index: index})
 }
 
-// toNodes returns the routers by which nodes in other subnets reach a VIP's inside address.
+// toNodes returns the routers by which nodes in other subnets reach a VIP's via= address, to which they send tunnel packets.
 func (f *finder) toNodes(v vip.VIP, index int) []uplink.Hop {
 	routers := map[uplink.Hop]bool{}
 	var asked netip.Prefix
@@ -164,7 +169,8 @@ func (f *finder) toNodes(v vip.VIP, index int) []uplink.Hop {
 		for _, hop := range f.lookUp(lookup{to: node, index: index}) {
 			if hop.Router.IsValid() {
 				routers[hop] = true
-				asked = netip.PrefixFrom(node, node.BitLen()-8) // the peers are sorted, and neighbours share a router
+				// Skip the other nodes of this /24 or /120, which follow in the sorted Peers and have the same router.
+				asked = netip.PrefixFrom(node, node.BitLen()-8)
 			}
 		}
 	}

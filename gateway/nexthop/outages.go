@@ -18,8 +18,8 @@ type routeHops struct {
 	hops  []uplink.Hop
 }
 
-// needs returns the next hops of each of the VIP's routes. A subnet on the link is a next hop without an address, which never
-// fails.
+// needs returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own next hop.
+// An on-link subnet gives a Hop without a Router, which is never probed and so never fails.
 func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 	index := f.host.Link(v.Outside()).Index
 	for i, route := range f.plan.Routes {
@@ -31,6 +31,7 @@ func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 			if d.CIDR.Addr().Is6() != v.Addr.Is6() {
 				continue
 			}
+			// Look up the kernel's route for a sample packet, from one of the route's pods to the destination.
 			for _, hop := range f.hopsOf(v, flow{f.pods[v.Addr.Is6()][i], d}, index) {
 				if !hop.Router.IsValid() && d.CIDR.IsSingleIP() {
 					hop.Router = d.CIDR.Addr()
@@ -39,7 +40,7 @@ func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 			}
 		}
 		if len(hops) > 0 {
-			needs = append(needs, routeHops{route.Name, firstSorted(len(hops), hops)})
+			needs = append(needs, routeHops{route.Name, firstSorted(len(hops), hops)}) // all hops, sorted
 		}
 	}
 	return needs
@@ -80,7 +81,8 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 }
 
 // isDown reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
-// next hop has a static neighbour entry, or if connections have recently worked despite them.
+// next hop has a static neighbour entry, or if connections have recently worked despite them. trustedFor is the time, in ticks,
+// for which the last working connection still counts.
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
 	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)

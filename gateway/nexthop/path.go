@@ -12,7 +12,7 @@ import (
 // path is one next hop of one VIP, with the source addresses from which to send it ARP or NDP requests.
 type path struct {
 	link
-	vip.Request // From is the zero Addr if the VIP cannot ask this next hop itself
+	vip.Request // Hop is the next hop. From is the VIP's address to ask from; zero if the VIP cannot ask
 	vip         netip.Addr
 	iface       string
 	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
@@ -20,7 +20,7 @@ type path struct {
 	// answersOwn and answersVIP are true if a working next hop is certain to reply to a request from this host's own address,
 	// and from the VIP.
 	answersOwn, answersVIP bool
-	// mustAnswer is true if no traffic passes unless the next hop answers one of the two.
+	// mustAnswer is true if no traffic passes unless the next hop answers this host's own address or the VIP.
 	mustAnswer bool
 	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
@@ -29,7 +29,7 @@ type path struct {
 
 	needs []routeHops // of the routes whose first next hop this is; see attachRouteHops
 
-	sources []netip.Prefix // of the VIP's connections
+	sources []netip.Prefix // the source addresses whose working connections prove that the VIP's traffic passes
 	subnets []netip.Prefix // of the interface
 }
 
@@ -39,16 +39,19 @@ type link struct {
 	v6    bool
 }
 
-// paths returns a path from one address of a VIP to each of the next hops whose interface uses ARP or NDP.
+// paths returns a path from one address of a VIP to each of the next hops whose interface uses ARP or NDP. from is the VIP
+// itself, or the second address to which nodes tunnel (via=). areRouters is false for partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
 	sendsItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
-	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, sendsItself) { // a port may pass the block, and drop the VIP
+	// The block is a CIDR of further egress IPs that moves with the VIP. A switch port may pass the block's addresses and drop
+	// the VIP's, so the block's connections are proof only if no route uses the VIP itself.
+	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, sendsItself) {
 		sources = append(sources, v.Block)
 	}
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
-		if !resolves || slices.Contains(f.floating, hop.Router) {
+		if !resolves || slices.Contains(f.floating, hop.Router) { // f.floating has the addresses of all VIPs
 			continue
 		}
 		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, sources: sources, subnets: f.subnets[iface]}
@@ -57,7 +60,8 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		}
 		f.chooseSource(&p)
 		p.static = f.staticMAC(hop)
-		// A partner may be listed before it exists. A static entry may be there because the next hop never answers.
+		// Silence is no fault for a partner, which a route may list before it exists. Nor is it for a next hop with a static
+		// neighbour entry, which may be there because the next hop never answers.
 		p.mustAnswer = areRouters && p.static == ""
 		if !p.mustAnswer {
 			p.answersOwn = false
@@ -68,8 +72,9 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 	return paths
 }
 
-// chooseSource finds this host's own source address. Many routers ignore ARP from outside their subnet, whereas a
-// neighbour solicitation may have any source. A link-local address alone may still be tentative.
+// chooseSource sets p.own or p.own6, p.answersOwn and p.answersVIP. Many routers ignore ARP from outside their subnet, whereas a
+// neighbour solicitation may have any source. For IPv6 only a global address makes an answer certain, because a link-local one
+// may still be tentative.
 func (f *finder) chooseSource(p *path) {
 	p.answersVIP = p.v6
 	for _, subnet := range f.subnets[p.iface] {
@@ -85,7 +90,7 @@ func (f *finder) chooseSource(p *path) {
 			p.answersOwn = true
 			p.answersVIP = subnet.Contains(p.From)
 			return
-		case subnet.Contains(p.From): // an onlink router that ignores this address would ignore the VIP too
+		case subnet.Contains(p.From): // a router outside this subnet (onlink) that ignores own would ignore the VIP too
 			p.own = own
 			p.answersOwn = true
 			p.answersVIP = true

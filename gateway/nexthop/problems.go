@@ -12,13 +12,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// This file turns the answers to the ARP and NDP requests into problems. A "path" is one next hop of one VIP, and a tick is one
-// round of requests (vip.ProbeTick).
+// This file turns the answers to the ARP and NDP requests, with which a gateway probes its next hops, into problems. A "path"
+// is one next hop of one VIP, and a tick is one round of requests (vip.ProbeTick).
 
 // Problems returns a Problem for each next hop that does not reply to this gateway's ARP or NDP requests as it should.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
 
-// Notes returns the next hops that do not answer, and yet carry traffic.
+// Notes returns a note for each next hop that does not answer, and yet carries traffic.
 func (w *Watch) Notes() []cluster.Problem { return slices.Clone(*w.notes.Load()) }
 
 func (w *Watch) publish(problems []cluster.Problem) {
@@ -27,8 +27,9 @@ func (w *Watch) publish(problems []cluster.Problem) {
 	}
 }
 
-// secondHopAfter is how many ticks a VIP must have had a problem before a second one is a further fault. A new fault makes
-// the election wait again, which must not delay the handover when one cut hits several next hops.
+// secondHopAfter is for how many ticks a VIP must have had a failed next hop, before a second failed one is reported as the
+// further fault SecondNextHop. Each new fault makes the election wait again before it hands the VIP over. When one cut hits
+// several next hops, that must not delay the handover.
 const secondHopAfter = int(5 * time.Second / vip.ProbeTick)
 
 // evaluatePaths turns the state of each path into a problem or a note, and records the failed paths for Outages.
@@ -36,7 +37,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
-	unheardFor := map[netip.Addr]int{}
+	unheardFor := map[netip.Addr]int{} // the next value of w.unheardFor: for how many ticks each VIP has had a problem
 	for _, p := range w.paths {
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
 		message := p.explain(verdict, w.replyMACs[neighbour{p.link, p.Hop}])
@@ -49,14 +50,15 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 			notes = append(notes, problem)
 			continue
 		}
+		// This is a partner on the link, and the VIP has routers too. The partner's silence is no fault of this gateway.
 		if p.reportOnly {
 			problems = append(problems, problem)
 			continue
 		}
 		fault := cluster.NextHop
 		if verdict == vip.Refused {
-			fault = cluster.SwitchPort
-		} else if unheardFor[p.vip] > secondHopAfter {
+			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
+		} else if unheardFor[p.vip] > secondHopAfter { // it is 0 for the VIP's first failed path in this loop
 			fault |= cluster.SecondNextHop
 		}
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
@@ -71,7 +73,8 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	return problems, notes
 }
 
-// Undecided reports whether a next hop of the VIP that must answer has not yet done so, and is no problem yet either.
+// Undecided reports whether it is too early to judge the VIP's next hops: they have not been looked up yet, or one that must
+// answer has neither answered nor been silent for long enough to be a problem.
 func (w *Watch) Undecided(addr netip.Addr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +84,7 @@ func (w *Watch) Undecided(addr netip.Addr) bool {
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.
 func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	if verdict == vip.Answering {
-		if p.static == "" || replyMAC == "" || replyMAC == p.static {
+		if p.static == "" || replyMAC == "" || replyMAC == p.static { // static is the MAC of a static neighbour entry
 			return ""
 		}
 		return fmt.Sprintf("the next hop %s on %s answers from the MAC %s, but this host has a static neighbour entry with %s: correct or delete that entry",
@@ -98,7 +101,8 @@ func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	return fmt.Sprintf("the next hop %s on %s does not answer %s: check that it is up, and the VLAN and STP state of this gateway's switch port", p.Hop, p.iface, protocol)
 }
 
-// Routers returns the routers of a VIP's traffic that have an address of the VIP's family.
+// Routers returns the routers of a VIP's traffic that have an address of the VIP's family. A next hop counts if the traffic
+// depends on it (mustAnswer), and the requests to it come from the VIP or from the host's own address (From is zero).
 func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,7 +120,8 @@ type Router struct {
 	Own netip.Addr
 }
 
-// RoutersWithOwnAddr returns the routers that both the VIP and the host itself can ask. A routed VIP has none.
+// RoutersWithOwnAddr returns the routers to which this host can send requests both from the VIP and from an address of its own.
+// A routed VIP, one that the network delivers by a route, has none.
 func (w *Watch) RoutersWithOwnAddr(addr netip.Addr) (routers []Router) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

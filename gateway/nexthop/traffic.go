@@ -15,7 +15,8 @@ import (
 // progressLasts is for how many ticks an advancing TCP acknowledgement outweighs unanswered ARP or NDP requests.
 const progressLasts = int(2 * time.Second / vip.ProbeTick)
 
-// trustLasts is for how many ticks that progress keeps the routes Ready, so that they do not flap with sparse traffic.
+// trustLasts is for how many ticks the same evidence keeps the EgressRoutes' condition Ready true. It is longer than
+// progressLasts, so that the condition does not flap when traffic is sparse.
 const trustLasts = int(time.Minute / vip.ProbeTick)
 
 // trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
@@ -28,12 +29,14 @@ type trafficProof struct {
 	age         int // ticks since the sampling began
 }
 
+// vipLink identifies one VIP on one interface, by the interface's index.
 type vipLink struct {
 	vip   netip.Addr
 	index int
 }
 
-// watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only Ask calls it, without mu.
+// watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only the goroutine of Watch.Ask calls it,
+// once per tick, so w.traffic needs no lock.
 func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, t := range w.traffic {
 		if unansweredPaths[l] == nil {
@@ -58,7 +61,8 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 		for _, a := range t.sample.Read() {
 			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
 				t.provenFor = progressLasts
-				if t.age > progressLasts { // earlier acknowledgements may have been under way at a cut
+				// The first acknowledgements may have been in flight when the link failed, so they earn no lasting trust.
+				if t.age > progressLasts {
 					t.trustedFor = trustLasts
 				}
 			}
@@ -75,7 +79,8 @@ func (w *Watch) unansweredPaths() map[vipLink][]path {
 	var answered []vipLink
 	for _, p := range w.paths {
 		switch l := (vipLink{p.vip, p.index}); {
-		case p.reportOnly:
+		case p.reportOnly: // a partner on the link, whose silence is no fault of this gateway
+		// The next hop has left a request unanswered, and this gateway has the VIP's lease.
 		case w.nextHopProbers[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
 			paths[l] = append(paths[l], p)
 		default:

@@ -24,7 +24,7 @@ type Config struct {
 	// VIPs returns the VIPs whose interfaces exist here, and Plan the routes that use them.
 	VIPs func() []vip.VIP
 	Plan func() cluster.Plan
-	// Leased reports whether the fence is open for an address.
+	// Leased reports whether this gateway's lease for an address is still valid.
 	Leased func(netip.Addr) bool
 	// Changed is called when the result of Problems has changed. It must not block.
 	Changed func()
@@ -35,20 +35,22 @@ type Config struct {
 type Watch struct {
 	cfg    Config
 	search *reconcile.Loop
-	// Other goroutines exchange these without mu, so that a claim never waits for a thread of lower priority.
-	found    atomic.Pointer[[]path] // until the next tick takes them
+	// These are atomic, so that Search and the readers of problems need no mu. Claim, which runs during a failover, therefore
+	// never waits for their threads of lower priority.
+	found    atomic.Pointer[[]path] // the result of Search, until the next tick takes it
 	problems atomic.Pointer[[]cluster.Problem]
 	notes    atomic.Pointer[[]cluster.Problem]
-	failures atomic.Pointer[[]failure]
+	failures atomic.Pointer[[]failure] // the paths that carry no traffic
 
+	// If no next hop of a VIP answers, its TCP traffic is sampled, which may prove that the link works anyway.
 	traffic map[vipLink]*trafficProof // only the goroutine of Ask uses it
-	closing sync.WaitGroup            // the samples that are being closed
+	closing sync.WaitGroup            // waits for the samplers that are being closed
 
 	mu             sync.Mutex
-	claimed        map[netip.Addr]bool // addresses of VIPs
+	claimed        map[netip.Addr]bool // the VIPs' addresses between Claim and Release
 	paths          []path              // one for each next hop of each VIP
 	nextHopProbers map[link]*vip.NextHopProber
-	macs           map[neighbour]net.HardwareAddr // of the last answer, until the next request
+	macs           map[neighbour]net.HardwareAddr // where to unicast the next request; each request uses its entry up
 	replyMACs      map[neighbour]string           // the MAC of the last ARP reply
 	searched       bool                           // paths is the result of a search
 	// unheardFor counts the ticks for which each VIP has had a problem.
@@ -60,7 +62,7 @@ type neighbour struct {
 	addr netip.Addr
 }
 
-// searchSettle bounds the lookups on a host whose routes change all the time.
+// searchSettle is how long a search waits after a change. It limits the lookups on a host whose routes change all the time.
 const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
@@ -107,7 +109,7 @@ func (w *Watch) Ask(ctx context.Context) error {
 	}
 	defer answers.Close()
 	defer w.closing.Wait()
-	defer w.watchTraffic(nil)
+	defer w.watchTraffic(nil) // stops all sampling
 	reconcile.Every(ctx, vip.ProbeTick, func(context.Context) {
 		w.publish(w.tick(answers))
 	})
@@ -173,6 +175,8 @@ func (w *Watch) setPaths(paths []path) {
 	w.paths = paths
 	w.searched = true
 	maps.DeleteFunc(w.replyMACs, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
+	// Each next hop is asked from the VIP, and from the host's own address (a Request without From). The value says whether a
+	// working next hop is certain to answer that request.
 	requests := map[link]map[vip.Request]bool{}
 	needed := map[link][]netip.Addr{}
 	for _, p := range paths {
@@ -188,7 +192,8 @@ func (w *Watch) setPaths(paths []path) {
 			w.nextHopProbers[p.link] = vip.NewNextHopProber(w.holds)
 		}
 	}
-	for l, nextHopProber := range w.nextHopProbers { // one without requests stays, because it remembers refusals
+	// A prober without requests is kept, because it remembers which VIPs a next hop has refused to answer.
+	for l, nextHopProber := range w.nextHopProbers {
 		nextHopProber.Set(requests[l], needed[l]...)
 	}
 }
@@ -219,9 +224,11 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 	w.replyMACs[n] = a.MAC.String()
 }
 
-// send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.
+// send sends a request: by unicast if the next hop has answered the last one, and otherwise by broadcast. An error needs no
+// report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
+	// The next hop has ignored this request while it answered others.
 	if w.nextHopProbers[l].HasStrikes(r) { // some routers answer only broadcasts
 		delete(w.macs, n)
 	}

@@ -16,15 +16,15 @@ import (
 // unanswered. Watch feeds it from conntrack events.
 
 const (
-	// A destination is failing after minAttempts new connections without a reply, if the first and the last are failsAfter
-	// apart.
+	// A destination is failing after minAttempts new connections without a reply, if the first and the last are at least
+	// failsAfter apart.
 	minAttempts = 3
 	failsAfter  = 30 * time.Second
-	// doubtAfter is how long an attempt may lack its answer before the route no longer counts as answered.
+	// doubtAfter is how long an attempt may go unanswered before the status stops showing its route as answered.
 	doubtAfter = 10 * time.Second
-	// idleAfter is how long a verdict lasts without a connection.
+	// idleAfter is how long a destination still counts as answered, or as failing, while no new connection goes to it.
 	idleAfter = 10 * time.Minute
-	// A destination remembers the maxTargets that answered last, each for knownFor.
+	// A destination remembers the maxTargets addresses and ports that answered most recently, each for knownFor.
 	maxTargets = 16
 	knownFor   = 24 * time.Hour
 )
@@ -46,15 +46,17 @@ type destination struct {
 
 // history has the recent replies and unanswered connection attempts of one destination.
 type history struct {
-	known    map[netip.AddrPort]time.Time // the last answer of each target
+	known    map[netip.AddrPort]time.Time // when each address and port last answered any gateway
 	answered time.Time                    // the last answer that this gateway saw as the holder
-	// The attempts are those since the last answer. tried is the target of the last one before the verdict.
+	// attempts counts the connection attempts since the last answer, and first and last are their times. tried is the target of
+	// the last attempt. It stays fixed once failing is set, so that the report keeps naming one target.
 	attempts    int
 	first, last time.Time
 	tried       netip.AddrPort
 	failing     bool
 }
 
+// recordKnown records an answer, and forgets the oldest target if there are too many.
 func (h *history) recordKnown(to netip.AddrPort, at time.Time) {
 	if h.known[to] = at; len(h.known) > maxTargets {
 		delete(h.known, slices.MinFunc(slices.Collect(maps.Keys(h.known)), func(a, b netip.AddrPort) int { return h.known[a].Compare(h.known[b]) }))
@@ -67,7 +69,8 @@ func (h *history) clear() { h.attempts, h.failing = 0, false }
 type ledger struct {
 	routes    map[uint16]*cluster.PlannedRoute
 	histories map[destination]*history
-	// known has the last answer of each target, by any entry and egress IP of its route. Its keys have no source.
+	// known has the time of each target's last answer, merged over all destinations and egress IPs of its route. So its keys
+	// leave source zero. markFailing rebuilds it.
 	known map[target]time.Time
 }
 
@@ -79,7 +82,7 @@ func (l *ledger) setRoutes(routes []cluster.PlannedRoute) {
 	}
 }
 
-// destinationOf returns the route's narrowest entry that has the target.
+// destinationOf returns the narrowest entry of the route's spec.destinations that matches the target.
 func (l *ledger) destinationOf(t target) (_ destination, found bool) {
 	route := l.routes[t.route]
 	if route == nil || !slices.Contains(route.EgressIPs(), t.source) {
@@ -97,7 +100,8 @@ func (l *ledger) destinationOf(t target) (_ destination, found bool) {
 	return destination{route: t.route, source: t.source, name: cmp.Or(best.Host, best.CIDR.String()), ports: fmt.Sprint(best.Ports)}, true
 }
 
-// recordKnown records that the target has answered some gateway. The history is nil if no route has the target.
+// recordKnown records that the target has answered this or another gateway. It returns the history of the target's destination,
+// or nil if the route no longer matches the target.
 func (l *ledger) recordKnown(t target, at time.Time) *history {
 	d, found := l.destinationOf(t)
 	if !found {
@@ -118,7 +122,8 @@ func (l *ledger) recordAnswer(t target, now time.Time) {
 	}
 }
 
-// recordAttempts records new connections to the target. Call it after recordAnswer for the same period.
+// recordAttempts records n new connections to the target. It ignores a target that has never answered. Call it after
+// recordAnswer for the same period.
 func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	at, known := l.known[target{route: t.route, to: t.to}]
 	if !known {
@@ -126,10 +131,11 @@ func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	}
 	d, _ := l.destinationOf(t)
 	h := l.histories[d]
-	if h == nil || h.known[t.to].IsZero() { // the route has another VIP or entry for it now
+	// The target has answered under another egress IP or destination of the route. Carry that answer over.
+	if h == nil || h.known[t.to].IsZero() {
 		h = l.recordKnown(t, at)
 	}
-	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
+	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) { // Equal: answered in this period
 		return
 	}
 	if h.attempts == 0 {
@@ -146,6 +152,7 @@ func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 func (l *ledger) markFailing(now time.Time) {
 	l.known = make(map[target]time.Time, len(l.known))
 	for d, h := range l.histories {
+		// Forget old answers, except that of the target which a failure names.
 		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
 			return now.Sub(at) > knownFor && (!h.failing || to != h.tried)
 		})
@@ -161,14 +168,15 @@ func (l *ledger) markFailing(now time.Time) {
 			continue
 		}
 		h.failing = h.failing || (h.attempts >= minAttempts && h.last.Sub(h.first) >= failsAfter)
+		// Start over if the target now belongs to another destination, has been forgotten, or is no longer tried.
 		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || h.known[h.tried].IsZero() || now.Sub(h.last) > idleAfter {
 			h.clear()
 		}
 	}
 }
 
-// adopt copies another gateway's list of failing partners, advertised, for the egress IPs for which holds is true. It replaces
-// this gateway's own results for those IPs.
+// adopt takes over advertised, another gateway's list of failing partners. holds reports whether that gateway holds an egress
+// IP. For those IPs, the list replaces this gateway's own results.
 func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Failing, now time.Time) {
 	for d, h := range l.histories {
 		if holds(d.source) {
@@ -200,7 +208,8 @@ func (f failure) problem() cluster.Problem {
 	}
 }
 
-// verdicts returns the failures, sorted, and the routes that have lately had an answer and await none.
+// verdicts returns the failures, sorted, and the IDs of the healthy routes: those with an answer within idleAfter, and no
+// attempt that has been unanswered for doubtAfter.
 func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint16]bool) {
 	answered = map[uint16]bool{}
 	doubted := map[uint16]bool{}

@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	// evaluateEvery is also how long the events of new connections wait in the kernel.
+	// evaluateEvery is the period of the evaluation. The conntrack events of new connections wait in the kernel until then.
 	evaluateEvery = 2 * time.Second
 	// maxPending limits the targets of one period, which a crawler or a scan could make countless.
 	maxPending = 8192
 )
 
-// tally counts connections by target.
+// tally counts connections by target: a route, an egress IP, and a destination address and port.
 type tally map[target]int
 
 func (t tally) add(to target) {
@@ -43,11 +43,13 @@ func (t tally) add(to target) {
 // Watch tracks whether the partners of all routes accept new connections. Answered and Replicated may be called on the zero
 // value.
 type Watch struct {
-	mu                  sync.Mutex
-	answers, replicated tally // since the last period
-	failures            []failure
-	answered            map[uint16]bool
-	totals              map[uint16]status.Connects
+	mu sync.Mutex
+	// answers and replicated count the calls of Answered and of Replicated since the last evaluation.
+	answers, replicated tally
+	// The other fields are the results of the last evaluation. The maps are keyed by route ID.
+	failures []failure
+	answered map[uint16]bool // the routes whose partners are known to answer
+	totals   map[uint16]status.Connects
 }
 
 // Answered records a connection that a partner has just accepted from this holder.
@@ -57,6 +59,7 @@ func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.note(&w.answers, vip,
 func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.note(&w.replicated, vip, f) }
 
 func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
+	// A callback is an inbound connection, which says nothing about the partner.
 	if f.Protocol != unix.IPPROTO_TCP || f.Callback() {
 		return
 	}
@@ -65,10 +68,12 @@ func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
 	if *in == nil {
 		*in = tally{}
 	}
+	// The egress IP is the VIP, unless the route uses an address of the VIP's block (a CIDR that moves with the VIP).
 	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.BlockAddr, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
 }
 
-// Part returns what the watch adds to the gateway.
+// Part returns the watch's task, problems and status, for the gateway to run and report. board publishes this gateway's failing
+// partners by gossip, and members has those of the other gateways.
 func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
 	j := &evaluator{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
 	return part.Part{
@@ -116,13 +121,13 @@ type evaluator struct {
 	env        part.Env
 	board      *news.Board
 	members    func() []gossip.Member
-	anchors    conntrack.Anchors
-	ledger     ledger
+	anchors    conntrack.Anchors // maps a cloud's private addresses in conntrack entries to their VIPs
+	ledger     ledger            // decides which destinations are failing
 	attempts   conntrack.Attempts
-	advertised []news.Failing
+	advertised []news.Failing // last published on the board
 }
 
-// evaluate feeds the connection attempts and answers since its last call to the ledger, and publishes the failing partners.
+// evaluate feeds the connection attempts and answers of the past period to the ledger, and publishes the failing partners.
 func (j *evaluator) evaluate(now time.Time) {
 	held := j.env.Held()
 	holds := func(source netip.Addr) bool { return held[j.env.Blocks.VIP(source)] }
@@ -155,15 +160,15 @@ func (j *evaluator) evaluate(now time.Time) {
 	j.failures, j.answered = failures, answered
 	totals := make(map[uint16]status.Connects, len(j.totals))
 	for id, total := range j.totals {
-		if l.routes[id] != nil {
+		if l.routes[id] != nil { // drop the totals of deleted routes
 			totals[id] = total
 		}
 	}
 	for t, n := range tried {
-		totals[t.route] = totals[t.route].Plus(n, 0)
+		totals[t.route] = totals[t.route].Plus(n, 0) // n attempts
 	}
 	for t, n := range answers {
-		totals[t.route] = totals[t.route].Plus(0, n)
+		totals[t.route] = totals[t.route].Plus(0, n) // n answers
 	}
 	j.totals = totals
 }
@@ -181,7 +186,8 @@ func (j *evaluator) drain(holder bool) tally {
 	return tried
 }
 
-// adopt copies the failing partners that the other holders have advertised.
+// adopt copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's report only for
+// the VIPs which that gateway holds.
 func (j *evaluator) adopt(now time.Time) {
 	holders := map[netip.Addr]string{}
 	for _, s := range j.env.States() {

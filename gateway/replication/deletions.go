@@ -12,15 +12,17 @@ import (
 // The holder does not send a conntrack entry twice, so a standby needs a new snapshot of all entries after other software has
 // deleted one. A snapshot costs the holder a conntrack dump, so the reaction depends on the kind of deletion:
 //
-//   - This gateway's own sweeps, and entries that expire, cause none.
+//   - Deletions by this gateway itself, and entries that expire, cause no snapshot.
 //   - A CNI deletes the entries of its node's pods when they end, and kube-proxy those of UDP Services. That is routine,
-//     and the connections are usually over. The stream goes on, and restarts at most once in routineEvery.
+//     and the connections are usually over. The replication stream continues, and restarts with a snapshot at most once in
+//     routineEvery.
 //   - Any other deletion, such as a flush, is damage. The stream ends at once, so the holder knows that this standby is
-//     not in sync. The next stream waits until the last repair is repairEvery old, or ten times as old as it took.
+//     not in sync. The next stream is the "repair". Two repairs begin at least repairEvery apart, or ten times the first one's
+//     duration, up to routineEvery.
 const (
 	routineEvery  = 30 * time.Second
 	repairEvery   = 4 * time.Second
-	flushDuration = 200 * time.Millisecond
+	flushDuration = 200 * time.Millisecond // the least wait before a new snapshot, so that a flush can finish
 )
 
 // deletions tracks when other software has deleted a standby's conntrack entries, and when to fetch them again.
@@ -36,18 +38,19 @@ type deletions struct {
 // noteDeletion is called for each entry that another program deletes while this gateway is a standby.
 func (p *replicator) noteDeletion(f flows.Flow) {
 	p.mu.Lock()
-	known := p.deletions.damaged && p.interrupt == nil
+	known := p.deletions.damaged && p.interrupt == nil // the damage is on record, and no stream is running
 	p.mu.Unlock()
 	if known {
 		return
 	}
 	t := &p.mirror.tombstones
 	t.mu.RLock()
-	gone := t.has(f)
+	gone := t.has(f) // its pod, route or callback no longer exists
 	node, _ := t.current.NodeOf(f.Pod())
 	t.mu.RUnlock()
 	switch {
-	case gone:
+	case gone: // the entry is not needed any more
+	// Routine: the flow's pod is on this node, or the flow is an inbound one to a UDP Service.
 	case node == p.mirror.OwnEnd(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
 		p.planRoutineResync()
 	default:
@@ -64,7 +67,7 @@ func (p *replicator) planRoutineResync() {
 		time.AfterFunc(wait, func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			if !d.damaged { // the repair covers it
+			if !d.damaged { // otherwise the repair fetches a snapshot anyway
 				p.endStream()
 			}
 		})
@@ -97,7 +100,7 @@ func (p *replicator) endStream() {
 	}
 }
 
-// awaitRepair returns when the next stream may begin, and reports whether that stream has damage to repair.
+// awaitRepair blocks until the next stream may begin, and reports whether that stream has damage to repair.
 func (p *replicator) awaitRepair(ctx context.Context) bool {
 	p.mu.Lock()
 	d := p.deletions
@@ -114,11 +117,12 @@ func (p *replicator) awaitRepair(ctx context.Context) bool {
 	return d.damaged
 }
 
-// repaired is called when a stream has caught up, and reports whether the table is free of damage. It needs p.mu.
+// repaired is called when a stream has caught up, and reports whether the table is free of damage. snapshot says whether the
+// stream began with a snapshot. The caller holds p.mu.
 func (p *replicator) repaired(snapshot bool) bool {
 	switch d := &p.deletions; {
 	case !d.damaged:
-	case snapshot && p.interrupt != nil: // damage during the snapshot would have ended the stream
+	case snapshot && p.interrupt != nil: // the stream still runs, so no damage came during the snapshot
 		d.damaged = false
 		d.nextRepair = d.repairBegan.Add(min(max(repairEvery, 10*time.Since(d.repairBegan)), routineEvery))
 	default:

@@ -1,5 +1,6 @@
-// Package replication keeps the connections of every VIP in the kernels of all gateways. A gateway publishes the connections
-// of the VIPs that it holds, and follows the holder of each other VIP.
+// Package replication copies the conntrack entries of every VIP to the kernels of all gateways, so that connections survive a
+// failover. A gateway sends a stream of changes for each VIP that it holds, and receives the holder's stream for each other
+// VIP.
 //
 // # The entries of a standby
 //
@@ -9,23 +10,25 @@
 // A standby sees no packets that would refresh its entries, so they get a timeout of at least a day. A new holder
 // restores the normal timeouts.
 //
-// Each gateway knows its position: the number of the election (the term), and the last batch that it received. A
-// standby that joins or falls behind gets a snapshot, unless the holder still has every batch after that standby's
-// position. A new holder fetches missing entries from a standby that is ahead.
+// Changes travel in numbered batches. Each gateway knows its position: the number of the election (the term), and the last
+// batch that it received. A standby that joins or falls behind gets a snapshot of all entries, unless the holder still has
+// every batch after that standby's position. A new holder fetches missing entries from a standby that is ahead.
 //
-// Deleting a pod or a route ends its connections on every gateway, except those that another route allows with the same
-// source. Only agents reset a deleted route's connections, because a gateway whose view lags cannot tell a deleted
-// route from a new one.
+// Deleting a pod or a route ends its connections on every gateway, except those that another route allows with the same egress
+// IP. Only agents send TCP resets for a deleted route's connections. A gateway whose cached cluster state lags cannot tell a
+// route that was deleted from a new one that it has not seen yet.
 //
 // # Cost
 //
-// Events are batched for 4 ms at 400 or more per second, and for 45 ms at 1,000 or more new connections per second. The
-// longer interval more than halves the cost of short connections on all gateways. The end of a connection waits up to
-// 25 ms for the next batch. If the holder dies meanwhile, the standbys only keep that entry until it expires.
+// From 400 conntrack events per second, a batch collects the events of 4 ms. From 1,000 new connections per second, it collects
+// those of 45 ms. The longer interval more than halves the cost of short connections on all gateways. The end of a connection
+// waits up to 25 ms for the next batch. If the holder dies meanwhile, the only harm is that the standbys keep that entry until
+// it expires.
 //
 // A conntrack dump delays packets by milliseconds, so replication does not dump the table while a VIP moves.
 //
 // # Blocks
 //
-// A connection from a block's address is replicated with that address, because its route may have another by now.
+// A block is a CIDR of further egress IPs that moves with a VIP. A connection that is SNATed to such an address is replicated
+// with that address. A standby cannot derive it from the connection's route, which may use another address by now.
 package replication

@@ -14,7 +14,8 @@ import (
 // marking them as replied and assured. Later ones are more likely stray packets.
 
 // confirmPauses are the waits before each search for picked-up connections. The agents provoke packets in two rounds. The first
-// search comes between them, so that the second round reaches a successor that got the VIP before the search.
+// search comes between the rounds. If the VIP moves again before that search, the unconfirmed entries are not replicated, but
+// the second round is still to come and recreates them on the next holder.
 var confirmPauses = []time.Duration{3 * time.Second, 7 * time.Second}
 
 // confirmPickups confirms the picked-up connections after each arrival of a VIP, until ctx ends.
@@ -39,14 +40,14 @@ func (m *Mirror) confirmPickups(ctx context.Context) {
 	}
 }
 
-// confirm makes the picked-up connections of the VIPs that are held here ordinary ones, and publishes them.
+// confirm makes the picked-up connections of the VIPs that are held here ordinary ones, and sends them to the standbys.
 func (m *Mirror) confirm() error {
 	pickups, err := conntrack.Filter{Zone: m.Zone}.Dump((*conntrack.Entry).PickedUp)
 	if err != nil {
 		return err
 	}
 	for _, p := range m.replicators {
-		if p.publisher.feed.Load() == nil {
+		if p.publisher.feed.Load() == nil { // this gateway does not hold that VIP
 			continue
 		}
 		var updates []conntrack.Entry

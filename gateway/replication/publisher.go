@@ -10,11 +10,12 @@ import (
 	"github.com/sallyport/sallyport/gateway/replication/stream"
 )
 
-// publisher forwards the kernel's connection events of one VIP to the standbys while this gateway holds it.
+// publisher forwards the kernel's connection events of one VIP to the standbys while this gateway holds it. It does so through a
+// feed, which begins shortly after the gateway has got the VIP.
 //
-// On a standby, the kernel should report only the changes that this process requested. Any other event means one of two
-// things. Either the VIP has just arrived and the feed has not begun, and the event is published once it does. Or this
-// kernel's table has diverged from the last holder's.
+// On a standby, the kernel should report only the changes that this process requested. Any other event means one of two things.
+// Either the VIP has just arrived and the feed has not begun: the event is "early", and is published when the feed begins. Or
+// this kernel's table has diverged from the last holder's.
 type publisher struct {
 	feed atomic.Pointer[stream.Feed] // sends to the standbys; nil unless this gateway holds the VIP
 
@@ -81,7 +82,7 @@ func (p *publisher) dropEarly(before time.Duration) {
 	p.early = slices.Delete(p.early, 0, n)
 }
 
-// markLost records that events were lost.
+// markLost records that the kernel has dropped events. On a holder, every standby then gets the whole table again.
 func (p *publisher) markLost() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -45,9 +45,9 @@ type Config struct {
 	At           netip.AddrPort       // where it listens for standbys; all gateways use the same port
 	Keys         [][]byte             // the gossip keys
 	Zone         uint16               // the conntrack zone of the connections
-	PolicyRoutes []tunnel.PolicyRoute // one for each VIP
-	Blocks       cluster.Blocks
-	Mask         uint32 // the mask of the marks in PolicyRoutes
+	PolicyRoutes []tunnel.PolicyRoute // the fwmark and routing table of each VIP
+	Blocks       cluster.Blocks       // each VIP's block: a CIDR of further egress IPs that moves with it
+	Mask         uint32               // the mask of the marks in PolicyRoutes
 
 	// OwnEnd returns this node's VXLAN endpoint address in an address family.
 	OwnEnd func(v6 bool) netip.Addr
@@ -56,10 +56,11 @@ type Config struct {
 	Members  func() []gossip.Member
 	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
-	// Unplanned is called with the pod of a replicated connection if the plan has no route to that pod. It must not block.
+	// Unplanned is called with the pod address of a replicated connection if this gateway's plan (its desired state) has no
+	// route to that pod. It must not block.
 	Unplanned func(pod netip.Addr)
-	// Answered is called with each connection that is accepted through this gateway, and Replicated with each that a
-	// holder sends. They must not block.
+	// Answered is called with each connection through this gateway that its destination has accepted. Replicated is called with
+	// each connection that another gateway, the holder, replicates to this one. They must not block.
 	Answered, Replicated func(vip netip.Addr, f flows.Flow)
 	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
 	Recorder *recorder.Config
@@ -74,11 +75,11 @@ type Mirror struct {
 	server      *stream.Server
 	timeouts    atomic.Pointer[conntrack.Timeouts]
 	tombstones  tombstones         // the deleted pods, routes and callbacks
-	audit       *recorder.Recorder // nil: nothing is recorded
+	audit       *recorder.Recorder // nil if nothing is recorded; its methods accept that
 
-	replicators  []*replicator
+	replicators  []*replicator // one for each VIP
 	byVIP        map[netip.Addr]*replicator
-	anchors      conntrack.Anchors // the private addresses that stand for cloud VIPs in conntrack
+	anchors      conntrack.Anchors // this host's private addresses that a cloud maps to VIPs
 	overruns     atomic.Uint64     // how often the kernel has dropped conntrack events
 	becameHolder chan struct{}     // signals that this gateway has become the holder of a VIP
 
@@ -103,6 +104,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
+	// The server compares these hashes with a standby's, to learn whether both have the same block for a VIP.
 	m.server.Blocks = map[string]uint16{}
 	for vip := range cfg.Blocks {
 		m.server.Blocks[vip.String()] = cfg.Blocks.ID(vip)
@@ -160,12 +162,13 @@ func (m *Mirror) Run(ctx context.Context) error {
 		reconcile.Every(ctx, readTimeoutsEvery, func(ctx context.Context) {
 			m.readTimeouts(ctx)
 			for _, p := range m.replicators {
-				p.refetchIfRoom()
+				p.refetchIfRoom() // fetches the entries that a full conntrack table has rejected
 			}
 		})
 		return nil
 	})
 	g.Go(func() error {
+		// After a failover, the kernel recreates missing entries from the pods' packets. This keeps those from expiring early.
 		priority.Ordinary(func() { m.confirmPickups(ctx) })
 		return nil
 	})
@@ -176,7 +179,8 @@ func (m *Mirror) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// dispatch passes a batch of kernel events to the audit and to the publishers. It never waits for a standby.
+// dispatch passes a batch of kernel events to the audit log, and to each VIP's publisher, which sends them to the standbys. It
+// never waits for a standby.
 func (m *Mirror) dispatch(batch []conntrack.Event) {
 	m.audit.QueueEvents(batch)
 	for i := range batch {
@@ -191,12 +195,16 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 			}
 			continue
 		}
+		// The entry may have a cloud's private address or an address of a block. Both map to their VIP.
 		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
 				p.publisher.add(c, ev.ByThisProcess)
+				// The destination has accepted the connection: the entry has just become established, or was reset right after
+				// the SYN-ACK.
 				if (c.Opened || ev.ResetAfterSYNACK()) && !ev.ByOtherProcess {
 					m.Answered(p.scope.VIP, c.Flow)
 				}
+				// Only a holder has a feed. So other software has deleted a standby's entry, which must be fetched again.
 				if ev.Kind == conntrack.Destroyed && ev.ByOtherProcess && p.publisher.feed.Load() == nil {
 					p.noteDeletion(c.Flow)
 				}
@@ -219,7 +227,7 @@ func (m *Mirror) address(name string) (netip.AddrPort, error) {
 	return netip.AddrPort{}, fmt.Errorf("the address of gateway %s is not known yet", name)
 }
 
-// maxHandOverLag is how far a standby may lag when a hand-over begins to queue packets for it.
+// maxHandOverLag is how far a standby may lag at the start of a handover, from which on packets are queued.
 const maxHandOverLag = 100 * time.Millisecond
 
 // WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
@@ -240,7 +248,7 @@ func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
 	return "is not connected for conntrack replication"
 }
 
-// Finish waits until a standby has every connection of the VIP. Call it after packets have stopped creating any.
+// Finish waits until a standby has every connection of the VIP. Call it once no packet can create a new connection.
 func (m *Mirror) Finish(ctx context.Context, addr netip.Addr, standby string) error {
 	feed := m.byVIP[addr].publisher.feed.Load()
 	if feed == nil {
@@ -287,8 +295,9 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// StandbyFaults returns a Problem with only a Harm for each VIP whose replicated entries this standby's kernel rejects, so that
-// no handover chooses this gateway. Problems has the message for the user.
+// StandbyFaults returns a Problem for each VIP whose replicated entries this standby's kernel rejects. Its Harm ranks this
+// gateway as a worse holder, so that no handover chooses it. Repeat keeps the Problem out of the status, because the method
+// Problems returns the message for the user.
 func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
@@ -307,16 +316,17 @@ func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End records what has gone since the previous view: routes, callbacks, and the addresses of deleted pods, which are in
-// deletedPods. When it returns, no write of their connections to the kernel is in progress, and none will follow.
+// End stops replicating the connections of deleted pods, routes and callbacks (inbound ports of a VIP). Its arguments are the
+// deleted pods' addresses, the current pod of each address, the previous plan and the new plan. When End returns, no write of
+// those connections to the kernel is in progress, and none will follow.
 func (m *Mirror) End(deletedPods []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
-	if m.tombstones.update(deletedPods, now, before, plan) {
+	if m.tombstones.update(deletedPods, now, before, plan) { // true: the new plan may allow a connection that was rejected
 		m.Resync()
 	}
 }
 
-// Resync resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
-// still have, because the holder would not send them again.
+// Resync resynchronizes the connections of every VIP by a full copy of the holder's entries. Call it after deleting entries
+// that a holder may still have, because the holder would not send them again.
 func (m *Mirror) Resync() {
 	for _, p := range m.replicators {
 		p.resync()

@@ -24,8 +24,8 @@ import (
 // standby. To follow is to receive the holder's stream of conntrack changes, and write them to this kernel. A standby's entries
 // see no packets, so they get long timeouts until this gateway takes over.
 type replicator struct {
-	mirror *Mirror
-	scope  conntrack.Scope
+	mirror *Mirror         // the state that the replicators of all VIPs share
+	scope  conntrack.Scope // the VIP, and which conntrack entries belong to it
 	log    *slog.Logger
 
 	publisher publisher
@@ -34,35 +34,35 @@ type replicator struct {
 	mu           sync.Mutex
 	follower     *stream.Follower // the current stream, while another gateway holds the VIP
 	interrupt    func()           // ends that stream
-	bytes        uint64           // of earlier streams
-	snapshots    uint64
-	streamError  string         // why the last stream ended; "" while in sync
-	failingSince time.Time      // since when streamError has been set
-	have         flows.Position // this kernel's position in the holders' streams
-	exact        bool           // this kernel has nothing beyond that position
-	hadAllFlows  bool           // this kernel had all flows of the last holder
-	tableWasFull bool           // it refused some for lack of room, and has not fetched them since
-	rejectedSome bool           // this kernel refused some flows
-	extendedAt   time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
-	refused      uint64         // entries that this kernel did not take
-	refusal      string         // the last reason
+	bytes        uint64           // sent or received in streams that have ended
+	snapshots    uint64           // sent in streams that have ended
+	streamError  string           // why the last stream ended; "" while in sync
+	failingSince time.Time        // since when streamError has been set
+	have         flows.Position   // the election term and the last batch that this kernel has
+	exact        bool             // this kernel has no changes beyond that position
+	hadAllFlows  bool             // this kernel had all flows of the last holder
+	tableWasFull bool             // the kernel rejected entries for lack of room; they are yet to be fetched
+	rejectedSome bool             // the kernel rejected some of the current holder's entries
+	extendedAt   time.Time        // when all entries last got a standby's timeouts; zero: they are a holder's
+	refused      uint64           // entries that this kernel did not take
+	refusal      string           // the kernel's last reason
 	refusedAt    time.Time
-	deletions    deletions
+	deletions    deletions // whether other software has deleted replicated entries ("damage")
 }
 
 // role names the holder of a VIP, which decides whether this gateway publishes or follows.
 type role struct {
 	holder   string
 	term     uint64
-	since    time.Duration // CLOCK_BOOTTIME
-	excluded bool          // this gateway is no standby of the VIP
+	since    time.Duration // when the holder became known, by CLOCK_BOOTTIME
+	excluded bool          // the VIP's node= rules this gateway out, so it needs no entries
 }
 
 // run follows the election until the context ends.
 func (p *replicator) run(ctx context.Context) error {
-	var now role
+	var now role           // the role whose goroutines are running
 	holderUnknown := false // this gateway knew a holder, and knows none now
-	end := func() {}
+	end := func() {}       // stops the goroutines of that role
 	defer func() { end() }()
 	// The election signals its changes, but not the expiry of a lease, which needs polling.
 	for {
@@ -71,7 +71,8 @@ func (p *replicator) run(ctx context.Context) error {
 		excluded, sure := p.mirror.Election.ExcludedByNodeSelector(p.scope.VIP)
 		elected := role{s.Holder, s.Term, s.Since, excluded && s.Holder != p.mirror.Name}
 		switch feed := p.publisher.feed.Load(); {
-		case !sure: // a gateway that restarts keeps its entries
+		// This gateway's Node labels are not known yet, as after a restart. Do nothing, so that its entries are kept.
+		case !sure:
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
 			// This gateway knows no holder now.
 			if now.holder != "" && !holderUnknown {
@@ -85,6 +86,7 @@ func (p *replicator) run(ctx context.Context) error {
 			if failed {
 				p.mirror.audit.TookOver()
 			}
+		// Only a holder has a feed, so this gateway was elected again.
 		case elected.term > now.term && feed != nil:
 			feed.RaiseTerm(elected.term)
 			now = elected
@@ -93,6 +95,7 @@ func (p *replicator) run(ctx context.Context) error {
 			default:
 			}
 		}
+		// The previous holder is back. No case above has told the audit log.
 		if holderUnknown && elected.holder == now.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
 			holderUnknown = false
 			p.mirror.audit.SetHolder(p.scope.VIP, elected.holder)
@@ -106,17 +109,21 @@ func (p *replicator) run(ctx context.Context) error {
 	}
 }
 
-// begin starts the goroutines of a role. end stops them, and returns when they are gone.
+// begin starts the goroutines of a role: those of the holder, of a standby, or of an excluded gateway. end stops them, and
+// returns when they are gone.
 func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	p.mirror.audit.SetHolder(p.scope.VIP, r.holder)
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	if r.holder == p.mirror.Name {
 		wait := time.Duration(0)
-		if p.clearExtended() { // no hurry: a standby's entries already skip TCP window checks, only their timeouts are too long
+		// A former standby's entries already skip TCP window checks. Only their timeouts are too long, so restoring them can
+		// wait.
+		if p.clearExtended() {
 			wait = restoreDelay
 		}
-		// Events are published from here on; snapshots cover the earlier ones.
+		// Events are published from here on, and snapshots cover the earlier ones. diverged means that this kernel's table had
+		// a change that came from no holder.
 		have, exact := p.position()
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
@@ -132,13 +139,14 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 				select {
 				case <-ctx.Done():
 					return
-				case <-p.reelected: // another gateway may have held the VIP meanwhile, unnoticed here
+				case <-p.reelected: // another gateway may have held the VIP unnoticed, so restore again
 					wait = time.Until(next)
 				}
 			}
 		})
 		return func() {
-			// The position must include all events so far. A busy machine gets a second to read them.
+			// The position that is saved below must include all of the kernel's events so far. Wait up to a second until they
+			// are read.
 			flushCtx, cancelFlush := context.WithTimeout(ctx, time.Second)
 			err := holderTable{p}.Flush(flushCtx)
 			cancelFlush()
@@ -161,6 +169,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	running.Go(func() { priority.Ordinary(func() { work(ctx, r) }) })
 	return func() {
 		p.mu.Lock()
+		// A stream that has been down only briefly, as when its holder has just died, does not make the table incomplete.
 		p.hadAllFlows = p.hadAllFlows && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
 		p.mu.Unlock()
 		cancel()
@@ -168,7 +177,8 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	}
 }
 
-// deleteEntries deletes the entries of a former standby, which would otherwise stay for a day.
+// deleteEntries deletes the VIP's entries on a gateway that is no longer its standby. With a standby's long timeouts they would
+// otherwise stay for a day.
 func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 	p.mu.Lock()
 	p.have, p.exact, p.hadAllFlows, p.extendedAt = flows.Position{}, false, false, time.Time{}
@@ -186,7 +196,9 @@ func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 func (p *replicator) position() (have flows.Position, exact bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.deletions.damaged { // if this gateway is elected now, it adopts another standby's table
+	// Other software has deleted entries, so claim to have nothing. If this gateway is elected now, it then fetches another
+	// standby's table.
+	if p.deletions.damaged {
 		return flows.Position{}, false
 	}
 	return p.have, p.exact && !p.rejectedSome
@@ -212,8 +224,8 @@ func (p *replicator) restoreTimeouts(ctx context.Context) {
 	}
 }
 
-// extendTimeouts gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
-// that.
+// extendTimeouts gives the VIP's entries the long timeouts of a standby. A snapshot sets those itself, so this is needed only
+// after a stream has resumed without one.
 func (p *replicator) extendTimeouts(ctx context.Context) {
 	w, err := conntrack.NewWriter()
 	n := 0
@@ -233,13 +245,13 @@ func (p *replicator) extendTimeouts(ctx context.Context) {
 	}
 }
 
-// followDelay and restoreDelay keep two things out of the moment in which the packets queued for a VIP are released:
-// the TLS handshake with a new holder, and the dump of the kernel's table, which holds up packets for milliseconds on
-// any gateway. restoreDelay also spaces the dumps when elections follow each other.
+// Right after a VIP has moved, the packets that were queued for it are released, and other work would delay them. followDelay
+// postpones a standby's TLS handshake with the new holder. restoreDelay postpones the dump of the kernel's table, which holds
+// up packets for milliseconds on any gateway. restoreDelay also spaces the dumps when elections follow each other.
 const (
 	followDelay  = 50 * time.Millisecond
 	restoreDelay = time.Second
-	// extendAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
+	// extendAgainAfter is how old a standby's timeouts must be for a resumed stream to renew them. They last at least a day.
 	extendAgainAfter = 6 * time.Hour
 )
 
@@ -277,14 +289,16 @@ func (p *replicator) follow(ctx context.Context, r role) {
 	loop.Debounce = 0
 	loop.Retry = minRetryDelay
 	loop.MaxRetry = maxRetryDelay
-	loop.Failure = ""
+	loop.Failure = "" // p.failed logs the errors
 	loop.Do = func(context.Context) error {
+		// If other software has deleted entries, wait until a stream may fetch them again.
 		if p.awaitRepair(ctx) {
 			hadAllFlows = false
 		}
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
 			have, exact := p.position()
+			// Have, Exact and Whole tell the holder what this kernel has. InStep is called once the kernel has caught up.
 			s := &stream.Follower{
 				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
 				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: hadAllFlows, InStep: func(snapshot bool) {
@@ -302,7 +316,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			}
 			streamCtx, interrupt := context.WithCancel(ctx)
 			p.setStream(s, interrupt)
-			err = cmp.Or(s.Run(streamCtx), stream.ErrRenew)
+			err = cmp.Or(s.Run(streamCtx), stream.ErrRenew) // even after a clean end, the loop must start the next stream
 			p.setStream(nil, nil)
 			interrupt()
 			p.mu.Lock()
@@ -338,7 +352,7 @@ func (p *replicator) resync() {
 func (p *replicator) markSynced(holder string, snapshot bool) (extendTimeouts bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.repaired(snapshot) {
+	if !p.repaired(snapshot) { // entries that other software has deleted are still missing
 		return false
 	}
 	p.log.Info("in sync with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
@@ -360,14 +374,15 @@ func (p *replicator) failed(holder string, err error) {
 	p.log.Debug("restarting the replication stream", "holder", holder, "error", err)
 }
 
-// problemWindow is how long a stream may be down before that is a problem, and how long a refusal by the kernel remains
-// one.
+// problemWindow is how long a stream may be down before that is a problem, and for how long it is a problem that the kernel has
+// rejected entries.
 const problemWindow = 10 * time.Second
 
 func (p *replicator) problem() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
+	// A gateway without a feed is not the holder.
 	case time.Since(p.deletions.repeatedAt) < problemWindow && p.publisher.feed.Load() == nil:
 		return "another program keeps deleting its replicated conntrack entries on this host: find and stop what runs conntrack -F or -D"
 	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:
@@ -378,13 +393,13 @@ func (p *replicator) problem() string {
 	return ""
 }
 
-// refuses reports whether the kernel has just rejected entries, or still lacks those for which it had no room. The caller
-// holds p.mu.
+// refuses reports whether the kernel has just rejected entries, or is a standby's kernel that still lacks those for which it
+// had no room. The caller holds p.mu.
 func (p *replicator) refuses() bool {
 	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
 }
 
-// refetchIfRoom fetches the entries for which the table had no room, once it is less than 80% full.
+// refetchIfRoom fetches the entries for which the table had no room, once the table is less than 80% full.
 func (p *replicator) refetchIfRoom() {
 	p.mu.Lock()
 	due := p.tableWasFull

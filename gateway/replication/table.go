@@ -10,7 +10,9 @@ import (
 )
 
 // This file adapts one VIP's conntrack entries to the two interfaces of package stream: one for a standby, and one for the
-// holder. Both keep out the flows of deleted pods, routes and callbacks, which Mirror.tombstones records.
+// holder. A flow is a connection in the form in which it is replicated. A gateway with an older cluster state may still send
+// the flows of deleted pods, routes and callbacks. Mirror.tombstones records what is deleted, and both adapters keep those
+// flows out.
 
 // standbyTable is this kernel's conntrack table as a stream.Table.
 type standbyTable struct {
@@ -18,14 +20,16 @@ type standbyTable struct {
 	writer     *conntrack.Writer
 }
 
-// Flows returns every entry that could become a replicated flow.
+// Flows returns every conntrack entry of the VIP, also those that are not replicated in their present state. The standby
+// compares them with the holder's snapshot, and deletes those that the holder lacks.
 func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.Table() }
 
 // Live returns only the entries that are replicated flows now.
 func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
 
-// Apply writes the changes to the kernel, but deletes the flows that this gateway's view knows to be gone. If the
-// kernel refuses entries, as when its table is full, Apply records that and lets the stream go on.
+// Apply writes the changes to the kernel, but deletes the flows that the tombstones list. First it renumbers the flows' routes,
+// because the sender may use older route IDs. If the kernel refuses entries, as when its table is full, Apply records that and
+// lets the stream go on.
 func (t *standbyTable) Apply(changes []flows.Change) error {
 	m := t.replicator.mirror
 	m.tombstones.mu.RLock()
@@ -36,7 +40,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 		if changes[i].Op != flows.Delete {
-			m.Replicated(t.replicator.scope.VIP, changes[i].Flow)
+			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // a callback of Config
 		}
 	}
 	m.reportUnplanned(changes)
@@ -57,7 +61,8 @@ func (h holderTable) Flows() ([]flows.Flow, error) { return h.replicator.scope.F
 
 func (h holderTable) Flush(ctx context.Context) error { return h.replicator.mirror.flush(ctx) }
 
-// Adopt is like standbyTable.Apply, for connections whose packets pass through this gateway.
+// Adopt is like standbyTable.Apply, for connections whose packets pass through this gateway from now on. It leaves the
+// tombstones' flows out instead of deleting them.
 func (h holderTable) Adopt(changes []flows.Change) error {
 	m := h.replicator.mirror
 	m.tombstones.mu.RLock()
@@ -76,7 +81,8 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	return nil
 }
 
-// reportUnplanned calls Config.Unplanned for each flow whose pod the plan lacks. The caller holds the lock of the tombstones.
+// reportUnplanned calls Config.Unplanned for each flow whose pod is not in this gateway's current plan. The caller holds the
+// lock of the tombstones.
 func (m *Mirror) reportUnplanned(changes []flows.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Op != flows.Delete {

@@ -1,19 +1,21 @@
-// Package routed announces VIPs that the network delivers by a route. The holder has such a VIP on the "segment", a VXLAN
-// network between the gateways, where a BGP speaker can see it. The network may deliver the VIP's packets to any gateway, which
-// relays them to the holder.
+// Package routed announces VIPs that the network delivers by a route, and not by ARP. The holder has such a VIP on the
+// "segment", a VXLAN network between the gateways, where a BGP speaker can see it. The network may deliver the VIP's packets to
+// any gateway, which relays them to the holder.
 //
-// The VIP is an address of sally-vip, the device of package vip/segment. The relay is a netdev rule that stays in the
-// kernel: if the VIP is no local address, it forwards the packet to the VIP's neighbour on the segment. It acts before
-// routing, conntrack and the host's firewall.
+// On the holder, the VIP is an address of sally-vip, the segment's device (package vip/segment). The relay is an nftables netdev
+// rule that stays in the kernel. If the VIP is no local address, the rule forwards the packet over the segment, to the MAC in
+// the VIP's neighbour entry. The rule acts before routing, conntrack and the host's firewall.
 //
-// Removing the address both starts the relay and withdraws the BGP route. The agent therefore removes a routed VIP as
-// soon as its fence has closed, and the address has a lifetime in case the agent is dead too.
+// Removing the address both starts the relay and withdraws the BGP route. The agent therefore removes a routed VIP as soon as
+// the gateway's lease has run out in the kernel (package fence), even if the gateway hangs. The address has a lifetime in case
+// the agent is dead too.
 //
-// Standbys keep the holder's neighbour entry resolved, and a holder deletes its own entry for the VIP. Entries thus
-// lead only to later holders, and a successor never queues packets for itself. Each gateway also sends a frame to the
-// others every second, so that a blocked segment shows before a failover needs it.
+// Each standby keeps its neighbour entry for the VIP resolved to the holder, and a gateway deletes that entry when it becomes
+// the holder. An entry thus leads only to a gateway that has held the VIP more recently, and the next holder never queues
+// packets for itself. Each gateway also sends a frame to the others every second, so that a blocked segment shows before a
+// failover needs it.
 //
-// Sallyport has no BGP code. A router accepts one session per address, and a CNI often has it. A separate speaker also
-// keeps announcing the CIDR that covers the VIPs while the gateway is dead. All common speakers can announce an
-// interface's addresses.
+// Sallyport has no BGP code. A router accepts one session per address, and a CNI often has it. Also, while the gateway process
+// is dead, a separate speaker keeps announcing the CIDR that covers the VIPs. All common speakers can announce an interface's
+// addresses.
 package routed

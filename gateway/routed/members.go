@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// rememberFor is how long a former gateway's host stays on the segment. The network may still deliver there.
+	// rememberFor is how long a former gateway's host stays on the segment. The network may still deliver a VIP's packets to
+	// that host.
 	rememberFor = 10 * time.Minute
 	// silentAfter is how long a living gateway may go unheard on the segment before that is a problem.
 	silentAfter = 10 * time.Second
@@ -25,8 +26,8 @@ const (
 type members struct {
 	cfg        Config
 	gateways   map[netip.Addr]*gateway
-	nodes      []netip.Addr // as an earlier process left them, until there is a view
-	cloudCache cluster.Memo[cloudMembers]
+	nodes      []netip.Addr               // as an earlier process left them; used until the cluster state is known
+	cloudCache cluster.Memo[cloudMembers] // the last result of withNodes
 }
 
 // cloudMembers are the members with a cloud VIP, which include the nodes.
@@ -38,12 +39,12 @@ type cloudMembers struct {
 // gateway is another gateway's host on the segment.
 type gateway struct {
 	name   string
-	listed time.Time // when gossip last had it
+	listed time.Time // when the gossip protocol last listed it as a member
 	// quietSince is when it was last heard on the segment, or last known to be down.
 	quietSince time.Time
 }
 
-// nodeMACs has the MAC of each node on the segment, by each of its tunnel ends.
+// nodeMACs has the MAC of each node on the segment, by each of its VXLAN endpoint addresses (IPv4 and IPv6).
 type nodeMACs = map[netip.Addr]net.HardwareAddr
 
 func newMembers(cfg Config, former segment.Members, now time.Time) members {
@@ -54,7 +55,8 @@ func newMembers(cfg Config, former segment.Members, now time.Time) members {
 	return m
 }
 
-// current returns the members as gossip and the view have them now.
+// current returns the members as gossip and the cluster state have them now. hasView is false while the cluster state, snap, is
+// not known yet.
 func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (segment.Members, nodeMACs) {
 	alive := map[netip.Addr]bool{}
 	for _, member := range m.cfg.Members() {
@@ -65,12 +67,14 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 		if m.gateways[addr] == nil {
 			m.gateways[addr] = &gateway{quietSince: now}
 		}
+		// Gossip must have heard the gateway well within silentAfter. Otherwise one that has just died would be reported as
+		// silent on the segment.
 		if m.gateways[addr].listed = now; member.Alive && now.Sub(member.LastHeard) < silentAfter/2 {
 			m.gateways[addr].name, alive[addr] = member.Name, true
 		}
 	}
 	for addr, g := range m.gateways {
-		if !alive[addr] {
+		if !alive[addr] { // a gateway that is down is expected to be silent
 			g.quietSince = now
 		}
 		if now.Sub(g.listed) > rememberFor {
@@ -89,6 +93,7 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView bool) cloudMembers {
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; hasView {
+		// ends maps each endpoint of a node to the one that the node uses on the segment, from which its MAC is derived.
 		var ends map[netip.Addr]netip.Addr
 		all.Nodes, all.Sources, ends = segment.NodesOf(snap, m.cfg.NodeName, m.cfg.NodeIP)
 		for addr, end := range ends {

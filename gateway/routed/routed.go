@@ -34,12 +34,13 @@ import (
 type Config struct {
 	NodeName string
 	NodeIP   netip.Addr
-	// VIPs are all routed VIPs. A gateway that cannot hold one still relays it.
+	// VIPs are all routed VIPs, including the cloud VIPs, which move by a cloud's API. A gateway that cannot hold one still
+	// relays it.
 	VIPs       []vip.VIP
 	Tunnel     tunnel.Config
 	Routes     *vxlan.Applier
-	Port       uint16 // of the segment
-	HealthPort uint16 // 0: none
+	Port       uint16 // the UDP port of the segment, the VXLAN network between the gateways
+	HealthPort uint16 // a TCP port at each VIP at which only the holder answers; 0: none
 	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only. A new holder then copies its outgoing
 	// packets to the other gateways, until the cloud has moved the VIP.
 	Copies  bool
@@ -66,9 +67,9 @@ type Announcer struct {
 	mu           sync.Mutex
 	nodes        []cluster.Node
 	underlays    []string               // the interfaces that carry the segment's packets
-	hasView      bool                   // nodes is of a view
+	hasView      bool                   // Learn has set nodes at least once
 	ready        bool                   // the relay has been installed
-	failure      string                 // of the last attempt to bring the kernel up to date
+	failure      string                 // the error of the last syncSegment, or ""
 	uplinkFaults map[netip.Addr]string  // by VIP
 	silent       []string               // gateways that are alive, but not heard on the segment
 	detours      map[netip.Addr]*detour // the packets that other gateways relay here, by VIP
@@ -105,7 +106,8 @@ func New(env holder.Env, cfg Config) (a *Announcer, err error) {
 	return a, err
 }
 
-// Start implements holder.Announcer. A failure only keeps this gateway from holding routed VIPs.
+// Start implements holder.Announcer. A failure to set up the segment is not returned: Unfit reports it, which keeps this gateway
+// from holding routed VIPs. Without routed VIPs, Start removes what an earlier run has left.
 func (a *Announcer) Start(context.Context) error {
 	if a.segment == nil {
 		return errors.Join(a.relay.Remove(), segment.Remove(segment.Gateway))
@@ -133,11 +135,11 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// SendCopiesIf sets the function that says whether this gateway may now send out the copies that a cloud VIP's holder makes of
-// its outgoing packets. With Config.Copies, call it before Start.
+// SendCopiesIf sets a condition for Config.Copies. While may returns true for a cloud VIP, this gateway forwards to the partners
+// the packet copies that it gets from the VIP's holder. If Config.Copies is true, call SendCopiesIf before Start.
 func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
 
-// Learn takes note of the cluster's nodes.
+// Learn records the cluster's nodes, and wakes the loop if their names or addresses have changed.
 func (a *Announcer) Learn(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -155,7 +157,7 @@ func (a *Announcer) Wake() { a.loop.Kick() }
 
 const (
 	syncEvery = time.Second
-	// syncPause is the least time between two rounds. Every pod that starts changes a link.
+	// syncPause is the least time between two runs of syncSegment. Every pod that starts changes a link, which wakes the loop.
 	syncPause = 20 * time.Millisecond
 )
 
@@ -173,7 +175,7 @@ func (a *Announcer) syncSegment() error {
 		relayErr := a.relay.Apply(a.layout(device, nodes, alone))
 		installed, err = relayErr == nil, errors.Join(err, relayErr)
 	}
-	if installed && !alone { // without an entry for the gateways, the device would send the greeting to every node
+	if installed && !alone { // without an entry for the gateways, the device would flood the hello frame to every node
 		heard, helloErr := a.hello.Exchange(device)
 		a.members.heard(heard, now)
 		err = errors.Join(err, helloErr)
@@ -181,6 +183,7 @@ func (a *Announcer) syncSegment() error {
 	if installed {
 		err = errors.Join(err, a.resolveHolders(device), a.countDetours(now))
 	}
+	// defaults has the interfaces of the default route of IPv4 (key false) and of IPv6 (key true).
 	uplinkFaults, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
 	for _, v := range a.env.VIPs {
 		uplinkFaults[v.Addr] = a.uplinkFault(v, defaults[v.Addr.Is6()])
@@ -197,6 +200,7 @@ func (a *Announcer) syncSegment() error {
 	return err
 }
 
+// layout returns the inputs of the relay rules. alone is true if the segment has no other gateway.
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.Layout {
 	l := relay.Layout{
 		Device: vip.SegmentOf(a.cfg.VIPs), Segment: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
@@ -204,7 +208,8 @@ func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.L
 	}
 	for _, v := range a.cfg.VIPs {
 		if v.AnchorRanges != nil && !v.Anchor.IsValid() {
-			continue // the cloud cannot deliver it here
+			// The cloud maps this VIP to a private address of the host (its anchor), and this host has none.
+			continue
 		}
 		routed := relay.Routed{VIP: v}
 		if v.Cloud && a.cfg.Copies && a.mayCopy(v.Addr) {
@@ -248,14 +253,14 @@ func defaultUplinks(v6 bool) (names []string) {
 	return names
 }
 
-// uplinkFault returns why packets of the VIP cannot leave this host, or "". Uplinks are those of its family's default
-// route. Another underlay does not count, because it may lead only to the other gateways.
+// uplinkFault returns why packets of the VIP cannot leave this host, or "". uplinks are the interfaces of the default route of
+// the VIP's family. An interface that merely carries the segment does not count, because it may lead only to the other gateways.
 func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 	if v.Cloud && a.cfg.Copies && a.exits[v.Addr] == nil {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
 	switch {
-	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink):
+	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink): // v.Uplink has lost its default route
 		uplinks = nil
 	case v.Uplink != "":
 		uplinks = []string{v.Uplink}
@@ -274,7 +279,8 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 	return strings.Join(slices.Compact(faults), "; ")
 }
 
-// Unfit implements holder.Announcer. Once the relay is installed, a failure to update it is only a problem.
+// Unfit implements holder.Announcer. It returns why this gateway cannot hold the VIP, or "". Once the relay is installed, a
+// failure to update it is reported in the status, but leaves the gateway eligible.
 func (a *Announcer) Unfit(v vip.VIP) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -284,14 +290,16 @@ func (a *Announcer) Unfit(v vip.VIP) string {
 	return cmp.Or(a.uplinkFaults[v.Addr], a.healthFault(v))
 }
 
-// Relay implements holder.Announcer. The relay is always up.
+// Relay implements holder.Announcer. It does nothing, because the relay rules are installed all the time, not only in a
+// handover.
 func (a *Announcer) Relay(context.Context, vip.VIP) (done func(), err error) { return func() {}, nil }
 
-// Drain implements holder.Announcer. The relay goes on without this process.
+// Drain implements holder.Announcer. It does not wait, because the relay rules stay in the kernel when this process ends.
 func (a *Announcer) Drain(context.Context) {}
 
 // Settle stops or restarts copying a cloud VIP's outgoing packets to the other gateways. The copies are needed until the cloud
-// delivers the VIP here. The fast path makes no copies, so the VIP may use it only when settled is true.
+// delivers the VIP here, which is when settled is true. The fast path makes no copies, so the VIP may use it only when settled
+// is true.
 func (a *Announcer) Settle(v vip.VIP, settled bool) error {
 	return errors.Join(a.env.Fence.AllowBypass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
 }
@@ -299,7 +307,7 @@ func (a *Announcer) Settle(v vip.VIP, settled bool) error {
 // Counts returns how many packets of each VIP have been relayed.
 func (a *Announcer) Counts() (map[netip.Addr]relay.Counts, error) { return a.relay.Counts() }
 
-// Pending returns how the kernel differs from the relay and the segment.
+// Pending returns what the kernel lacks: in the nftables tables of the relay and the segment, and on the segment's device.
 func (a *Announcer) Pending() (tables []netfilter.Pending, device []string) {
 	if a.segment == nil {
 		return nil, nil

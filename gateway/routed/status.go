@@ -15,11 +15,13 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// The network may deliver a routed VIP's packets to any gateway, which relays them to the holder over the segment, a VXLAN
-// network. This file reports such detours when they last, and the faults of the segment.
+// A routed VIP moves by BGP or a cloud's API instead of ARP. The network may deliver its packets to any gateway, which relays
+// them to the holder over the segment, a VXLAN network between the gateways. This file reports such detours when they last, and
+// the faults of the segment.
 
 const (
-	// relayedTooLong is when relaying becomes a problem. It is meant for the seconds in which a route moves.
+	// relayedTooLong is how long a detour may last before it is reported. Relaying is slow, and should only bridge the few
+	// seconds that the network needs to follow a new holder.
 	relayedTooLong = 30 * time.Second
 	// detourEndsAfter is how long no packet must be relayed for the network to count as delivering to the holder.
 	detourEndsAfter = 15 * time.Second
@@ -28,9 +30,10 @@ const (
 // detour tracks the packets that other gateways relay to this holder.
 type detour struct {
 	counts      relay.Counts
-	first, last time.Time // of the present detour; zero: there is none
+	first, last time.Time // when the present detour's first and latest packets were counted; zero: there is no detour
 }
 
+// record takes a new reading of the relay's counters. holds says whether this gateway is the VIP's holder.
 func (d *detour) record(counts relay.Counts, holds bool, now time.Time) {
 	grown := counts.Received > d.counts.Received
 	d.counts = counts
@@ -66,7 +69,7 @@ func (a *Announcer) Describe(s *status.Status) {
 		return
 	}
 	a.LocalAnnouncer.Describe(s)
-	if refused, err := a.segment.Refused(); err == nil {
+	if refused, err := a.segment.Refused(); err == nil { // packets that the segment's rules have dropped
 		s.Dropped[segment.Refused] = netfilter.Counts(refused)
 	}
 	counts, _ := a.relay.Counts() // syncSegment reports a failure
@@ -99,12 +102,16 @@ func (a *Announcer) Describe(s *status.Status) {
 	}
 }
 
-// describeDetour reports a VIP that has been relayed for long. That is a problem only if something should have moved its route.
+// describeDetour reports a VIP that has been relayed for long. That is a problem only if something, such as BGP or a load
+// balancer's health check, should have made the network deliver to the holder.
 func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
 	switch {
-	case v.Cloud && cfg.Copies: // a mover has its own problems
+	case v.Cloud && cfg.Copies:
+		// The program of --mover moves this VIP through the cloud's API, and package mover reports it if that fails.
 	case v.Cloud && cfg.HealthPort == 0:
+		// There is neither such a program nor a health check, so nothing makes the cloud follow the holder. Relaying is
+		// expected.
 		p.Message = "the network delivers it to another gateway, which relays it: for the faster direct path, move the VIP there with `sallyport handover`"
 		s.Notes = append(s.Notes, p)
 	default:

@@ -12,7 +12,7 @@ import (
 // Events streams the page's data (View) as server-sent events: once at the start, and again whenever it changes.
 func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	select {
-	case p.readers <- struct{}{}:
+	case p.readers <- struct{}{}: // takes one of the maxReaders places
 		defer func() { <-p.readers }()
 	default:
 		w.Header().Set("Retry-After", "5")
@@ -36,7 +36,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		message := []byte(": still so\n\n")
+		message := []byte(": still so\n\n") // an SSE comment, as a keep-alive if nothing has changed
 		if !bytes.Equal(view, sent) {
 			// Send the gateway's time, because the reader's clock may differ. It is outside the view, so that the
 			// passing of time does not count as a change.
@@ -65,6 +65,7 @@ func (p *Page) currentView(ctx context.Context) ([]byte, error) {
 	p.cacheMu.Lock()
 	defer p.cacheMu.Unlock()
 	changes := p.changes.Load()
+	// The cache expires a little before refreshEvery, so that a reader's next tick never gets the copy of its last tick.
 	if p.cached != nil && changes == p.cachedChanges && time.Since(p.cachedAt) < refreshEvery*9/10 {
 		return p.cached, nil
 	}

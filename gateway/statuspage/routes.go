@@ -21,13 +21,13 @@ type Route struct {
 	Bytes   uint64   `json:"bytes"`
 
 	Connections int           `json:"connections"`
-	Fullest     *status.Ports `json:"fullest,omitempty"` // port use towards its fullest destination
+	Fullest     *status.Ports `json:"fullest,omitempty"` // SNAT ports in use towards the destination that needs the most
 }
 
 // noHolder is the fault of a route with a VIP that has no holder.
 const noHolder = "NoHolder"
 
-// routes returns the routes by name. If there are too many, it leaves out those without a fault first.
+// routes returns the rows, sorted by name. If there are more than mostRoutes, it leaves out routes without a fault first.
 func routes(s status.Status) List[Route] {
 	byName := map[string]*Route{}
 	route := func(name string) *Route {
@@ -66,6 +66,7 @@ func routes(s status.Status) List[Route] {
 		all = append(all, *r)
 	}
 	alphabet := func(a, b Route) int { return strings.Compare(a.Name, b.Name) }
+	// Routes with any fault sort first, so that truncate keeps them.
 	slices.SortFunc(all, func(a, b Route) int { return cmp.Or(min(len(b.Faults), 1)-min(len(a.Faults), 1), alphabet(a, b)) })
 	list := truncate(all, mostRoutes)
 	slices.SortFunc(list.First, alphabet)

@@ -41,7 +41,7 @@ type Page struct {
 	changed chan struct{} // closed by the next call of Changed
 
 	cacheMu       sync.Mutex
-	cached        []byte // the last view
+	cached        []byte // the last View, encoded
 	cachedAt      time.Time
 	cachedChanges uint64 // the value of changes that cached includes
 }
@@ -49,8 +49,8 @@ type Page struct {
 const (
 	// maxReaders limits the concurrent readers.
 	maxReaders = 32
-	// refreshEvery is how often the view is rebuilt while Changed is not called. A reader hears of it even if the view has
-	// not changed, and takes a longer silence for the gateway's loss.
+	// refreshEvery is how often the view is rebuilt while Changed is not called. A reader (an open browser page) gets an event
+	// that often, even if the view has not changed. It takes a longer silence to mean that the gateway is gone.
 	refreshEvery = time.Second
 	// writeTimeout is how long a reader may take to read an event.
 	writeTimeout = 10 * time.Second
@@ -84,5 +84,5 @@ func (p *Page) Document(w http.ResponseWriter, _ *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-cache")
-	_, _ = w.Write([]byte(document)) // the client went away
+	_, _ = w.Write([]byte(document)) // an error only means that the client has gone away
 }

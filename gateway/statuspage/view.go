@@ -19,29 +19,29 @@ import (
 // could have thousands of items are truncated.
 type View struct {
 	Gateway  string                `json:"gateway"`
-	Node     string                `json:"node"`
+	Node     string                `json:"node"` // the node that this gateway runs on
 	Version  string                `json:"version"`
-	Timing   string                `json:"timing"`
+	Timing   string                `json:"timing"` // the election's timing profile (--timing)
 	Started  time.Time             `json:"started"`
 	Live     bool                  `json:"live"`            // false: the cluster state is an earlier run's
 	Error    string                `json:"error,omitempty"` // why the cluster state is not in the kernel
 	Gateways []Gateway             `json:"gateways"`
-	Outage   *Outage               `json:"outage,omitempty"`
+	Outage   *Outage               `json:"outage,omitempty"` // the VIPs in use that have no holder
 	VIPs     []VIP                 `json:"vips"`
 	Routes   List[Route]           `json:"routes"`
 	Hosts    List[Host]            `json:"hosts"`
-	Nodes    List[Node]            `json:"nodes"`
+	Nodes    List[Node]            `json:"nodes"` // the cluster's nodes
 	Dropped  []Dropped             `json:"dropped"`
 	Problems List[cluster.Problem] `json:"problems"`
 
 	// The first screen has the same summary as `sallyport status`.
-	Faults   int                 `json:"faults"`
-	Causes   List[summary.Cause] `json:"causes"`
-	Doubt    string              `json:"doubt,omitempty"`
+	Faults   int                 `json:"faults"`          // how many things are wrong
+	Causes   List[summary.Cause] `json:"causes"`          // the faults, with similar ones grouped
+	Doubt    string              `json:"doubt,omitempty"` // the headline if there are no faults, but serious notes
 	Notes    List[summary.Cause] `json:"notes"`
-	Holdings []summary.Holding   `json:"holdings"`
-	Blocks   []summary.Block     `json:"blocks,omitempty"`
-	Free     string              `json:"free"` // the VIPs that no route uses
+	Holdings []summary.Holding   `json:"holdings"`         // the VIPs of each gateway
+	Blocks   []summary.Block     `json:"blocks,omitempty"` // the CIDRs of further egress IPs that move with a VIP
+	Free     string              `json:"free"`             // the VIPs that no route uses, written as address ranges
 }
 
 // List is the start of a list, and the number of items that were left out.
@@ -55,22 +55,22 @@ type VIP struct {
 	VIP      netip.Addr   `json:"vip"`
 	Holder   string       `json:"holder"` // "" for nobody
 	Held     bool         `json:"held"`   // by this gateway
-	Term     uint64       `json:"term"`
+	Term     uint64       `json:"term"`   // of the leader election
 	Voters   []string     `json:"voters"`
-	Replicas int          `json:"replicas"`
-	Barred   string       `json:"barred,omitempty"`
-	Nodes    string       `json:"nodes,omitempty"`
-	Excluded bool         `json:"excluded,omitempty"`
-	Routes   List[string] `json:"routes"` // that use the VIP
-	Free     bool         `json:"free"`
+	Replicas int          `json:"replicas"`           // the configured number of gateways
+	Barred   string       `json:"barred,omitempty"`   // why this gateway is not eligible to hold the VIP
+	Nodes    string       `json:"nodes,omitempty"`    // the VIP's node selectors, node= and prefer=
+	Excluded bool         `json:"excluded,omitempty"` // this gateway's node does not match node=
+	Routes   List[string] `json:"routes"`             // that use the VIP
+	Free     bool         `json:"free"`               // no route uses the VIP
 	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
 	// whether this gateway, as a standby, has caught up.
 	Replicated  bool          `json:"replicated"`
 	InStep      bool          `json:"inStep"`
 	Standbys    []Standby     `json:"standbys"`
 	Connections int           `json:"connections"`
-	Worst       *status.Ports `json:"worst,omitempty"` // nil: none is in use
-	Periods     []Period      `json:"spells"`
+	Worst       *status.Ports `json:"worst,omitempty"` // source ports used towards the fullest destination; nil: none
+	Periods     []Period      `json:"spells"`          // the history of the VIP's holders
 }
 
 // Standby is a standby that follows this gateway.
@@ -91,16 +91,16 @@ type Gateway struct {
 type Host struct {
 	Name      string       `json:"name"`
 	VIP       netip.Addr   `json:"vip"`
-	Addresses []netip.Addr `json:"addresses"` // the first few of those that DNS has now
-	More      int          `json:"more"`
-	Before    int          `json:"before"` // how many earlier addresses are still known
-	Trouble   string       `json:"trouble,omitempty"`
+	Addresses []netip.Addr `json:"addresses"`         // the first few of those that DNS has now
+	More      int          `json:"more"`              // how many of those were left out
+	Before    int          `json:"before"`            // how many earlier addresses are still known
+	Trouble   string       `json:"trouble,omitempty"` // why the name could not be resolved
 }
 
 // Node is a node of the cluster.
 type Node struct {
 	Name string `json:"name"`
-	Pods int    `json:"pods"` // steered
+	Pods int    `json:"pods"` // how many of its pods an EgressRoute selects
 }
 
 // Dropped counts the packets dropped on this host for one reason.
@@ -116,15 +116,15 @@ const (
 	mostHosts     = 500
 	mostAddresses = 8  // addresses of a host
 	mostOfVIP     = 5  // routes of a VIP
-	mostOfOutage  = 10 // routes
+	mostOfOutage  = 10 // routes of an Outage
 	mostProblems  = 50
 )
 
 // Site is what a gateway knows beyond its status.
 type Site struct {
-	Periods  func(vip netip.Addr) []election.Period
-	Pauses   []status.Pause
-	Nodes    []string // all of the cluster
+	Periods  func(vip netip.Addr) []election.Period // the history of a VIP's holders
+	Pauses   []status.Pause                         // the times in which this gateway did not run
+	Nodes    []string                               // the names of all nodes of the cluster
 	Gateways []status.Gateway
 	Port     uint16 // at which gateways serve their pages to other hosts; 0: they do not
 }

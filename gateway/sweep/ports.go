@@ -14,14 +14,15 @@ import (
 // freedPorts has the reply tuples of the deleted UDP flows whose source port SNAT had left unchanged.
 type freedPorts map[conntrack.Tuple]bool
 
+// add records an entry that is being deleted, if it is an established outbound UDP flow that had kept its source port.
 func (f freedPorts) add(e *conntrack.Entry) {
 	if e.Original.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.Assured != 0 && e.Reply.DstPort == e.Original.SrcPort && !e.Callback() {
 		f[e.Reply] = true
 	}
 }
 
-// reassign deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to moved. The
-// next datagram of such a flow then gets the port.
+// reassign deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to
+// affectedPods. The next datagram of such a flow then gets the port.
 func (f freedPorts) reassign(zone uint16, moved map[netip.Addr]bool) error {
 	if len(f) == 0 {
 		return nil

@@ -21,15 +21,17 @@ import (
 // This file lets open connections survive when their EgressRoute is deleted and soon created again. The deletion has removed
 // their conntrack entries.
 
-// When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That
-// is wrong for a connection that SNAT had *remapped* to another port. It would take the port of the connection that it
-// had to avoid, and the partner would answer it with that connection's ACKs and never with a reset. The holder
-// therefore remembers the remapped connections of a deleted route, and restores their entries.
+// When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That is
+// wrong for a connection that SNAT had *remapped* to another port, because a second connection was using the pod's port. The
+// remapped connection could now take that port. The partner would see its packets as strays of the second connection, and
+// answer with ACKs and never with a reset, so it would hang. The holder therefore remembers the remapped connections of a
+// deleted route, and restores their entries.
 //
-// A connection whose reset was dropped meanwhile looks the same. Its entry stays until the other end closes.
+// If a connection was reset while the route was gone, the reset was dropped, so the holder cannot know and restores its entry
+// too. That entry stays until the other end closes.
 
-// returnsWithin is how long an agent waits before it resets a deleted route's connections, plus the time by which a holder may
-// lag.
+// returnsWithin is how long a remapped connection is remembered. After that it has been reset anyway: the value is how long an
+// agent waits before it resets a deleted route's connections, plus the time by which a holder may lag.
 const returnsWithin = 8 * time.Second
 
 // remapped is a deleted conntrack entry whose source port SNAT had changed.
@@ -42,18 +44,22 @@ type remapped struct {
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
+	// Owners maps each address to its pod now, and Former did at the last sweep. Ended means that the pod has changed or is
+	// gone.
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
 		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
 }
 
-// restoreRemapped writes the remembered entries that the plan admits again.
+// restoreRemapped writes the remembered entries back to the kernel if a route of the plan allows them again, and their VIP is
+// in held. It forgets the entries that are too old, or whose address has passed to another pod.
 func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var admitted []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
 		if time.Since(r.deleted) > returnsWithin || s.change.Owners[r.entry.Pod()] != r.pod {
 			return true
 		}
+		// public is the entry as the partner sees it: with the VIP in place of a private address that a cloud maps to the VIP.
 		public := s.anchors.Public(&r.entry)
 		route, returned := plan.Successor(connectionOf(&public))
 		if e := r.entry; returned && held[plan.Blocks.VIP(public.VIP())] {
@@ -74,14 +80,14 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 		return err
 	}
 	defer table.Close()
-	defer s.mirror.Resync() // replication ignores the events of this process's own writes
+	defer s.mirror.Resync() // replication ignores this process's own writes, so the standbys need a snapshot
 	return table.Put(admitted)
 }
 
 // A connection on which the pod only reads sends no packet that would recreate its entry. An agent makes the pod send one
-// ("prompts" the connection) if it has seen the route go, or if the route has another creationTimestamp. But a manifest may
-// have been missing only on the holder's host. That gateway therefore tells the agents when the same route returns, even if it
-// has restarted or handed the VIP over since.
+// ("prompts" the connection) if it has seen the route deleted, or if the route has a new creationTimestamp. But the route's
+// manifest may have been missing only on the holder's host, and then no agent notices anything. That gateway therefore tells
+// the agents when the same route returns, even if it has restarted or handed the VIP over since.
 
 // deletedRouteKeptFor is how long a deleted route is remembered.
 const deletedRouteKeptFor = 24 * time.Hour
@@ -138,6 +144,7 @@ func (s *Sweeper) reportReturns(plan cluster.Plan) {
 		delete(s.deletedRoutes, r.Name)
 		if was && g.Created.Equal(r.Created) {
 			for _, vip := range r.VIPs {
+				// The VIP must be one of this gateway's, and held here now or when the route was deleted.
 				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
 					s.notify(vip)
 				}

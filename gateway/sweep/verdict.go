@@ -15,25 +15,28 @@ type verdict string
 
 const (
 	keep     verdict = "keep"
-	renumber verdict = "renumber" // the entry gets the new ID of its route, or that of the route's successor
-	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its caller is no longer allowed
+	renumber verdict = "renumber" // the entry gets its route's new ID, or the ID of another route that now admits it
+	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its inbound caller is no longer allowed
 	restart  verdict = "restart"  // it is deleted, and the pod's next packet is classified again
 	orphan   verdict = "orphan"   // it is deleted and remembered, because its route may return
 )
 
 // Change is the difference between the last sweep and now.
 type Change struct {
-	Zone uint16
+	Zone uint16       // the gateway's conntrack zone
 	VIPs []netip.Addr // of this gateway
 
 	Before, After cluster.Plan
-	// Owners maps each pod address to its pod now. Former has the pods that have lost an address, and is nil in the first sweep.
+	// Owners maps each pod address to its pod now. Former has the pods that have lost an address. It is nil in a process's
+	// first sweep, which checks the entries that an earlier process has left.
 	Owners, Former cluster.Owners
 	LostIDs        cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
 	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
 	Permissions    cluster.Permissions             // which namespaces each route excludes
 	Revokes        bool                            // a namespace may have lost a permission
-	Abandoned      *netfilter.Masked               // the ct mark of UDP flows that have changed VIP, if any has got it
+	// Abandoned is the ct mark that the rules give to the entry of a UDP flow that its node now sends to another VIP. It is nil
+	// unless an entry has got that mark since the last sweep.
+	Abandoned *netfilter.Masked
 }
 
 // concernsAll reports whether the change can end connections of pods that it has not changed.
@@ -42,9 +45,10 @@ func (c *Change) concernsAll() bool {
 		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
 }
 
-// verdictFunc returns a pure function that gives an entry its verdict and its route's ID. The entry must have the VIP in place
-// of the private address that a cloud maps it to.
+// verdictFunc returns a pure function that gives an entry its verdict and its route's ID. In a cloud, the kernel may SNAT to a
+// private address that the cloud maps to the VIP. The caller must first replace that address in the entry with the VIP.
 func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
+	// names has the routes' names by ID. It stays empty, which skips the check of permissions, if none can have been revoked.
 	names := map[uint16]string{}
 	if c.Revokes || c.Former == nil {
 		for _, r := range c.After.Routes {
@@ -52,6 +56,8 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 		}
 	}
 	return func(e *conntrack.Entry) (verdict, uint16) {
+		// If the entry's route is deleted, or now excludes the pod's namespace, Successor looks for another route that admits
+		// the connection. A callback is an inbound connection to a VIP.
 		route, hasRoute := c.LostIDs.Follow(snat.RouteOf(e.Mark))
 		if !hasRoute {
 			route, hasRoute = c.After.Successor(connectionOf(e))
@@ -61,7 +67,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			route, hasRoute = c.After.Successor(connectionOf(e))
 		}
 		switch {
-		case e.Zone != c.Zone:
+		case e.Zone != c.Zone: // not the gateway's entry
 		case revoked && !hasRoute, blocksServiceCaller(c.After.Callbacks, e), c.abandoned(e), hasRemovedSource(e, c.Readdressed[route]):
 			return restart, route
 		case !hasRoute:
@@ -79,7 +85,8 @@ func (c *Change) abandoned(e *conntrack.Entry) bool {
 	return c.Abandoned != nil && e.Mark&c.Abandoned.Mask == c.Abandoned.Value
 }
 
-// hasRemovedVIP reports whether only an earlier run had the entry's VIP. The rules refuse its packets.
+// hasRemovedVIP reports whether the entry's VIP is one that an earlier gateway process had, and this one lacks. The rules
+// refuse that entry's packets. Blocks.VIP maps a further egress IP to the VIP that it moves with.
 func (c *Change) hasRemovedVIP(e *conntrack.Entry) bool {
 	return c.Former == nil && !slices.Contains(c.VIPs, c.After.Blocks.VIP(e.VIP()))
 }
@@ -118,8 +125,9 @@ func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry
 	return cluster.HasStaleEndpoint(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.ServiceFor(callbacks, protocol, o.Dst, at) != ""
 }
 
-// hasRemovedSource reports whether an unanswered UDP flow has an address that its route has lost. Such a flow may never end
-// by itself. An agent ends it only if the route's VIP changes too.
+// hasRemovedSource reports whether an unanswered UDP flow is SNATed to an egress IP that its route r no longer has. Such a flow
+// may never end by itself. The pod's agent ends it only if the route's VIP has changed too. r is zero for a route whose egress
+// IPs are unchanged.
 func hasRemovedSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
 	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
 }

@@ -16,8 +16,8 @@ import (
 // dropsAveragedOver is the least time over which drops are averaged.
 const dropsAveragedOver = 4 * time.Second
 
-// bandwidthDrops finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
-// a note. A route that drops more than its bandwidth is a problem.
+// bandwidthDrops finds the routes whose packets are dropped because they exceed the route's bandwidth limit. TCP needs some
+// drops to find the rate, so drops are usually only a note. They are a problem if the dropped traffic alone exceeds the limit.
 type bandwidthDrops struct {
 	mu              sync.Mutex
 	at              time.Duration // when counts were read
@@ -65,8 +65,9 @@ func (c *Census) checkBandwidthDrops() (problems, notes []cluster.Problem) {
 	})
 }
 
-// bandwidthProblems returns the routes that drop far more than their bandwidth limit. It must be in Part.HealthChecks, whose
-// periodic calls keep the counter readings recent.
+// bandwidthProblems returns the routes whose dropped traffic exceeds their bandwidth limit. It must be listed in
+// Part.HealthChecks. Those are called periodically, so the drops are averaged over seconds, and not since the last request for
+// the status.
 func (c *Census) bandwidthProblems() []cluster.Problem {
 	problems, _ := c.checkBandwidthDrops()
 	return problems

@@ -25,8 +25,9 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 const maxAdvised = 4
 
 // adviceForNodes returns advice for the note about unresponsive partners. It names those that are in one of this host's
-// subnets, and so may be floating addresses of nodes. A gateway's node cannot pass a VIP's packets on to a published port: a
-// standby's fence drops them, and a holder can miss the replies.
+// subnets, and so may be floating addresses of nodes. If a gateway's node has such an address, it cannot pass packets from the
+// VIP on to a published port (DNAT). A standby drops all packets of a VIP that it does not hold, and a holder can miss the
+// replies.
 func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
 	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
 	for _, partner := range near[:min(len(near), maxAdvised)] {

@@ -21,14 +21,15 @@ const (
 	// maxCountDelay.
 	quietCPUFactor = 300
 	maxCountDelay  = time.Minute
-	// A gateway is no longer quiet once maxQuietConnections have begun since the last count. That is an eighth of the upper
-	// range of SNAT source ports.
+	// A gateway is no longer quiet once maxQuietConnections have begun since the last count. That is an eighth of the SNAT source
+	// ports above the NodePorts.
 	maxQuietConnections = 4096
 )
 
-// countDelay returns how long the next count may be put off. It returns 0 if connections are being restricted, or if so many have
-// begun that a namespace or pod may be near its limit. cost is the CPU time of the last count, and newConnections is an upper
-// bound of those that have begun since.
+// countDelay returns how long the next count may be put off. It returns 0 while the gateway rejects or rate-limits the new
+// connections of a namespace or pod, or if so many have begun that a namespace or pod may be near its limit. cost is the CPU time
+// of the last count, and newConnections is an upper bound of those that have begun since. v.shareRoom and v.limitRoom are how
+// many may begin before a namespace's fair share, or a pod's limit, needs a new count.
 func (v countResult) countDelay(cost time.Duration, newConnections int) time.Duration {
 	if len(v.restrictions) > 0 || newConnections >= min(v.shareRoom, v.limitRoom, maxQuietConnections) {
 		return 0
@@ -69,10 +70,12 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*conntrack.Entry)) error {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, BeforeExit: exiting}
+	// Each VIP has one policy route, whose mark is also the ct mark of the VIP's connections.
 	for _, w := range c.env.PolicyRoutes {
 		refresh.Marks = append(refresh.Marks, w.Mark)
 	}
 	every := timeouts.RefreshEvery()
+	// c.nextRefresh is 0 before the first dump.
 	refreshes := refreshErr == nil && (exiting || now-c.refreshed >= every/2 || c.nextRefresh == 0)
 	if _, err := (conntrack.Filter{Zone: c.env.SNAT.Zone}).Dump(func(e *conntrack.Entry) bool {
 		if refreshes {
@@ -89,7 +92,7 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 	c.nextRefresh = c.refreshed + every
 	if err := errors.Join(refreshErr, refresh.Finish()); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
-		c.nextRefresh = now + countEvery
+		c.nextRefresh = now + countEvery // try again at the next regular count
 	}
 	return nil
 }

@@ -31,16 +31,18 @@ func (c *Census) restrictions() (rejecting, rateLimiting []snat.Restriction) {
 		return nil, nil
 	}
 	held := c.env.Held()
-	served := map[string]bool{"": len(held) > 0} // by route
+	// served says of each route whether this gateway holds one of its VIPs. A namespace's restriction has the route "".
+	served := map[string]bool{"": len(held) > 0}
 	for _, route := range c.env.Plan().Routes {
 		served[route.Name] = slices.ContainsFunc(route.VIPs, func(vip netip.Addr) bool { return held[vip] })
 	}
 	for _, one := range all {
+		// Resource.VIP is the egress IP whose ports run short, if any. Blocks.VIP maps it to the VIP that it moves with.
 		switch vip := c.env.Blocks.VIP(one.Resource.VIP); {
 		case !served[one.Route] || (vip.IsValid() && !held[vip]):
 		case one.PerSecond == 0:
 			rejecting = append(rejecting, one)
-		case !nft.LacksRates():
+		case !nft.LacksRates(): // the kernel can enforce a rate
 			rateLimiting = append(rateLimiting, one)
 		}
 	}
@@ -58,7 +60,7 @@ func (c *Census) reportRestrictions() {
 		c.reportedAt[one.Scope()] = time.Now()
 		p := one.Problem()
 		c.env.Log.Warn("rejecting new connections", "object", p.Object, "reason", p.Reason, "message", p.Message)
-		if c.cfg.Tell != nil {
+		if c.cfg.Tell != nil { // Tell records Kubernetes Events
 			pod := conditions.Object{Kind: "Pod", Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
 			c.cfg.Tell([]conditions.Event{{Object: pod, Warning: true, Reason: string(p.Reason), Action: "Reject", Note: p.String()}})
 		}
@@ -97,9 +99,10 @@ func (c *Census) describeUsage(s *status.Status, plan cluster.Plan) {
 	}
 }
 
-// traceLimits adds the restrictions and the limits that the packet meets.
+// traceLimits adds to a trace the restrictions that would reject the packet, and the limits of its route.
 func (c *Census) traceLimits(out *trace.Gateway, packet cluster.Packet, vip netip.Addr) {
 	plan := c.env.Plan()
+	// View.Source is the route's egress IP, if that is not the VIP itself.
 	ports := snat.Resource{VIP: cmp.Or(out.View.Source, vip), To: snat.Destination{Addr: packet.Dst, Port: packet.Port, Protocol: uint8(packet.Protocol)}}
 	rejecting, _ := c.restrictions()
 	for _, one := range rejecting {

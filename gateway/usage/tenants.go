@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// fastPollEvery is how often the size of a growing conntrack table is read while a share or a limit could be reached.
+	// fastPollEvery is how often the size of a growing conntrack table is read while a namespace could reach its fair share, or
+	// a pod its route's connectionsPerPod.
 	fastPollEvery = 100 * time.Millisecond
 	// reviewEvery is how often connections are counted while some are rejected, and how often the size of a steady table is
 	// read.
@@ -31,29 +32,31 @@ const (
 // needed. Standbys do the same with their replicated entries, so their rules are ready for a failover. A namespace is restricted
 // at its fair share of source ports or conntrack entries, and a pod at its route's connectionsPerPod.
 type tenants struct {
-	fair bool          // see Config.FairShares
+	fair bool          // fair shares are enforced
 	wake chan struct{} // tells a waiting Census that the tenants have changed
 
 	mu           sync.Mutex
 	plan         cluster.Plan
-	knownTenants snat.Tenants
-	limitsApply  bool // a share or a limit could be reached
-	stale        bool // knownTenants has changed since the last count
+	knownTenants snat.Tenants // each namespace that has a pod on a route, with that route's limits
+	limitsApply  bool         // a share or a limit could be reached
+	stale        bool         // knownTenants has changed since the last count
 	last         countResult
 }
 
 // countResult is the result of one count.
 type countResult struct {
-	namespaces, pods []snat.User
-	restrictions     []snat.Restriction
-	restricts        bool // there are restrictions, or ever were
-	hidesGrowth      bool // a namespace could reach its share while conntrack does not grow
+	namespaces, pods []snat.User        // the connections of each namespace and pod
+	restrictions     []snat.Restriction // whose new connections are rejected or rate-limited
+	restricts        bool               // there are restrictions, or ever were
+	// hidesGrowth means that a namespace could reach its share while conntrack does not grow: a new connection that takes the
+	// port of a closed one replaces its entry.
+	hidesGrowth bool
 	// shareRoom and limitRoom are by how many entries conntrack may grow before the shares, and the pods' limits, need a new
 	// count.
 	shareRoom, limitRoom int
 }
 
-// learn takes in the next plan.
+// learn records a new plan, and wakes the Census if the change could affect a share or a limit.
 func (t *tenants) learn(plan cluster.Plan) {
 	knownTenants := snat.TenantsOf(plan)
 	limited := slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Limits.ConnectionsPerPod > 0 })
@@ -89,6 +92,7 @@ func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntra
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v.restricts = t.last.restricts || len(v.restrictions) > 0
+	// Scope leaves out the figures that only describe a restriction, and do not affect its rules.
 	changed = !slices.EqualFunc(v.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
 	t.last = v
 	return changed
@@ -118,9 +122,11 @@ func (t *tenants) pollInterval(growing bool) time.Duration {
 func (t *tenants) countIsDue(cost, rested time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// A namespace may have reached its share. That is urgent, so counting may take up to half of a CPU.
 	if grown >= t.last.shareRoom {
 		return rested >= cost
 	}
+	// A restriction with PerSecond 0 rejects all new connections, so it is reviewed often, to be lifted soon.
 	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
 	review := rejects || (t.stale && t.limitsApply)
 	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
@@ -135,8 +141,10 @@ func readConntrack() (snat.Conntrack, error) {
 	return snat.Conntrack{Count: count, Max: most, ReusesPorts: reusesPorts(unix.ByteSliceToString(name.Release[:]))}, errors.Join(sizeErr, nameErr)
 }
 
-// reusesPorts reports whether a kernel release has nf_nat_used_tuple_harder (net/netfilter/nf_nat_core.c). Only a full
-// range of ports could test that. With a backport, a namespace reaches its share sooner than it has to.
+// reusesPorts reports whether a kernel release takes a port from a closed connection when it finds no free one
+// (nf_nat_used_tuple_harder in net/netfilter/nf_nat_core.c). It goes by the version, because a test would have to fill a whole
+// range of ports. On an older kernel with a backport the answer is wrong, and a namespace reaches its share sooner than it has
+// to.
 func reusesPorts(release string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)

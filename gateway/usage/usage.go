@@ -27,7 +27,8 @@ import (
 )
 
 const (
-	// countEvery is how often connections are counted, unless few are beginning.
+	// countEvery is the regular interval between two counts of the connections. A count may come later if few new connections
+	// have begun.
 	countEvery = 15 * time.Second
 	// holderChangeDuration is how long a change of holder lasts, including the takeover of connections.
 	holderChangeDuration = time.Second
@@ -37,9 +38,11 @@ const (
 
 // Config of a Census.
 type Config struct {
+	// FairShares limits each namespace to a fair share of source ports and conntrack entries.
 	FairShares bool
-	Counters   func(context.Context) (map[string]netfilter.Counts, error)
-	// Used is called with the outside addresses that have connections, and Connected with the sources, if there are blocks.
+	Counters   func(context.Context) (map[string]netfilter.Counts, error) // reads the gateway's nftables counters
+	// After each regular count, Used gets the partners' addresses that have connections. Connected gets the egress IPs that
+	// have connections, but only if a VIP has a block: a CIDR of further egress IPs that moves with it.
 	Used      func(map[netip.Addr]bool)
 	Connected func([]netip.Addr)
 	Tell      func([]conditions.Event) // records Kubernetes Events; may be nil
@@ -50,22 +53,25 @@ type Config struct {
 type Census struct {
 	env     part.Env
 	cfg     Config
-	anchors conntrack.Anchors
+	anchors conntrack.Anchors // maps a private address that a cloud NATs to a VIP back to that VIP
 
 	bandwidth bandwidthDrops // finds the routes that exceed their bandwidth limit
-	// reportedAt has the time of the last Event about each scope of a restriction. Only counts use it.
+	// reportedAt has the time of the last Event about each restricted pod or namespace. A restriction is a rule that rejects or
+	// rate-limits its new connections. Only the goroutine that counts uses the map.
 	reportedAt map[snat.Restriction]time.Time
-	tenants    tenants
-	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
+	tenants    tenants // decides the restrictions
+	// nextRegular is when the next regular count is due, in CLOCK_BOOTTIME. Only regular counts feed the forecasts and find
+	// silent partners, because both need even intervals. Early counts only update the rules.
 	nextRegular time.Duration
-	// refreshed is when the entries' timeouts were last refreshed. nextRefresh is zero until the first dump.
+	// The dump of conntrack also refreshes the entries' timeouts. refreshed is when it last did so, and nextRefresh is when it
+	// must do so again. nextRefresh is zero until the first dump.
 	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
 	trend       snat.Trend // forecasts when source ports run out
 	connections map[netip.Addr]int
 	ports       map[netip.Addr][]snat.Forecast
-	routes      map[uint16]routeUse // by the route's number
+	routes      map[uint16]routeUse // by the route's ID
 	silent      map[partner]silence // the partners that answer no TCP connection
 	crowded     []snat.Crowded      // the destinations for which source ports run short
 }
@@ -109,7 +115,7 @@ func (c *Census) Part() part.Part {
 	}
 }
 
-// Learn takes in the next plan.
+// Learn tells the census the routes and pods of a new plan.
 func (c *Census) Learn(plan cluster.Plan) { c.tenants.learn(plan) }
 
 // Restrict adds the result of the last count to the configuration of the plan's rules.
@@ -138,10 +144,13 @@ func (c *Census) run(ctx context.Context) {
 	}
 }
 
-// awaitNextCount waits until the next count is due. The last one took cost, and began with that many entries in the table.
+// awaitNextCount waits until the next count is due. cost is the CPU time of the last count, and entries is the size of the
+// conntrack table when that count began.
 func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
 	grown := 0
+	// An expensive count may be put off while few connections begin. The routes' packets since now are an upper bound for those
+	// connections. For a cheap count, packets reports the maximum, so that the count is never put off.
 	packets := func() int { return maxQuietConnections }
 	if quietCPUFactor*cost > countEvery {
 		packets = c.packetsFromNow(ctx)
@@ -155,7 +164,8 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		case <-time.After(min(c.tenants.pollInterval(growing), min(review, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
-			grown += max(0, now-entries) // the entries that ended may be another namespace's
+			// A shrinking table does not reduce grown: one namespace may near its limit while another's entries end.
+			grown += max(0, now-entries)
 			growing = now > entries
 			entries = now
 		}
@@ -163,14 +173,16 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		if now >= review {
 			review = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(grown, packets())))
 		}
-		// A standby sees no packets, so it may have put off its count beside a busy holder.
+		// A gateway that has just got a VIP stops putting off the regular count. As a standby it saw no packets, so it may have
+		// taken a busy VIP for a quiet one.
 		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, grown) {
 			return
 		}
 	}
 }
 
-// delay returns how long to wait until no change of holder is in progress. Reading the table holds up packets.
+// delay returns how long to wait until no change of holder is in progress. A dump of conntrack delays packets, and must not
+// slow down a failover.
 func (c *Census) delay(now time.Duration) (wait time.Duration) {
 	for _, s := range c.env.States() {
 		wait = max(wait, s.Since+holderChangeDuration-now)
@@ -178,16 +190,18 @@ func (c *Census) delay(now time.Duration) (wait time.Duration) {
 	return wait
 }
 
+// count dumps conntrack once, and updates the restrictions. If a regular count is due, it also updates the figures for the
+// status.
 func (c *Census) count(now time.Duration) error {
 	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.env.SNAT)
 	flows, unanswered := map[partner]int{}, map[partner]int{}
 	usage := snat.Usage{}
-	dialled := map[snat.Destination]netip.Addr{} // for the destinations of this host's DNAT
-	lower := c.env.SNAT.LowerRange()
+	dialled := map[snat.Destination]netip.Addr{} // for a destination that this host has DNATed, the address that the pod dialled
+	lower := c.env.SNAT.LowerRange()             // the source ports below the NodePorts
 	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
 	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) {
 		vip := c.anchors.VIP(e.VIP())
-		if e.Callback() { // it has no destination, and takes no source port of the VIP
+		if e.Callback() { // an inbound connection has no partner as its destination, and takes no source port of the VIP
 			flows[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
 			return
 		}
@@ -211,7 +225,8 @@ func (c *Census) count(now time.Duration) error {
 		c.env.Log.Warn("cannot read the size of the conntrack table: it has no fair shares", "error", err)
 		table.Max = 0
 	}
-	// Restrictions come first: a namespace must be rate-limited before a destination that is short of ports gets more.
+	// The restrictions are updated before the crowded destinations. A crowded destination gets further source ports, and a
+	// namespace that hogs ports must be rate-limited before it can take those too.
 	restricted := c.tenants.evaluate(c.env.SNAT, usage, table)
 	if crowded := c.setCrowded(ports.Crowded()); crowded || restricted {
 		c.env.Reapply()
@@ -240,6 +255,7 @@ func (c *Census) count(now time.Duration) error {
 		used[f.to.Addr] = true
 		r := routes[f.route]
 		r.connections += n
+		// Compare orders the fuller destination first.
 		if use, some := ports.Towards(f.vip, f.to); some && (r.fullest == nil || use.Compare(*r.fullest) < 0) {
 			r.fullest = &use
 		}
@@ -277,7 +293,8 @@ func (c *Census) crowdedDestinations() []snat.Crowded {
 	return c.crowded
 }
 
-// notes reports, for each route, the partner with the most connections that it does not answer.
+// notes returns a note for each route with partners that answer none of their connections. It names the partner with the most
+// connections.
 func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem) {
 	subnets := sync.OnceValue(c.hostSubnets)
 	c.mu.Lock()

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Applied records the results of writing the cluster state (the view) to the kernel, for the status and the readiness check.
+// Applied records the result of each apply, a run that writes the rules for the cluster state to the kernel, for the status and
+// the readiness check.
 type Applied struct {
 	observe func(took time.Duration, err error)
 	first   chan struct{} // see First
@@ -65,14 +66,14 @@ func (a *Applied) Last() status.Apply {
 	return a.last
 }
 
-// Ready returns an error before the first run, and whenever the last run had any error.
+// Ready returns an error until the first run, and whenever the last run had any error.
 func (a *Applied) Ready() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.finished {
 		return a.errByFamily.Err()
 	}
-	return a.errByFamily.Four
+	return a.errByFamily.Four // after an unfinished run, both families have the same error
 }
 
 // Finished reports whether the last run has done all of its steps, perhaps with an error of one family.

@@ -14,11 +14,11 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Wanted is the desired kernel state of a daemon for one address family.
+// Wanted is the desired kernel state of an agent or a gateway for one address family.
 type Wanted struct {
 	Tunnel tunnel.Plan
 	Table  netfilter.Table
-	// NoTunnel means that the table only drops packets. The host then needs no tunnel end of this family.
+	// NoTunnel means that the table only drops packets. The host then needs no VXLAN endpoint of this family.
 	NoTunnel bool
 }
 
@@ -49,8 +49,8 @@ type Applier struct {
 // ApplyResult is the result of Applier.Apply.
 type ApplyResult struct {
 	Errors FamilyErrors
-	// Written and Rejected say, by family (true: IPv6), whether the kernel has accepted the wanted rules. Those rules
-	// drop the packets that cannot enter the tunnel, whatever else has failed.
+	// Written has the families (true: IPv6) whose nftables rules the kernel has accepted, and Rejected those whose rules it has
+	// not. Accepted rules fail closed even if the tunnel could not be set up: they drop the packets that cannot enter it.
 	Written, Rejected map[bool]bool
 	// MayLeak is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
 	// then use the node's IP.
@@ -66,6 +66,7 @@ func (c ApplyResult) MustStop() bool {
 // Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
 // including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place.
 func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) ApplyResult {
+	// This is the first Apply.
 	if c.removed == nil {
 		c.removed = map[bool]bool{}
 		c.guardNewDevice(ctx, f)
@@ -85,7 +86,7 @@ func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 			c.removed[v6] = err == nil
 			result.Errors.Add(v6, err)
 		}
-		result.Errors.Add(v6, c.Tunnel.Repair(ctx, v6))
+		result.Errors.Add(v6, c.Tunnel.Repair(ctx, v6)) // restores the routes that were applied separately, by ApplyRoutes
 	}
 	return result
 }
@@ -104,13 +105,14 @@ func (c *Applier) guardNewDevice(ctx context.Context, f Families) {
 	}
 }
 
-// apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel
-// failed, because they also keep packets from leaving any other way.
+// apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel failed,
+// because they also keep packets from leaving any other way. After each step, reconcile.Progress tells the calling loop that
+// this run does not hang.
 func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, applied func(v6 bool)) error {
 	if w.NoTunnel {
 		return errors.Join(c.applyRules(ctx, w.Table, result), c.removeTunnel(ctx, w.Table.IPv6))
 	}
-	tunnelErr := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
+	tunnelErr := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port) // names the process, if the port is in use
 	reconcile.Progress(ctx)
 	rulesErr := c.applyRules(ctx, w.Table, result)
 	reconcile.Progress(ctx)

@@ -2,8 +2,8 @@ package apply
 
 import "errors"
 
-// FamilyErrors are errors that each concern only one address family. An apply that returns them has run all of its steps,
-// so the traffic of a family without an error is unharmed.
+// FamilyErrors are errors that each concern only one address family. An apply (one run of writing the rules to the kernel) that
+// returns them has run all of its steps, so the traffic of a family without an error is unharmed.
 type FamilyErrors struct{ Four, Six error }
 
 // Add adds an error, which may be nil, to a family.

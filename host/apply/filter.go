@@ -32,18 +32,20 @@ const NFTables = "nftables"
 type Filter struct {
 	table        string
 	applier      *nft.Applier
-	guard        *nft.Applier // keeps steer.Guard; nil if the table needs none
+	guard        *nft.Applier // keeps steer.Guard; nil on a gateway, and if the kernel needs or allows no guard
 	log          *slog.Logger
 	noFallback   map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
 	hostFirewall *firewall     // the accept rules in the host's firewall
 }
 
-// OpenFilter returns a Filter for the named table. names is the TCP port of the holders' API (--names-port).
+// OpenFilter returns a Filter for the named table. holderAPIPort is the TCP port at which holders answer agents (--names-port).
 func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
 	applier, err := nft.New(log)
 	if err != nil {
 		return nil, err
 	}
+	// From Linux 6.9 on, other software cannot flush a table that this process owns. On Linux 5.12 to 6.8, an owned table would
+	// end with the process, so only the guard is owned. Transient returns nil on all other kernels.
 	applier.Own()
 	var guard *nft.Applier
 	if table == steer.TableName {
@@ -55,8 +57,8 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 	}, nil
 }
 
-// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs a fallback table
-// that fails closed or, failing that, "prohibit" routes by means of routes.
+// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs a fallback table that
+// fails closed or, failing that, kernel routes of type "prohibit". The argument routes writes those.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -65,8 +67,8 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
 }
 
-// applyGuard updates the table of steer.Guard to match the agent's table. The node steers without a guard too, but an
-// outdated guard drops too much.
+// applyGuard updates the table of steer.Guard to match the agent's table. If that fails, it removes the guard: the node steers
+// without a guard too, but an outdated guard drops too much.
 func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
 	if f.guard == nil {
 		return nil
@@ -104,11 +106,13 @@ func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table ne
 	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
 }
 
-// block installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
+// block installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods. closed is
+// false if the kernel accepts none.
 func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
 	cfg := f.hostFirewall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
-		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil)) // if the routes stay, they only block more
+		// An empty plan removes the prohibit routes of an earlier attempt. If they stay, they only block more.
+		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil))
 		return "selected pods' connections that are not steered yet are rejected", true
 	}
 	sources, destinations := steer.Blocked(table)
@@ -152,8 +156,8 @@ func (f *Filter) Run(ctx context.Context) error { return f.hostFirewall.loop.Run
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
 func (f *Filter) AcceptPort(p hostfirewall.Port) { f.hostFirewall.port = p }
 
-// SkipDropCounters sets whether the host has no traffic whose drops could be counted. The table of drop counters, which every
-// packet of the host passes, is then not created.
+// SkipDropCounters(true) tells Run not to create the table that counts the drops of the host's firewall. Every packet of the
+// host passes that table, so a host without Sallyport's traffic should not pay for it.
 func (f *Filter) SkipDropCounters(skip bool) {
 	if f.hostFirewall.skipCounters.Swap(skip) && !skip {
 		f.hostFirewall.loop.Kick()
@@ -176,12 +180,13 @@ func (f *Filter) Problems() []cluster.Problem { return f.hostFirewall.problems()
 // Count reads the packet counters before and after the host's firewall now, without waiting for Run.
 func (f *Filter) Count(ctx context.Context) { f.hostFirewall.count(ctx) }
 
-// Outages returns the outages that the host's firewall causes, also those of single routes among the given ones.
+// Outages returns the outages that the host's firewall causes: it drops all tunnel packets of an address family, or all
+// forwarded packets of one of the routes.
 func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
 	return f.hostFirewall.outages(routes)
 }
 
-// Notes returns the drops of the node's own pods' packets, which may be intended.
+// Notes reports if no packet of the node's own pods is forwarded. That is no problem, because a NetworkPolicy may intend it.
 func (f *Filter) Notes() []cluster.Problem { return f.hostFirewall.notes() }
 
 // Pending returns the differences between the kernel and the table, with its accept rules. Set elements are compared only
@@ -198,7 +203,7 @@ func (f *Filter) Missing(ctx context.Context) []string {
 	return missing
 }
 
-// Absent reports whether the kernel is known to lack the table.
+// Absent reports whether the kernel is known to lack the table. The table always has counters.
 func (f *Filter) Absent(ctx context.Context) bool {
 	counters, err := f.Counters(ctx)
 	return err == nil && len(counters) == 0

@@ -31,20 +31,20 @@ const firewallEvery = 5 * time.Second
 // drops into problems, notes and outages.
 type firewall struct {
 	accepts      hostfirewall.Accepts
-	port         hostfirewall.Port // the UDP port of the VXLAN segment for routed VIPs, if any
+	port         hostfirewall.Port // the UDP port of the second VXLAN network, for BGP and cloud VIPs, if any
 	applier      *nft.Applier
 	log          *slog.Logger
 	loop         *reconcile.Loop
-	skipCounters atomic.Bool // see Filter.SkipDropCounters
+	skipCounters atomic.Bool // the table of drop counters is not wanted; see Filter.SkipDropCounters
 	// hasCounted has the families in which the loop has needed the table of drop counters, which a host's agent and gateway
-	// share. The loop then keeps that table permanently: the other process may need it, and only its owner can change its
-	// form.
+	// share. The loop then maintains that table for good, even without traffic of its own. The other process may need the table,
+	// and cannot update it while this process owns it.
 	hasCounted map[bool]bool
 
 	mu     sync.Mutex
-	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
+	needed map[bool]bool         // by family (true: IPv6), whether Sallyport's table lets any connection through
 	vips   map[bool][]netip.Addr // by family: netfilter.Table.VIPs
-	inlets map[bool][]string     // by family: netfilter.Table.Inlets, the devices whose packets the CNI has filtered
+	inlets map[bool][]string     // by family: Table.PrefilteredDevices, whose packets the CNI has filtered
 	losses map[bool]*losses      // by family
 }
 
@@ -54,7 +54,8 @@ type losses struct {
 	// The counters of this process's own table: now, and when a packet in the gateway's conntrack zone last passed the
 	// firewall.
 	counts, countsAtLastPass map[string]netfilter.Counts
-	// arrived is the value of the counter snat.Arrived when a tunnel packet last passed the firewall.
+	// arrived is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has only the
+	// tunnel packets from nodes, and none of a port scan.
 	arrived netfilter.Counts
 }
 
@@ -85,10 +86,12 @@ func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.L
 	return w
 }
 
-// want notes whether the table can let any connection through, and asks for a run if that or the VIPs changed.
+// want notes whether the table can let any connection through, and asks for a run of the loop if that or the VIPs changed.
 func (w *firewall) want(table netfilter.Table) {
+	// The table passes traffic if it selects a pod, or if it marks connections. It marks inbound ones even without a selected
+	// pod, because a partner may connect to any pod.
 	passesTraffic := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
-		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) }) // a partner may call any pod
+		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) })
 	w.mu.Lock()
 	before, known := w.needed[table.IPv6]
 	same := known && before == passesTraffic && slices.Equal(w.vips[table.IPv6], table.VIPs)
@@ -124,7 +127,7 @@ func (w *firewall) reconcileOnce(ctx context.Context) error {
 		switch {
 		case err != nil:
 			failure = err
-		case ipv6 && !passesTraffic && !w.hasCounted[ipv6]: // most hosts never have any of it
+		case ipv6 && !passesTraffic && !w.hasCounted[ipv6]: // most hosts never have an IPv6 route
 			w.forget(ipv6)
 		}
 	}
@@ -140,8 +143,9 @@ func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
 	return err
 }
 
-// pending returns what the kernel lacks of a family's accept rules and their counters. While they cannot be added, only
-// problems reports them: the host's own rules may well accept the traffic.
+// pending returns what the kernel lacks of a family's accept rules and their counters. If the last attempt to add them has
+// failed, pending returns nothing, because the host's own rules may well accept the traffic. The method problems reports that
+// failure.
 func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pending) {
 	if w.loop.Err() != nil {
 		return nil
@@ -186,6 +190,8 @@ func (w *firewall) problems() []cluster.Problem {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.describeDrops(func(l *losses, of int) bool {
+		// Report each kind of which all packets are dropped, with three exceptions. Drops of forwarded are only a note. fromPods
+		// is a part of inZone, and is not reported twice. Drops of received count only if they include packets from nodes.
 		return of != forwarded && l.of[of].dropsAll() && (of != fromPods || !l.of[inZone].dropsAll()) && (of != received || w.fromNodes(l))
 	}) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.affectedTraffic()})
@@ -193,8 +199,8 @@ func (w *firewall) problems() []cluster.Problem {
 	return problems
 }
 
-// fromNodes reports whether the dropped tunnel packets include some from the cluster's nodes. On an agent it is always true,
-// because the agent's own rules drop tunnel packets from unknown senders.
+// fromNodes reports whether the dropped tunnel packets include some from the cluster's nodes. On an agent, whose table is not
+// snat.TableName, it is always true, because the agent's own rules drop tunnel packets from unknown senders.
 func (w *firewall) fromNodes(l *losses) bool {
 	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
 }
@@ -211,8 +217,9 @@ func (w *firewall) affectedTraffic() cluster.Harm {
 	return cluster.Firewall.OfAll()
 }
 
-// outages returns the address families whose tunnel packets are all dropped, and those of the routes whose forwarded
-// packets are. A firewall may deny one route's destinations while the other routes are idle.
+// outages returns an outage for each address family whose tunnel packets are all dropped. If all forwarded packets are dropped
+// instead, it returns one for each route that has had packets since one last passed. The idle routes get none, because a
+// firewall may deny just one route's destinations.
 func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Outage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -223,7 +230,8 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageStaleAfter
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
-		case l.of[inZone].steady(time.Now()) || l.of[fromPods].steady(time.Now()): // a partner's keepalives may still pass
+		// fromPods is checked on its own, because a partner's keepalives may still pass, and count in inZone.
+		case l.of[inZone].steady(time.Now()) || l.of[fromPods].steady(time.Now()):
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
 				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.countsAtLastPass[counter] {
@@ -247,7 +255,7 @@ func (w *firewall) notes() (notes []cluster.Problem) {
 	return notes
 }
 
-// reversePathProblems reports firewalld's default filter for IPv6. It drops at prerouting, where nothing is counted.
+// reversePathProblems reports firewalld's default filter for IPv6. That filter drops at prerouting, where nothing is counted.
 func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 	chains, err := nft.StrictReversePath()
 	if err != nil {
@@ -277,6 +285,7 @@ func (w *firewall) count(ctx context.Context) {
 		}
 		now := time.Now()
 		for of, hook := range lossHooks {
+			// The shared table counts the tunnel's outer packets. Forwarded packets are counted in this process's own table.
 			lost, passed := hostfirewall.Dropped(counts, hook)
 			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
 				lost, passed = hostfirewall.Dropped(l.counts, hook)
@@ -312,7 +321,8 @@ func (l *losses) forwardKind() int {
 	return forwarded
 }
 
-// dropped returns the recent losses, with the chains that may have caused them.
+// dropped returns the recent losses, with the chains that may have caused them. With onlyIfAllDropped, it leaves out the kinds
+// of which some packets pass.
 func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Dropped) {
 	w.count(ctx)
 	w.mu.Lock()
@@ -320,9 +330,9 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	return w.describeDrops(func(all *losses, of int) bool {
 		l := &all.of[of]
 		if of <= fromPods && of != all.forwardKind() {
-			return false // all three count the same drops
+			return false // forwarded, inZone and fromPods count the same drops
 		}
-		return l.total != l.baseline && (!whole || l.dropsAll())
+		return l.total != l.baseline && (!whole || l.dropsAll()) // drops up to baseline are no longer reported
 	})
 }
 

@@ -10,8 +10,8 @@ type loss struct {
 	total, baseline uint64    // total is the drop counter; drops up to baseline are no longer reported
 	first, last     time.Time // times of the first and last reported drop
 	known           bool      // the counters have been read at least once
-	passed          uint64    // packets that were not dropped
-	lastPassed      time.Time
+	passed          uint64    // the counter of packets that were not dropped
+	lastPassed      time.Time // when that counter last changed
 	blockedSince    time.Time // the first drop at or after lastPassed
 	steadySince     time.Time // the first drop after a pause of steadyPause
 	// Digests of the host's rules (nft.Digest): the last one computed, and the one when the packets were dropped. 0 means
@@ -23,7 +23,8 @@ type loss struct {
 // packets may be enforcing a NetworkPolicy.
 const lossGrace = 10 * time.Second
 
-// persists reports whether the drops have continued for longer than a new pod waits for its own rules.
+// persists reports whether the reported drops span lossGrace or more. A new pod's packets may be dropped until the CNI has
+// installed that pod's rules, which takes less time.
 func (l *loss) persists() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
 // dropsAll reports whether packets have been dropped for lossGrace, and none has passed in that time.
@@ -38,6 +39,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 		l.passed, l.lastPassed = passed, now
 	}
 	switch {
+	// The first reading, or one after a restart of the counters, only sets the baseline.
 	case !l.known || total < l.total:
 		l.baseline, l.known = total, true
 	case total > l.total:
@@ -50,6 +52,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 		if l.last = now; l.total == l.baseline {
 			l.first = now
 		}
+	// No drop for a long time: stop reporting the old ones.
 	case now.Sub(l.last) > lossReportedFor:
 		l.baseline = total
 	}
@@ -59,26 +62,28 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 	}
 }
 
-// outageGrace is how long a firewall must drop everything before the routes' conditions say so.
+// outageGrace is how long a firewall must drop everything before the EgressRoutes' conditions report an outage.
 const outageGrace = 3 * time.Second
 
 // isOutage reports whether packets were dropped for outageGrace, and none has passed since.
 func (l *loss) isOutage() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
 
 // Drops are steady if they continue for steadyFor without a gap longer than steadyPause. One denied connection cannot cause
-// that: its SYNs come without a longer gap for only 7 s (net.ipv4.tcp_syn_linear_timeouts).
+// that: 7 s after its first SYN, the gaps between its retransmissions grow beyond steadyPause
+// (net.ipv4.tcp_syn_linear_timeouts).
 const (
 	steadyPause = 2500 * time.Millisecond
 	steadyFor   = 8500 * time.Millisecond
 )
 
-// steady reports whether packets keep being dropped, and none passes. A firewall may deny some connections on purpose.
+// steady reports whether the drops are steady, and no packet passes. It is stricter than isOutage, for packets of which a
+// firewall may deny some on purpose.
 func (l *loss) steady(now time.Time) bool {
 	return l.blocked() && now.Sub(l.last) <= steadyPause && min(l.last.Sub(l.steadySince), l.last.Sub(l.blockedSince)) >= steadyFor
 }
 
-// outageStaleAfter is how long after the last drop an outage counts as stale. A timeout is needed because the digest of the rules
-// misses a repair that only changes a set.
+// outageStaleAfter is how long after the last drop an outage counts as stale. A timeout is needed because forgetIfRulesChanged
+// misses a repair that only changes the elements of an nftables set: the digest does not cover those.
 const outageStaleAfter = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.
@@ -90,11 +95,14 @@ func (l *loss) needsRulesDigest(now time.Time) bool {
 	return l.total != l.baseline && (l.rulesAtDrop == 0 || l.blocked() || !l.last.Equal(now))
 }
 
-// forgetIfRulesChanged forgets the drops once they have ended and the rules have changed. A former holder gets no packets that
-// would show the repair. rules is the digest of the host's rules after the reading at now.
+// forgetIfRulesChanged forgets the drops once they have ended and the rules have changed. The change counts as a repair,
+// because a gateway that has given its VIPs away gets no packets that could prove one. rules is the digest of the host's rules
+// after the reading at now.
 func (l *loss) forgetIfRulesChanged(rules uint64, now time.Time) {
 	switch dropped := l.last.Equal(now); {
-	case l.rulesAtDrop == 0, dropped && rules == l.rules: // otherwise, the drops may precede the change
+	// Remember under which rules the drops happen. If this reading has both new drops and new rules, the drops may precede the
+	// change, so rulesAtDrop stays.
+	case l.rulesAtDrop == 0, dropped && rules == l.rules:
 		l.rulesAtDrop = rules
 	case !dropped && rules != l.rulesAtDrop:
 		l.baseline = l.total

@@ -12,8 +12,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Watch calls changed with the name of what was changed whenever another program changes our table. It also has Run
-// restore the accept rules and their counters. It returns when ctx is done.
+// Watch calls changed with the table's name whenever other software changes the Filter's nftables table. It also watches
+// iptables' filter table, which has Sallyport's accept rules, and the table that counts the host firewall's drops. After a
+// change to either, it has Filter.Run restore them. Watch returns when ctx is done.
 func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 	return f.applier.Watch(ctx, func(t wire.Table) {
 		if t.Name == f.table {

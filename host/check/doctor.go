@@ -19,21 +19,26 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// CollectFacts collects the facts about this host for the doctor. It scans for conflicts again, and probes the kernel again
-// for the features that the rules need.
+// CollectFacts collects the facts about this host for the doctor. It scans again for conflicts with other software's settings,
+// and probes the kernel again for the features that the rules need.
 func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter, status func(context.Context) status.Status) doctor.Host {
 	conflict.scanAtDefaultPriority(ctx)
 	s := status(ctx)
 	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	for _, n := range s.Notes {
-		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // other checks cover an agent's notes of this kind
+		// A note is a hint in the status that is not a problem. Of those about traffic without replies, doctor shows a
+		// gateway's. For an agent it has its own checks of such traffic.
+		if n.Reason == cluster.Unanswered && s.Program == "gateway" {
 			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
 			out.Problems = append(out.Problems, n)
 		}
 	}
 	out.Kernel.Missing = filter.Missing(ctx)
-	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 { // the check of the firewall reports these drops
+	// false asks for all drops by the host's firewall, even if some packets pass. The doctor's firewall check reports them, so
+	// the status's problems about the same drops are removed. A firewall problem with a Field is about overwritten marks, and
+	// stays.
+	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 {
 		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall && p.Field == "" })
 	}
 	return out
@@ -41,7 +46,7 @@ func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter
 
 const conntrackSysctl = "net/netfilter/nf_conntrack_"
 
-// readKernel reads the kernel's settings that need no privilege. It leaves out what it cannot read.
+// readKernel reads the kernel's settings that need no privilege. It leaves out any that it cannot read.
 func readKernel() doctor.Kernel {
 	k := doctor.Kernel{ARPIgnore: map[string]int{}, CPULimit: cpuLimit("/proc", "/sys/fs/cgroup")}
 	var name unix.Utsname

@@ -25,6 +25,7 @@ func MergesUDP() map[string][]string {
 	defer sock.Close()
 	var request netlink.Request
 	request.Begin(family.ID, unix.NLM_F_DUMP, 0)
+	// This is struct genlmsghdr: the command, the version, and two reserved bytes.
 	request.Append(unix.ETHTOOL_MSG_FEATURES_GET, unix.ETHTOOL_GENL_VERSION, 0, 0)
 	request.End()
 	found := map[string][]string{}

@@ -14,8 +14,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// LocalRoutes returns a problem for each cloud VIP that other software has made local by a route, as Google's guest
-// agent does on every backend of a load balancer. The host then neither relays the VIP's packets nor reaches its holder.
+// LocalRoutes returns a problem for each cloud VIP that other software has made local by a route, as Google's guest agent does
+// on every backend of a load balancer. The host then keeps all packets to the VIP for itself. It can neither pass them on to
+// the holder, nor reach the holder.
 func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Cloud }) {
 		return nil
@@ -26,9 +27,9 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 	}
 	for _, v := range vips {
 		for _, r := range routes {
-			// Adding the VIP causes two local routes: the kernel's, and for IPv6 an early one with Sallyport's protocol
-			// number. The early one remains if the kernel's is slow to appear.
-			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol // not other software's
+			// A holder's own VIP has up to two local routes. The kernel adds one. For IPv6 the kernel's can be slow to appear,
+			// so Sallyport adds one in advance, with its own protocol number, and that one may remain.
+			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol
 			if !v.Cloud || ofClaim || !r.Dst.Contains(v.Addr) {
 				continue
 			}

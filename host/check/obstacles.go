@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads
-// only four short files, so status and trace call it every time.
+// Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads only four
+// short files, so `sallyport status` and `sallyport trace` can afford it on every request. program is "agent" or "gateway".
 func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	h := doctor.Host{Program: program}
 	for _, v := range vips {
@@ -20,7 +20,7 @@ func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	return doctor.Obstacles(h)
 }
 
-// readObstacles reads conntrack's fill level and the fwmark_reflect sysctls.
+// readObstacles reads conntrack's fill level and the fwmark_reflect sysctls. A value that cannot be read stays zero.
 func readObstacles(k *doctor.Kernel) {
 	k.ConntrackCount, _ = sysctl.Int(conntrackSysctl + "count")
 	k.ConntrackMax, _ = sysctl.Int(conntrackSysctl + "max")
@@ -29,7 +29,7 @@ func readObstacles(k *doctor.Kernel) {
 	k.FwmarkReflect, k.FwmarkReflect6 = four == 1, six == 1
 }
 
-// EventProblems reports that conntrack sends no events, which replication needs.
+// EventProblems returns a problem if the sysctl nf_conntrack_events is 0, because conntrack replication needs the events.
 func EventProblems() []cluster.Problem {
 	if on, err := sysctl.Int(conntrackSysctl + "events"); err != nil || on != 0 {
 		return nil

@@ -40,10 +40,11 @@ const arpTimeout = time.Second
 type Port struct {
 	Network string // "tcp" or "udp"
 	Addr    string // as for net.Listen
-	Flag    string // that chooses it
+	Flag    string // the command-line flag that sets the port
 }
 
 // Planned is the configuration that this host is to get.
+// Preflight checks the host against it.
 type Planned struct {
 	Tunnel tunnel.Config
 	VIPs   []vip.VIP // none if the host is to run only an agent
@@ -88,9 +89,9 @@ func Preflight(ctx context.Context, plan Planned, log *slog.Logger) (doctor.Repo
 	return p.report(plan.VIPs), ctx.Err()
 }
 
-// preflight collects the facts that the doctor's usual checks judge, and the findings of its own checks.
+// preflight collects the input of the doctor's usual checks, and the findings of the checks in this file.
 type preflight struct {
-	agent    doctor.Host
+	agent    doctor.Host // the facts that an agent on this host would report
 	findings []doctor.Finding
 }
 
@@ -98,9 +99,11 @@ func (p *preflight) fail(object cluster.Object, found, cure string) {
 	p.findings = append(p.findings, doctor.Finding{Check: PreflightCheck, Severity: doctor.Error, Where: p.agent.Node, Object: object, Found: found, Cure: cure})
 }
 
+// report runs the doctor's usual checks on a made-up agent and, if there are VIPs, a made-up gateway on this host.
 func (p *preflight) report(vips []vip.VIP) doctor.Report {
 	hosts := []doctor.Host{p.agent}
-	// The agent's checks need the address families. The gateway gets no VIPs, because it would be blamed for not holding them.
+	// The agent's checks take the address families from its VIPs, so 0.0.0.0 stands in if there is none. The gateway gets no
+	// VIPs, because the doctor would report that nobody holds them.
 	hosts[0].VIPs = []doctor.VIP{{Addr: netip.IPv4Unspecified()}}
 	if len(vips) > 0 {
 		gateway := p.agent
@@ -111,7 +114,7 @@ func (p *preflight) report(vips []vip.VIP) doctor.Report {
 		}
 	}
 	r := doctor.Examine(hosts, nil)
-	r.Findings, r.Hosts = append(p.findings, r.Findings...), 1
+	r.Findings, r.Hosts = append(p.findings, r.Findings...), 1 // agent and gateway are one host
 	if r.Findings == nil {
 		r.Findings = []doctor.Finding{}
 	}
@@ -176,6 +179,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 		return err
 	}
 	p.agent.Problems = append(p.agent.Problems, LeftBehind(h, vip.Addrs(vips))...)
+	// ResolveAnchors concerns only cloud VIPs: it finds the private address of this host that the cloud maps each to.
 	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {
 		object := cluster.KindVIP.Named(given.Addr.String())
 		v, err := vip.Resolve(given, interfaces)
@@ -198,7 +202,8 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 
 const chooseAnother = "choose an unused address on the gateways' layer 2 network, outside the DHCP range"
 
-// checkRouted checks that the host can relay a routed VIP. No probe can tell whether such an address is free.
+// checkRouted checks that the host can forward a routed (BGP or cloud) VIP's packets to its holder. No probe can tell whether
+// such an address is free.
 func (p *preflight) checkRouted(v vip.VIP) {
 	object := cluster.KindVIP.Named(v.Addr.String())
 	if _, _, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink); !found {
@@ -225,7 +230,8 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 			p.fail(object, "is down, or has no carrier", "bring it up")
 			return nil
 		}
-		// The tunnel ends at the first address. Its MTU there must be at least IPv6's minimum.
+		// Nodes send tunnel packets to the first address: the VIP's via= address, or else the VIP. That interface needs IPv6's
+		// minimum MTU, and with IPv6 also room for the tunnel's headers.
 		needed := 1280
 		if interfaceAddr.Addr.Is6() {
 			needed += tunnel.OverheadIPv6
@@ -238,6 +244,7 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 	if err != nil {
 		return err
 	}
+	// setting is "NAME is VALUE" for a sysctl that keeps this host from answering ARP for the VIP, or "".
 	if name, value, muted := strings.Cut(setting, " "); muted {
 		p.agent.Problems = append(p.agent.Problems, cluster.Problem{
 			Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr),

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// cpuLimit returns the CPU limit of this program's cgroup v2, in processors. It returns 0 if there is no limit or it
-// cannot be read.
+// cpuLimit returns the CPU limit of this program's cgroup v2, in CPUs. proc and mount are the mount points of procfs and of the
+// cgroup file system. cpuLimit returns 0 if there is no limit or it cannot be read.
 func cpuLimit(proc, mount string) float64 {
 	text, err := os.ReadFile(filepath.Join(proc, "self/cgroup"))
 	if err != nil {

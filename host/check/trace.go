@@ -30,8 +30,8 @@ type Kernel struct {
 	Want apply.Wanted // what the kernel should have
 }
 
-// Endpoint returns the address to which a Service translates this host's connections to the packet's destination. It
-// returns the zero AddrPort if conntrack has no such translated connection.
+// Endpoint returns the backend to which this host DNATs the packet's destination, if that is a Service's address. It returns the
+// zero AddrPort if conntrack has no such DNATed connection.
 func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply
@@ -47,8 +47,8 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 const sampleSize = 5
 
 // Collect adds to c the kernel's state that concerns the packet: missing rules and routes, the pod's conntrack entries, and
-// firewall drops. It compares set elements only for the addresses in about. It also looks up the kernel route to routeTo, for
-// a packet with the fwmark mark.
+// firewall drops. It checks the elements of nftables sets only for the addresses in about. It also looks up the kernel route to
+// routeTo, for a packet with the fwmark mark.
 func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, routeTo netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
@@ -66,6 +66,8 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 	if c.KernelRoute, err = k.Tunnel.Lookup(routeTo, mark); err != nil {
 		c.KernelRouteError = err.Error()
 	}
+	// concerns selects the pod's connections to the packet's destination. As a side effect it fills answered, which has every
+	// address that the pod has contacted on the packet's port, and whether that address has replied.
 	answered := map[netip.Addr]bool{}
 	concerns := func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply // the reply tuple has the endpoint if the pod dialled a Service
@@ -100,7 +102,7 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 const answerWithin = time.Second
 
 // dumpSettled returns the entries of dump, without those that are too new to have had a reply. A conntrack entry has no age, so
-// if any lacks a reply, settled waits and dumps again.
+// if any lacks a reply, dumpSettled waits and dumps again. It then keeps an unanswered entry only if the first dump had it too.
 func dumpSettled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([]conntrack.Entry, error) {
 	entries, err := dump()
 	waiting := map[conntrack.Tuple]bool{}
@@ -133,8 +135,8 @@ func unansweredFirst(answered map[netip.Addr]bool) []netip.Addr {
 	return append(silent, others...)[:min(len(answered), mostContacted)]
 }
 
-// newestFirst orders conntrack entries so that the hosts at both ends of the tunnel sample the same connections of a
-// pod that has many.
+// newestFirst orders conntrack entries by their remaining timeout, the longest and so most recently used first. The hosts at
+// both ends of the tunnel then sample the same connections of a pod that has many.
 func newestFirst(a, b conntrack.Entry) int {
 	return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(b.Original.SrcPort, a.Original.SrcPort))
 }
@@ -145,8 +147,9 @@ func answerArrived(e conntrack.Entry) bool {
 	return e.Status&conntrack.SeenReply != 0 && (e.Original.Protocol != unix.IPPROTO_TCP || e.Status&conntrack.Assured != 0)
 }
 
-// sampleConnections returns up to sampleSize connections. It takes one of each kind in turn, so that no kind hides
-// another among a busy pod's thousands.
+// sampleConnections returns up to sampleSize connections. Connections are of one kind if they agree in source address after NAT,
+// reply state and ct mark. It takes one of each kind in turn, so that a rare kind shows up among a busy pod's thousands of
+// connections.
 func sampleConnections(all []trace.Connection) []trace.Connection {
 	count := map[trace.Connection]int{}
 	rankInKind := map[trace.Connection]int{}

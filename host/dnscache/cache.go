@@ -55,10 +55,12 @@ type Name struct {
 	// Targets are the hostname's CNAME targets, sorted. A pod that learns one may query it directly.
 	Targets []Target `json:"targets,omitempty"`
 
-	inUse        time.Time    // when a connection last used one of the addresses
-	dropped      bool         // the holder's last cache lacks the name
-	next         time.Time    // when DNS is asked again
-	backoffUntil [3]time.Time // by Family: claims cause no new lookup before this time; see RecordClaimLookup
+	inUse   time.Time // when a connection last used one of the addresses
+	dropped bool      // on an agent or standby: the holder's last cache lacks the name
+	next    time.Time // when DNS is asked again
+	// backoffUntil has a time for each Family. Before it, an unknown address in a pod's DNS response (a Claim) causes no new
+	// lookup. See RecordClaimLookup.
+	backoffUntil [3]time.Time
 }
 
 // Address is one cached address of a hostname.
@@ -97,8 +99,8 @@ func (b *Cache) SetHosts(hosts []string) (changed bool) {
 			changed = true
 		}
 	}
-	// An agent or standby keeps all of the holder's hostnames. It also keeps those that the holder dropped most recently,
-	// because pods may have cached their addresses.
+	// An agent or standby keeps all of the holder's hostnames. It also keeps those that the holder dropped most recently, because
+	// pods may have cached their addresses. It keeps mostOfWildcard of those, and more while the total stays within twice that.
 	for _, wildcard := range wild {
 		namesUnder := b.namesUnder(wildcard)
 		dropped := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].dropped })
@@ -191,7 +193,7 @@ func (b *Cache) RecordAnswer(name string, answer Answer, now time.Time) (changed
 		switch has := slices.Contains(addrs, a.Addr); {
 		case has && !a.Current():
 			a.Last, changed = time.Time{}, true
-		case !has && a.Current() && answer.Family.Has(a.Addr):
+		case !has && a.Current() && answer.Family.Has(a.Addr): // an answer says nothing about the other family
 			a.Last, changed = now, true
 		}
 	}

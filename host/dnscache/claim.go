@@ -11,8 +11,8 @@ import (
 // An agent intercepts the DNS responses for FQDN destinations, and must not pass on an address that the VIP's holder has not
 // found itself. This file decides whether a cache entry confirms such a response (a Claim), and when a new lookup is needed.
 
-// LongestTTL is the longest that a pod may cache an address. An address is given to a pod only while it will stay
-// steered for that long.
+// LongestTTL is the longest that a pod may cache an address. A pod is given an address only if the address will stay in the DNS
+// cache, and so use the VIP, for at least that long. keptFor is how long an address stays after DNS last returned it.
 const LongestTTL = keptFor / 2
 
 // Family is a choice of address families.
@@ -58,8 +58,8 @@ func NoAddress(server netip.Addr, name string) error {
 	return LookupError(server.String() + hasNoAddress + name)
 }
 
-// Err returns the record's Failure as an error, or nil. A server that failed or stayed silent gives no LookupError,
-// because the name may have addresses. n may be nil.
+// Err returns the cache entry's Failure as an error, or nil. The error is a LookupError only if the server said that the name
+// has no address, and not if the server failed or stayed silent. n may be nil.
 func (n *Name) Err() error {
 	switch {
 	case n == nil || n.Failure == "":
@@ -102,7 +102,8 @@ func (n *Name) HasTargets(targets []string) bool {
 	})
 }
 
-// MayOffer reports whether a pod may be given the address. n may be nil.
+// MayOffer reports whether a pod may be given the address: DNS still returns it, or it stays in the cache for LongestTTL more.
+// n may be nil.
 func (n *Name) MayOffer(addr netip.Addr, now time.Time) bool {
 	a, found := n.Find(addr)
 	return found && (a.Current() || now.Sub(a.Last) < keptFor-LongestTTL)
@@ -129,16 +130,17 @@ func (n *Name) Current(f Family) []netip.Addr {
 	return slices.DeleteFunc(current, func(a netip.Addr) bool { return !f.Has(a) })
 }
 
-// NeedsLookup reports whether the holder should resolve a hostname to verify a claim. It should not if the cache confirms the
-// claim already, or during the backoff that RecordClaimLookup sets, provided the hostname has other addresses to offer.
+// NeedsLookup reports whether the holder should resolve a hostname to verify a claim. No lookup is needed if the cache confirms
+// the claim already. Nor is one made during the backoff that RecordClaimLookup sets, unless the hostname has no current address
+// that a pod could be given instead.
 func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
 	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.backoffUntil[f]))
 }
 
 // RecordClaimLookup records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims
-// back off. The backoff is longer if DNS answered: the hostname then probably has other addresses in every answer, and each
-// lookup would make a pod wait for a change on every node.
+// back off. The backoff is longer if DNS answered. The hostname then probably gets different addresses in every answer. Each
+// lookup would change the cache, and the pod would have to wait until that change is applied.
 func (b *Cache) RecordClaimLookup(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.backoffUntil[c.Family()] = now.Add(shortestRefresh); answered {

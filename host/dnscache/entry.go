@@ -14,7 +14,7 @@ import (
 // Entry is a cache entry with its hostname and VIP, as the status shows it.
 type Entry struct {
 	Host string     `json:"host"`
-	VIP  netip.Addr `json:"vip"` // of the routes that have it
+	VIP  netip.Addr `json:"vip"` // the first VIP of the routes that use the hostname
 	Name
 }
 
@@ -50,6 +50,8 @@ func (n Name) Split() (current, before []netip.Addr) {
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, r := range routes {
 		for _, host := range r.Hosts {
+			// MostOfWildcard is how many hostnames the cache keeps for one wildcard. The check of len(entries) only saves the
+			// count.
 			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
 				found = append(found, cluster.Problem{
 					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,
@@ -81,7 +83,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 	return found
 }
 
-// countUnder counts the VIP's entries that are cached because the wildcard matches them.
+// countUnder counts the VIP's entries that are cached because the wildcard matches them. Only such entries have LastQueried.
 func countUnder(wildcard string, vip netip.Addr, entries []Entry) (n int) {
 	for _, e := range entries {
 		if e.VIP == vip && !e.LastQueried.IsZero() && cluster.HostMatches(wildcard, e.Host) {

@@ -12,20 +12,21 @@ import (
 // MostEvicted limits a node's evicted addresses. Beyond it those that would expire first are dropped.
 const MostEvicted = 10_000
 
-// Evicted lists the addresses that were dropped from a node's caches early, because of MostAddresses or MostOfWildcard. Pods
-// may have cached them, and no gateway allows them. The node therefore rejects connections to them, so that the client
-// resolves the hostname again. An Evicted is immutable.
+// Evicted lists the addresses that were dropped from a node's DNS caches before their time, because a name had more than
+// MostAddresses, or a wildcard more than MostOfWildcard names. Pods may still have them cached, but no gateway allows them any
+// more. The node therefore rejects connections to them, so that the client resolves the hostname again. An Evicted is
+// immutable.
 type Evicted []Eviction
 
-// Eviction is one address of a name, with the time until which it would have been steered.
+// Eviction is one address of a name, with the time until which it would have stayed in the cache.
 type Eviction struct {
 	Name  string     `json:"name"`
 	Addr  netip.Addr `json:"address"`
 	Until time.Time  `json:"until"`
 }
 
-// Next returns the evicted addresses after the caches have changed from before to after. hosts are the hostnames and
-// wildcards of all routes.
+// Next returns the evicted addresses after the caches, one for each VIP, have changed from before to after. hosts are the
+// hostnames and wildcards of all routes.
 func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now time.Time) Evicted {
 	var fresh Evicted
 	for vip, cache := range before {
@@ -33,6 +34,8 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 			routed := func(host string) bool { return cluster.HostMatches(host, name) }
 			for _, a := range n.Addresses {
 				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
+					// An address expires keptFor after DNS last returned it, or after a pod last queried its wildcard name,
+					// whichever is earlier. A zero time means that the limit has not begun to run.
 					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.LastQueried, now)}, time.Time.Compare)
 					fresh = append(fresh, Eviction{name, a.Addr, last.Add(keptFor)})
 				}

@@ -15,9 +15,9 @@ const (
 	mostRetired = 10_000
 )
 
-// Retired keeps the cache entries of hostnames that no route has any more. Their addresses are not steered. If a route
-// returns, as after kubectl replace --force, its pods still use addresses that no lookup by the holder would find again:
-// those of wildcard matches, and those that a CDN gave out earlier. A Retired is immutable.
+// Retired keeps the cache entries of hostnames that no route has any more. Traffic to their addresses does not go through a VIP.
+// If a route returns, as after kubectl replace --force, its pods still use addresses that no lookup by the holder would find
+// again: those of wildcard matches, and those that a CDN gave out earlier. A Retired is immutable.
 type Retired map[string]RetiredName
 
 // RetiredName is a hostname's cache entry at the time when its last route was removed.
@@ -26,8 +26,8 @@ type RetiredName struct {
 	At   time.Time `json:"at"`
 }
 
-// Next returns the retired hostnames after the caches have changed from before to after. onGateway is true on a gateway, which
-// keeps them longer than the nodes do.
+// Next returns the retired hostnames once the caches, one for each VIP, have changed from before to after. onGateway is true on
+// a gateway. It keeps the names longer than the nodes do, so that no node restores an address that the gateway would reject.
 func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGateway bool) Retired {
 	next := Retired{}
 	for name, old := range r {
@@ -35,7 +35,9 @@ func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGate
 			next[name] = old
 		}
 	}
-	var left Cache // the holders of two VIPs may have found different addresses
+	// Merge the caches, because the holders of two VIPs may have found different addresses for one name. All their names are
+	// retired at first, and the loop over after takes back those that are still in use.
+	var left Cache
 	for _, cache := range before {
 		left.Merge(*cache, now)
 	}

@@ -13,7 +13,7 @@ const mostTargets = 64
 // the target, for as long as it caches the CNAME record.
 type Target struct {
 	Name string `json:"name"`
-	// Last is when DNS last returned the target. It is zero while DNS returns it.
+	// Last is when the target left the hostname's CNAME chain. It is zero as long as the latest DNS answer has the target.
 	Last time.Time `json:"last,omitzero"`
 }
 
@@ -30,7 +30,8 @@ func (n *Name) Target(name string) (Target, bool) {
 	return Target{}, false
 }
 
-// setTargets records the targets of a DNS answer.
+// setTargets records the targets of a DNS answer. The earlier targets that the answer lacks stay as former ones, as far as
+// mostTargets allows.
 func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 	var all []Target
 	for _, t := range n.Targets {
@@ -51,8 +52,9 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 	return changed
 }
 
-// RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
-// target, and its response must then fail like one for the name.
+// RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may still give the pod an
+// address for such a target. The agent must know the target, to fail that DNS response as it fails one for the hostname whose
+// address the cache cannot confirm.
 func (b *Cache) RecordTargets(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
@@ -62,14 +64,15 @@ func sameTargets(a, b []Target) bool {
 	return slices.EqualFunc(a, b, func(a, b Target) bool { return a.Name == b.Name && a.Current() == b.Current() })
 }
 
-// RecordFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
-// address that has just left DNS.
+// RecordFormerTarget records the addresses of a target that the name no longer leads to. A pod may still have the old CNAME
+// record cached. The addresses expire like those that DNS has just stopped returning.
 func (b *Cache) RecordFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
 		return false
 	}
 	for _, addr := range answer.Addrs {
+		// The address is new, or too close to its expiry to give it to a pod.
 		if a, known := n.Find(addr); !n.MayOffer(addr, now) {
 			if !known {
 				a = Address{Addr: addr, Since: now}

@@ -37,14 +37,17 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 	next := Transitions{}
 	for _, r := range routes {
 		t := ts[r.Name]
+		// The edit adds hostnames. All earlier destinations become candidates, and the next step drops those that the route
+		// still has.
 		if added := missing(hostsOf(r.Destinations), hostsOf(earlier[r.Name])); len(added) > 0 {
 			t = Transition{Replaced: slices.Concat(t.Replaced, removed(earlier[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
 		}
 		if t.Replaced = removed(t.Replaced, r.Destinations); len(t.Replaced) == 0 {
 			continue
 		}
+		// Keep only the new hostnames that the route still has.
 		t.Hosts = missing(t.Hosts, missing(t.Hosts, hostsOf(r.Destinations)))
-		waits := func(host string) bool { return host[0] != '*' && !resolved(r, host) }
+		waits := func(host string) bool { return host[0] != '*' && !resolved(r, host) } // a wildcard is never resolved
 		if t.Until.IsZero() && !slices.ContainsFunc(t.Hosts, waits) {
 			t.Until = now.Add(cachedFor)
 		}
@@ -56,8 +59,8 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 	return next
 }
 
-// maxReplaced limits the replaced destinations of a route that is edited again and again. It is the most that a route
-// can have.
+// maxReplaced limits the replaced destinations of a route that is edited again and again. It is the most destinations that a
+// route can have.
 const maxReplaced = 128
 
 // AddTo returns the routes with the replaced destinations added.
@@ -99,7 +102,7 @@ func hostsOf(all []cluster.Destination) (hosts []string) {
 	return hosts
 }
 
-// missing returns the elements of all that from lacks.
+// missing returns the elements of the first list that are not in the second.
 func missing(all, from []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(from, s) })
 }

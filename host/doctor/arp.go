@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// arp is the doctor's check for arp_ignore. It returns the settings that keep the kernel from answering ARP for a VIP, as the
-// host's gateway found them.
+// arp is the doctor's check for arp_ignore. It returns the settings that keep the kernel from answering ARP for a VIP, which the
+// host's gateway has reported as Problems. Their message comes from ARPIgnoreMessage and ends with arpCure, which a Finding shows
+// separately.
 func arp(h Host) []Finding {
 	var out []Finding
 	for _, p := range h.Problems {

@@ -80,10 +80,12 @@ func ownProblems(h Host) []Finding {
 	var out []Finding
 	obstacles := Obstacles(h)
 	for _, p := range h.Problems {
+		// Skip the problems that another check reports: a harmful host setting (Obstacles), a probed path, arp_ignore, or
+		// disabled conntrack events.
 		obstacle := p.Field == "" && slices.ContainsFunc(obstacles, func(o cluster.Problem) bool { return o.Object == p.Object })
 		probed := slices.ContainsFunc(h.Paths, func(way Path) bool { return way.object() == p.Object })
 		if obstacle || probed || isARP(p) || (p.Object == eventsObject && h.Kernel.ConntrackEventsOff) {
-			continue // another check reports it
+			continue
 		}
 		found := p.Message
 		if p.Field != "" {
@@ -94,12 +96,12 @@ func ownProblems(h Host) []Finding {
 	return out
 }
 
-// onlyWarnings are the reasons that can occur on a healthy system. A rate limit drops on purpose, and a node that filters
-// pings can seem to lack a feature.
+// onlyWarnings are the reasons that can occur on a healthy system. A rate limit drops on purpose (OverLimit). A node that
+// filters pings can seem to lack a feature (Outdated, Unreached).
 var onlyWarnings = []cluster.Reason{cluster.OverLimit, cluster.Outdated, cluster.Unreached}
 
-// severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide one. The
-// problem of one pod, namespace or Service is its owner's, and does not fail the installation.
+// severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide such a problem. The
+// problem of one pod, namespace or Service is only a Warning: that object's owner must fix it, and the installation is sound.
 func severity(p cluster.Problem) Severity {
 	ofTenant := p.Object.Kind == cluster.KindPod || p.Object.Kind == cluster.KindNamespace || p.Object.Kind == cluster.KindService
 	if p.Reason == cluster.Unreadable || (p.Effect.Weight() > 0 && !ofTenant && !slices.Contains(onlyWarnings, p.Reason)) {
@@ -111,8 +113,8 @@ func severity(p cluster.Problem) Severity {
 // holders finds the VIPs that have no holder, several holders, or too few gateways for a failover.
 func holders(hosts []Host) []Finding {
 	type tally struct {
-		held             []string
-		voters, replicas int
+		held             []string // the nodes whose gateways say that they hold the VIP
+		voters, replicas int      // the most gateways that any one reaches, and how many there should be
 		ineligible       []string // "node: reason" for each gateway that is not eligible for the VIP
 		elsewhere        bool     // a gateway names a holder that was not asked, or did not answer
 		nodes            string   // the nodes that the VIP's node= selector allows, as text
@@ -172,7 +174,7 @@ func holders(hosts []Host) []Finding {
 	return out
 }
 
-// impaired finds the VIPs whose holder harms their traffic. A standby's problems are findings by themselves.
+// impaired finds the VIPs whose holder harms their traffic. A standby's faults need no such finding: ownProblems reports them.
 func impaired(h Host) (out []Finding) {
 	for _, v := range h.VIPs {
 		if v.Held && len(v.Impaired) > 0 {
@@ -275,13 +277,13 @@ func paths(h Host) []Finding {
 
 const noPingFound = "no ping of any size comes back"
 
-// noPing finds a path that is dead, or on which both pings and the agents' TCP port are blocked.
+// noPing finds a path on which neither a ping nor a TCP connection to the holder succeeds. It is dead, or both are filtered.
 func noPing(p Path) []Finding {
 	if p.Error != "" || p.Largest > 0 || p.Reached {
 		return nil
 	}
 	severity := Error
-	if p.Answered {
+	if p.Answered { // pods' connections get replies, so the path is only filtered
 		severity = Warning
 	}
 	return finding(severity, p.object(), noPingFound, "check that the VIP has a holder, and that the network allows ICMP and TCP to it (--names-port, 7966 by default)")
@@ -338,7 +340,7 @@ func kubeProxy(h Host) []Finding {
 // HostFirewall is the object of problems and findings about the host's own firewall.
 var HostFirewall = cluster.Object{Name: "the host's firewall"}
 
-// firewall reports what the host's own rules drop. That is no fault if a NetworkPolicy intends it.
+// firewall reports what the host's own rules drop. That is only a warning if a NetworkPolicy may intend it.
 func firewall(h Host) []Finding {
 	var out []Finding
 	for _, d := range h.Firewall {
@@ -374,8 +376,9 @@ func (d Dropped) describe() (found, cure string) {
 		fmt.Sprintf("accept forwarded traffic from and to interface %s there, before the rule that drops it; no action is needed if a NetworkPolicy denies this traffic on purpose", d.Device)
 }
 
-// kernel goes by the features that were probed, not by the version: distributions backport features to old kernels and
-// leave them out of new ones. Maps of concatenated ranges came with Linux 5.6.
+// kernel finds missing nftables features. It goes by the features that were probed, not by the version: distributions backport
+// features to old kernels and leave them out of new ones. The advice names Linux 5.6 because maps of concatenated ranges came
+// with that version.
 func kernel(h Host) []Finding {
 	if len(h.Kernel.Missing) == 0 {
 		return nil

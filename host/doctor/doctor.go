@@ -38,20 +38,20 @@ type Host struct {
 	Node            string            `json:"node"`
 	Outside         bool              `json:"outside,omitempty"` // the gateway's host has no Node, and needs no agent
 	Version         string            `json:"version"`
-	Netfilter       string            `json:"netfilter"`
-	Priority        string            `json:"priority,omitempty"` // a gateway's
-	PriorityRefused bool              `json:"unraised,omitempty"` // the gateway did not get the priority that it asked for
-	NoView          bool              `json:"viewless,omitempty"` // the source has given no view yet, nor was one saved
-	Live            bool              `json:"live"`
+	Netfilter       string            `json:"netfilter"`           // the backend of the rules: nftables
+	Priority        string            `json:"priority,omitempty"`  // a gateway's
+	PriorityRefused bool              `json:"unraised,omitempty"`  // the gateway did not get the priority that it asked for
+	NoView          bool              `json:"viewless,omitempty"`  // it has no cluster state (view) yet, not even a saved one
+	Live            bool              `json:"live"`                // false while the view is the one saved by an earlier run
 	ApplyError      string            `json:"apply,omitempty"`     // why the view is not in the kernel
 	NeverApplied    bool              `json:"unapplied,omitempty"` // no view has been applied since the start
 	Problems        []cluster.Problem `json:"problems"`
 	VIPs            []VIP             `json:"vips"`
 	Kernel          Kernel            `json:"kernel"`
-	Paths           []Path            `json:"paths,omitempty"` // an agent's, to the VIPs
-	Firewall        []Dropped         `json:"firewall,omitempty"`
-	Audits          []string          `json:"audits,omitempty"` // a gateway's routes whose connections are recorded
-	Size            Size              `json:"size,omitzero"`
+	Paths           []Path            `json:"paths,omitempty"`    // an agent's, to the VIPs
+	Firewall        []Dropped         `json:"firewall,omitempty"` // packets that other software's rules have dropped
+	Audits          []string          `json:"audits,omitempty"`   // a gateway's routes whose connections are recorded
+	Size            Size              `json:"size,omitzero"`      // of the cluster
 	Now             time.Time         `json:"now"`
 
 	// ClockAhead is how far the host's clock is ahead of the caller's, give or take ClockUncertainty. The caller fills in both.
@@ -64,7 +64,7 @@ type Kernel struct {
 	Release        string `json:"release"`
 	ConntrackCount int    `json:"connections"` // nf_conntrack_count
 	ConntrackMax   int    `json:"room"`        // nf_conntrack_max; 0: not known
-	// CPULimit is the program's CPU limit; 0: no limit.
+	// CPULimit is the CPU limit of the agent or gateway, in CPUs; 0: no limit.
 	CPULimit float64 `json:"processors,omitempty"`
 	// ConntrackAcctOff is true if conntrack counts no packets and bytes (nf_conntrack_acct=0).
 	ConntrackAcctOff bool `json:"uncounted,omitempty"`
@@ -91,7 +91,7 @@ type Kernel struct {
 	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
 	// TunnellingPods lists the node's pods that send VXLAN or Geneve through a VIP.
 	TunnellingPods []netip.Addr `json:"tunnelling,omitempty"`
-	// Refragments is true if a node with br_netfilter has fragmented IPv6 datagrams for the tunnel.
+	// Refragments is true if the node has br_netfilter on, and has had to fragment IPv6 datagrams for the tunnel.
 	Refragments bool `json:"refragments,omitempty"`
 	// BypassedWireGuard is a CNI's WireGuard device on a node whose tunnel packets are not encrypted.
 	BypassedWireGuard string `json:"bypassedWireGuard,omitempty"`
@@ -128,9 +128,9 @@ type Path struct {
 	Error   string     `json:"error,omitempty"`
 	// Reached is true if no ping came back, but the holder has accepted a TCP connection.
 	Reached bool `json:"reached,omitempty"`
-	// Answered is true if a connection of the node's pods by the VIP has recently had replies.
+	// Answered is true if a connection of the node's pods through the VIP has recently had replies.
 	Answered bool `json:"answered,omitempty"`
-	// Unanswered is how many connections the node's pods have recently tried by the VIP. It is 0 if any was answered.
+	// Unanswered is how many connections the node's pods have recently tried through the VIP. It is 0 if any was answered.
 	Unanswered int `json:"unanswered,omitempty"`
 }
 

@@ -21,7 +21,8 @@ func mergedUDP(h Host) (out []Finding) {
 	return out
 }
 
-// podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP.
+// podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP. A gateway cannot hold
+// one if it only votes, or if the VIP's node= option excludes it.
 func podTunnels(hosts []Host) (out []Finding) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {

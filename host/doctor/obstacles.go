@@ -14,10 +14,10 @@ func Obstacles(h Host) []cluster.Problem {
 	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
 		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: f.Found + ": " + f.Cure}
 		if slices.Contains(h.Kernel.EarlierSNAT, f.Object.Name) {
-			p.Effect = cluster.Bypass
+			p.Effect = cluster.Bypass // the traffic passes, but not with the VIP
 		}
 		if f.Object == conntrackObject {
-			p.Harm = cluster.Conntrack.OfAll()
+			p.Harm = cluster.Conntrack.OfAll() // on a gateway, the election counts it as a fault for all VIPs
 		}
 		problems = append(problems, p)
 	}
@@ -34,7 +34,9 @@ func MTUProblems(paths []Path) (problems []cluster.Problem) {
 	return problems
 }
 
-// Notes returns, as notes for an agent's status, the warnings that need not be a fault of its host.
+// Notes returns, as notes for an agent's status, the warnings that need not be a fault of its host. ipvs says that kube-proxy
+// runs in IPVS mode. paths are the results of probing the VIPs. portless is the pods' unanswered traffic in protocols without
+// ports.
 func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Problem) {
 	note := func(reason cluster.Reason, effect cluster.Effect, found []Finding) {
 		for _, f := range found {

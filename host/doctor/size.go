@@ -13,20 +13,21 @@ import (
 type Size struct {
 	Nodes    int `json:"nodes"`
 	Pods     int `json:"pods,omitempty"`
-	Selected int `json:"selected,omitempty"`
+	Selected int `json:"selected,omitempty"` // pods that a route selects
 	Routes   int `json:"routes,omitempty"`
 	// WatchesAllNodes is true for an agent that gets every update of every Node from the API server.
 	WatchesAllNodes bool `json:"watchesAllNodes,omitempty"`
 }
 
-// Neighbours is the ARP or NDP table, which all network namespaces of a host share.
+// Neighbours describes the size of the ARP or NDP table, which all network namespaces of a host share.
 type Neighbours struct {
 	IPv6  bool `json:"ipv6,omitempty"`
 	Limit int  `json:"limit"` // gc_thresh3
 	Nodes int  `json:"nodes"` // how many nodes are in this host's subnets
 }
 
-// otherNeighbours is room for the routers, and for both ends of the links of 110 pods.
+// otherNeighbours is how many entries a host needs besides those for nodes: for the routers, and for both ends of the links of
+// 110 pods, the kubelet's default limit.
 const otherNeighbours = 256
 
 // neighbours warns if a gateway's ARP or NDP table is too small for all nodes on its link.
@@ -40,7 +41,7 @@ func neighbours(h Host) (out []Finding) {
 		if n.IPv6 {
 			family = "ipv6"
 		}
-		enough := 1 << bits.Len(uint(needed))
+		enough := 1 << bits.Len(uint(needed)) // the next power of two
 		out = append(out, finding(Warning, cluster.KindSysctl.Named("net."+family+".neigh.default.gc_thresh3"),
 			fmt.Sprintf("is %d, but a holder needs a neighbour entry for each of the %d nodes on its link, and for its own pods: a full table drops replies", n.Limit, n.Nodes),
 			fmt.Sprintf("set it to %d, and gc_thresh2 to %d", 2*enough, enough))...)
@@ -70,7 +71,7 @@ func size(hosts []Host) (out []Finding) {
 }
 
 const (
-	// manyNodes is where the agents' watches of Nodes reach 20 MB/s.
+	// manyNodes is the cluster size at which all agents' watches of Nodes together reach 20 MB/s.
 	manyNodes = 1000
 	// nodeReportSeconds is how often a kubelet writes an unchanged status.
 	nodeReportSeconds = 300

@@ -7,15 +7,15 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// VIP is the part of a status.VIP that the checks need. Its fields are documented there. Older releases read and write
-// this JSON form, so it must not change.
+// VIP is the part of a status.VIP that the checks need. Its fields are documented in package status. Older releases read and
+// write this JSON form, so it must not change.
 type VIP struct {
 	Addr           netip.Addr `json:"addr"`
 	Interface      string     `json:"interface"`
 	Holder         string     `json:"holder"`
 	Held           bool       `json:"held"`
-	Voters         int        `json:"voters"` // how many gateways this one reaches, itself included
-	Replicas       int        `json:"replicas"`
+	Voters         int        `json:"voters"`   // how many gateways this one reaches, itself included
+	Replicas       int        `json:"replicas"` // how many gateways vote, reachable or not
 	WhyIneligible  string     `json:"barred,omitempty"`
 	Nodes          string     `json:"nodes,omitempty"` // the nodes that may hold the VIP, as text
 	ExcludedByNode bool       `json:"excluded,omitempty"`

@@ -10,9 +10,9 @@ import (
 // Conntrack misses the packets that the fast path's BPF programs forward, so its view of a TCP connection's window gets out
 // of date. These functions keep it from dropping valid packets for that reason.
 
-// Admit turns off the window checks of a TCP connection's conntrack entry, and then calls offload, which moves the
-// connection to the fast path. If the pod reconnects from the same port in between, offload moves the new connection, whose FIN
-// conntrack would drop. So Admit turns the checks off once more afterwards.
+// Admit turns off the window checks of a TCP connection's conntrack entry, and then calls offload, which moves the connection to
+// the fast path. If the pod reconnects from the same port in between, offload moves the new connection, whose entry still has
+// the checks on, and conntrack would drop its FIN. So Admit turns the checks off once more afterwards.
 func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, offload func() error) error {
 	if err := table.MakeLiberal(original, zone); err != nil {
 		return err

@@ -15,8 +15,8 @@ import (
 // Mode is the value of --fast-path, which lets established connections bypass netfilter by means of BPF programs.
 type Mode string
 
-// The modes. Auto stays off on a host with conntrack accounting, and does not report a kernel without support as a
-// problem.
+// The modes. Auto is like On, with two exceptions. It leaves the fast path off on a host with conntrack accounting. And if the
+// kernel lacks support, Auto does not report that as a problem.
 const (
 	Auto Mode = "auto"
 	On   Mode = "true"

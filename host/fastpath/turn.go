@@ -15,13 +15,13 @@ import (
 type LocalRedirect struct {
 	device string
 	mask   uint32
-	vips   map[netip.Addr]tcx.End
+	vips   map[netip.Addr]tcx.End // each VIP's tunnel address and fwmark
 	log    *slog.Logger
 
 	program  *tcx.LocalRedirect // nil: not possible here
 	index    int                // of the tunnel device, at listedAt
-	listedAt time.Time
-	lastErr  string // the error that was logged last
+	listedAt time.Time          // when Apply last gave the program the host's addresses
+	lastErr  string             // the error that was logged last
 }
 
 // NewLocalRedirect returns a LocalRedirect, and starts nothing. device names the tunnel's VXLAN device, and mask selects
@@ -71,7 +71,7 @@ func (t *LocalRedirect) LogError(err error) {
 	t.lastErr = text
 }
 
-// Close detaches the programs.
+// Close detaches the program.
 func (t *LocalRedirect) Close() {
 	if t.program != nil {
 		_ = t.program.Close() // the kernel detaches it anyway when the process ends

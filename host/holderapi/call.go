@@ -22,7 +22,7 @@ const maxBodyBytes = 32 << 10
 // Nodes is the gateway's implementation of the agents' calls. from is the caller's address. Each method rejects an address
 // that does not belong to a node.
 type Nodes interface {
-	// Greeted handles an agent's periodic Hello.
+	// Greeted handles an agent's periodic Hello, which lists the VIPs that the agent has rules for.
 	Greeted(from netip.Addr, hello Hello) (Welcome, error)
 	// Connections returns the open connections of the node's pods through the VIPs that are held here.
 	Connections(from netip.Addr) ([]Connection, error)
@@ -30,7 +30,8 @@ type Nodes interface {
 	Lacking(from netip.Addr, open []Connection) ([]Connection, error)
 	// Forget deletes the conntrack entries of the listed connections of the node's pods.
 	Forget(from netip.Addr, lost []Connection) error
-	// SendTicket sends the node a ping that carries the ticket (see ticket.go), from the VIP's tunnel endpoint inside.
+	// SendTicket sends the node a ping that carries the ticket, a secret by which the node then proves that it is not one of its
+	// masqueraded pods (see ticket.go). inside is the ping's source: the address to which nodes tunnel the VIP's traffic.
 	SendTicket(inside, node netip.Addr, ticket []byte) error
 }
 

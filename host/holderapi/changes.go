@@ -14,7 +14,8 @@ import (
 // Every agent long-polls the VIP's holder for its DNS cache. This file encodes the responses: the whole cache, or only the
 // hostnames that have changed since the client's version.
 
-// changesHeader says that the client still has the cache of its If-None-Match, and accepts the changes since then.
+// changesHeader is the request header by which a client says that it still has the version named in its If-None-Match, and
+// accepts only the changes since then.
 const changesHeader = "Sallyport-Changes"
 
 // encodedCaches caches the JSON encoding of each VIP's DNS cache. A hostname is encoded once per change, however many nodes poll.
@@ -27,7 +28,7 @@ type encodedCaches struct {
 // from the start time of their process in nanoseconds, so another holder's version does not lie between first and last.
 type encodedCache struct {
 	first, last uint64
-	records     map[string]record
+	records     map[string]record // by hostname
 	whole       []byte            // all hostnames as JSON object members; nil until a client needs them
 	changes     map[uint64][]byte // the members that have changed since a version
 }
@@ -35,19 +36,20 @@ type encodedCache struct {
 // record is one hostname of an encodedCache, with its encoding and the version in which it last changed.
 type record struct {
 	name    *dnscache.Name // nil: removed
-	member  []byte         // of a JSON object
+	member  []byte         // "hostname":{...}, as a member of a JSON object
 	changed uint64
 }
 
 const (
 	// mostRemoved is how many removed names an encodedCache remembers. After that, all clients get the whole cache once.
 	mostRemoved = 1024
-	// mostCached limits encodedCache.changes.
+	// mostCached is the most entries in encodedCache.changes.
 	mostCached = 16
 )
 
-// encode returns the response body (a JSON list), in parts to be written in order. known is the version that the client has,
-// or 0. encode also returns the body's version, which may be newer than the cache's.
+// encode returns the JSON response body, in parts to be written in order. version is that of cache, and known is the version
+// that the client has, or 0. encode also returns the body's version. That is newer than version if another request has already
+// encoded a later cache.
 func (all *encodedCaches) encode(vip netip.Addr, cache dnscache.Cache, version, known uint64) ([][]byte, uint64) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -76,7 +78,7 @@ func (all *encodedCaches) encode(vip netip.Addr, cache dnscache.Cache, version, 
 // update updates the encoding to a newer version of the cache.
 func (e *encodedCache) update(cache dnscache.Cache, version uint64) {
 	set := func(name string, n *dnscache.Name) {
-		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // the store has saved the same
+		object, _ := json.Marshal(map[string]*dnscache.Name{name: n}) // cannot fail: the DNS store has encoded the same value
 		e.records[name] = record{n, bytes.TrimSuffix(bytes.TrimPrefix(object, []byte("{")), []byte("}")), version}
 	}
 	for name, r := range e.records {

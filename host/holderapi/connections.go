@@ -17,7 +17,8 @@ const (
 	connectionsPerRequest = 200
 )
 
-// Connection is a connection or a flow that a pod has opened, with the addresses that it has inside the tunnel.
+// Connection is a TCP connection, or a flow of another protocol, that a pod has opened. It has the addresses that its packets
+// have inside the tunnel, before SNAT.
 type Connection struct {
 	Pod     netip.AddrPort `json:"pod"`
 	Partner netip.AddrPort `json:"partner"`

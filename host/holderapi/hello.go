@@ -16,12 +16,12 @@ const (
 	helloAtLeastEvery = time.Minute
 )
 
-// Hello is an agent's periodic message to a holder. It lists the VIPs, and their blocks of egress IPs, that the agent has
-// rules for. The request's source address identifies the node.
+// Hello is an agent's periodic message to a holder. It lists the VIPs that the agent has rules for, and their blocks: the CIDRs
+// of further egress IPs that move with a VIP. The request's source address identifies the node.
 type Hello struct {
 	VIPs   []netip.Addr   `json:"vips"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
-	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults.
+	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults that drop the traffic to it.
 	Stopped map[netip.Addr]cluster.Faults `json:"stopped,omitempty"`
 }
 

@@ -59,10 +59,11 @@ type Server struct {
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
 	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
 	OnProblems func(vip, agent netip.Addr, report ProblemReport)
-	// ServesCache reports whether this server currently serves the VIP's DNS cache. It may be nil, which means always.
+	// ServesCache reports whether this server currently serves the VIP's DNS cache. That may be the cache of another VIP than
+	// the one that it listens at, such as one without a holder. ServesCache may be nil, which means always.
 	ServesCache func(vip netip.Addr) bool
-	// Relay returns a new client for the holder that has a VIP's cache, if the node cannot reach that holder itself.
-	// Otherwise it returns nil. It may be nil.
+	// Relay returns a new client for the gateway that has a VIP's cache, if the node cannot reach that gateway itself. This
+	// server then proxies the node's request. Otherwise Relay returns nil. The field may be nil.
 	Relay func(vip, node netip.Addr) *Client
 	// CannotReach reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
 	CannotReach func(node netip.Addr) bool
@@ -76,7 +77,7 @@ type Server struct {
 
 	waiting         *semaphore.Semaphore // limits concurrent requests
 	encoded         encodedCaches        // the encoded DNS caches
-	standbyVersions sync.Map             // by VIP: a *standbyVersions
+	standbyVersions sync.Map             // by VIP: a *standbyVersions, with the cache version that each standby has
 }
 
 // Run serves the API for a VIP until the context ends. It listens on at, an address that moves with the VIP, even before this
@@ -87,6 +88,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
 	defer listener.Close()
+	// The TTL of a connection's SYN tells a node from a masqueraded pod on it: see onlyNodes and withTTL.
 	if err := saveSYNs(listener); err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
@@ -151,16 +153,20 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
 		cache, version, updated := s.AppliedCache(vip)
-		if standby != "" && s.Standbys != nil && known <= version { // a later version is another holder's
+		// A standby acknowledges a version by polling for the next one. A version later than ours is from another holder.
+		if standby != "" && s.Standbys != nil && known <= version {
 			s.standbyVersionsOf(vip).acknowledge(standby, known)
 		}
 		if tag != tagOf(version) {
 			var since uint64
+			// A client with this header needs only the changes since its version. Otherwise since is 0, for the whole cache.
 			if r.Header.Get(changesHeader) != "" {
 				since = known
 			}
 			parts, version := s.encoded.encode(vip, cache, version, since)
 			if r.UserAgent() == Agent && s.Standbys != nil {
+				// Agents get a version only after the standbys. Otherwise a pod could be given an address that the next holder
+				// would drop.
 				s.standbyVersionsOf(vip).await(version)
 			}
 			w.Header().Set("Content-Type", "application/json")

@@ -8,16 +8,18 @@ import (
 	"net/url"
 )
 
-// A node can lack the address family of the VIP whose holder resolves a route's hostnames. Its agent then asks the holder of
-// the route's VIP of the other family (see standin.go), which proxies the requests to the first holder.
+// The holder of one of a route's VIPs resolves the route's hostnames, and agents fetch the addresses from its DNS cache. A node
+// cannot reach that holder if it lacks the VIP's address family, as an IPv6-only node does with an IPv4 VIP. Its agent then asks
+// the holder of the route's VIP of the other family (see standin.go), which proxies the requests.
 
 // nodeHeader carries the address of the node whose request a gateway proxies.
 const nodeHeader = "Sallyport-Node"
 
-// serveOrRelay handles a request for the DNS cache of a VIP other than the server's own. It proxies the request if
-// Server.Relay returns a client.
+// serveOrRelay handles a request for the DNS cache of a VIP other than the server's own. from is the address of the node that
+// asks. If that node cannot reach the VIP's holder, Server.Relay returns a client for the holder, and the request is proxied.
+// Otherwise this server answers.
 func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip.Addr) {
-	vip, _ := netip.ParseAddr(r.PathValue("vip")) // ServesCache refuses the zero Addr
+	vip, _ := netip.ParseAddr(r.PathValue("vip")) // an invalid text gives the zero Addr, which s.serve rejects
 	var holder *Client
 	if s.Relay != nil {
 		holder = s.Relay(vip, from)

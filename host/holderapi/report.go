@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// An agent reports its problems to a VIP's holder in an HTTP header, as base64 of JSON: with each poll of the DNS cache, or in
-// a request of its own.
+// An agent reports its problems to a VIP's holder in an HTTP header, as base64 of JSON: with each poll of the holder's addresses
+// for FQDN destinations, or in a request of its own.
 
 const (
 	problemsPath = "/problems"
@@ -19,7 +19,7 @@ const (
 	maxReported = 4
 )
 
-// ProblemReport is what an agent sends to the holder with each poll of the DNS cache.
+// ProblemReport is the content of that header.
 type ProblemReport struct {
 	Problems []cluster.Problem
 }
@@ -29,7 +29,7 @@ func encodeReport(problems []cluster.Problem) string {
 	return base64.StdEncoding.EncodeToString(text)
 }
 
-// reportOf reads a request's report. One that cannot be read has no problems.
+// reportOf reads a request's report. A missing or malformed header gives an empty report.
 func reportOf(r *http.Request) ProblemReport {
 	header := r.Header.Get(reportHeader)
 	var problems []cluster.Problem

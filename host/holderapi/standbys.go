@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// Agents get a version of the DNS cache only after the standby gateways have it. Otherwise a pod could be given an address
-// that the next holder would drop. A standby acknowledges a version by polling for the next one.
+// A holder resolves its routes' FQDN destinations into a DNS cache, which agents and standby gateways poll. Agents get a version
+// of the cache only after the standby gateways have it. Otherwise a pod could be given an address to which the next holder would
+// drop its packets. A standby acknowledges a version by polling for the next one.
 
 const (
-	// standbyHeader has a standby's name in the election.
+	// standbyHeader is the HTTP header in which a standby's poll has its name in the election.
 	standbyHeader = "Sallyport-Standby"
 	// standbyTimeout limits the agents' wait. It is well below the time for which an agent holds a DNS response.
 	standbyTimeout = time.Second
-	// standbyRecheck is how soon a wait ends after the standby has left the election.
+	// standbyRecheck is how often a wait reads the list of standbys again, so that it ends soon after a standby has left.
 	standbyRecheck = 50 * time.Millisecond
 )
 
@@ -29,7 +30,7 @@ type standbyVersions struct {
 
 	mu     sync.Mutex
 	has    map[string]uint64 // by standby: the version that it has acknowledged
-	missed map[string]uint64 // by standby: a version that it was too late for; it is not awaited until it has that
+	missed map[string]uint64 // by standby: the last version for which it timed out; not awaited until it has that
 }
 
 func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {

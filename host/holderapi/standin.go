@@ -14,8 +14,8 @@ import (
 // serves the first VIP's DNS cache.
 
 const (
-	// failuresOfAMove is how many polls in a row may fail, as they do while the VIP moves, before the client looks for a
-	// stand-in.
+	// failuresOfAMove is how many polls in a row may fail before the client looks for a stand-in. That many fail in a normal move
+	// of the VIP.
 	failuresOfAMove = 2
 	// standInTimeout limits the search for a stand-in, during which the VIP's own holder is not asked.
 	standInTimeout = 2 * time.Second
@@ -34,7 +34,7 @@ func (c *Client) Next(ctx context.Context) (*dnscache.Cache, error) {
 			return cache, nil
 		}
 		c.dismissStandIn()
-		c.tag = "" // the caller has the stand-in's cache
+		c.tag = "" // the caller has the stand-in's cache, so drop the ETag and fetch the holder's whole cache
 	}
 	cache, err := c.poll(ctx)
 	if err == nil {
@@ -49,7 +49,7 @@ func (c *Client) Next(ctx context.Context) (*dnscache.Cache, error) {
 	return nil, err
 }
 
-// findStandIn asks all candidates at once, and returns the cache of the one that answers, or nil.
+// findStandIn asks the holders of the pool's other VIPs at once, and returns the cache of the one that answers, or nil.
 func (c *Client) findStandIn(ctx context.Context) (found *dnscache.Cache) {
 	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
 	defer cancel()

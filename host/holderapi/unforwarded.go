@@ -11,12 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A masqueraded pod has its node's source address, but the node lowers the TTL of a packet that it forwards. A SYN with
-// the highest TTL therefore comes from the node itself (RFC 5082). A node behind a router cannot give that proof.
+// This file lets the holder tell an agent's request from a pod's. A masqueraded pod has its node's source address, but the node
+// lowers the TTL of a packet that it forwards. A SYN with the highest TTL therefore comes from the node itself (RFC 5082). A node
+// behind a router cannot give that proof.
 
 const highestTTL = 255
 
-// sendHighestTTL is a net.Dialer's Control.
+// sendHighestTTL is a net.Dialer's Control that makes the socket send with highestTTL.
 func sendHighestTTL(network, _ string, socket syscall.RawConn) error {
 	if network == "tcp6" {
 		return setOption(socket, unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, highestTTL)
@@ -41,7 +42,8 @@ func setOption(socket syscall.RawConn, level, option, value int) error {
 
 type ttlKey struct{}
 
-// withTTL is an http.Server's ConnContext. The TTL is 0 if the kernel has not kept the SYN, as with SYN cookies.
+// withTTL is an http.Server's ConnContext that stores the TTL of the connection's SYN in the context. The TTL is 0 if the kernel
+// has not kept the SYN, as with SYN cookies.
 func withTTL(ctx context.Context, conn net.Conn) context.Context {
 	var syn [512]byte
 	if socket, err := conn.(syscall.Conn).SyscallConn(); err == nil {

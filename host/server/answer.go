@@ -26,7 +26,7 @@ func withWriteDeadline(next http.Handler) http.Handler {
 	})
 }
 
-// oneAtATime serializes requests that each cost the kernel milliseconds.
+// oneAtATime serializes requests. It is for endpoints whose every request costs the kernel milliseconds.
 func oneAtATime(next http.HandlerFunc) http.HandlerFunc {
 	slot := make(chan struct{}, 1)
 	return func(w http.ResponseWriter, r *http.Request) {

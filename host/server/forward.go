@@ -14,7 +14,7 @@ import (
 // The API server cannot forward a port to a gateway outside the cluster. The CLI sends its request to an agent instead, which
 // forwards it with its own token.
 
-// forwardingProgram knows the HTTP addresses of the outside gateways.
+// forwardingProgram is the agent, which knows the HTTP address of each gateway outside the cluster.
 type forwardingProgram interface {
 	OutsideGateway(name string) (netip.AddrPort, bool)
 }
@@ -25,9 +25,10 @@ func OutsidePath(name, path string) string { return "/outside/" + name + path }
 // forwardedPaths are the paths that an agent forwards. All of them are read-only.
 var forwardedPaths = []string{"status", "doctor", "trace", "readyz"}
 
-// forwardDialTimeout is below the tools' timeout, so that they can print the cause.
+// forwardDialTimeout is below the CLI's own timeout, so that the CLI can print the cause.
 const forwardDialTimeout = 2 * time.Second
 
+// forward returns the handler for OutsidePath. g supplies the agent's token.
 func (g guard) forward(p forwardingProgram) http.HandlerFunc {
 	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: forwardDialTimeout}).DialContext, DisableKeepAlives: true}
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -52,6 +53,6 @@ func (g guard) forward(p forwardingProgram) http.HandlerFunc {
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8") // a browser must not run another host's text as this host's page
 		w.WriteHeader(response.StatusCode)
-		_, _ = io.Copy(w, response.Body) // the client sees a truncated answer
+		_, _ = io.Copy(w, response.Body) // after an error, the client sees a truncated answer
 	}
 }

@@ -27,7 +27,7 @@ type guard string
 // minTokenLength keeps a token from being guessed.
 const minTokenLength = 16
 
-// mostToken is the size limit of the token file, in bytes.
+// maxTokenFileSize is the size limit of the token file, in bytes.
 const mostToken = 64 << 10
 
 // token reads the token. It is called for every remote request, so that a new token takes effect immediately.
@@ -115,9 +115,10 @@ func (g guard) checkToken(r *http.Request) error {
 // errPage refuses a request that a web page may have made a browser send.
 var errPage = errors.New("a change must be requested from the gateway's own host, by IP address, and not from a browser: run sallyport handover or sallyport alone there")
 
-// localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request
-// must come from a program on this host, not from a web page. Browsers send the page's origin with every POST, and
-// another site's page may rebind its own name to this host.
+// localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request must
+// come from a program on this host, not from a web page. It must have HandoverHeader, which a browser does not let another
+// site's page set. It must have no Origin or Sec-Fetch-Site, which browsers add to a POST. Its Host must be safe, because
+// another site may make its own name resolve to this host (DNS rebinding).
 func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !fromThisHost(r) || !isSafeHostHeader(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {

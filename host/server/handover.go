@@ -11,19 +11,20 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// handoverProgram is a Program that can hand over VIPs.
+// handoverProgram is a Program (the process that this server belongs to) that can hand over VIPs, that is, a gateway.
 type handoverProgram interface {
 	HandOver(ctx context.Context, vip netip.Addr, to string) (status.Handover, error)
 }
 
-// HandoverHeader must be set in each POST request. A browser sends such a header to another site only after a CORS
-// preflight, which this server does not grant.
+// HandoverHeader must be set in each POST request, so that a web page cannot forge one. A browser sends such a header to
+// another site only after a CORS preflight, which this server does not grant.
 const HandoverHeader = "Sallyport-Handover"
 
 // serveHandover serves POST /handover?vip=ADDR&to=NAME.
 func serveHandover(p handoverProgram) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := r.ParseForm(); err != nil { // with a malformed "to" ignored, any gateway could become the successor
+		// FormValue would silently treat a malformed "to" as empty, and the VIP would then go to any gateway.
+		if err := r.ParseForm(); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}

@@ -15,7 +15,7 @@ import (
 type Metrics struct {
 	apply       prometheus.Histogram
 	applyErrors prometheus.Counter
-	replicated  *prometheus.HistogramVec // no labels: a vector, so that only a gateway that replicates exports it
+	replicated  *prometheus.HistogramVec // a vector without labels, which exports nothing until ReplicationObserver is called
 	margin      *prometheus.HistogramVec
 }
 
@@ -47,12 +47,13 @@ func NewMetrics() *Metrics {
 // InitLeaseMargin creates the VIP's lease margin series, so that it reads zero rather than missing before the first renewal.
 func (m *Metrics) InitLeaseMargin(vip string) { m.margin.WithLabelValues(vip) }
 
-// Renewed records how much was left of a whole lease at its renewal. A negative left means that it had run out.
+// Renewed records what fraction of a lease was left at its renewal. whole is the lease's full length. A negative left means
+// that the lease had run out.
 func (m *Metrics) Renewed(vip string, left, whole time.Duration) {
 	m.margin.WithLabelValues(vip).Observe(max(0, left.Seconds()) / whole.Seconds())
 }
 
-// Applied records the duration and result of one apply.
+// Applied records the duration and result of one attempt to write the rules to the kernel.
 func (m *Metrics) Applied(took time.Duration, err error) {
 	m.apply.Observe(took.Seconds())
 	if err != nil {
@@ -165,7 +166,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 				gauge(descHolder, 1, vip, v.Holder)
 			}
 			gauge(descHeld, boolValue(v.Held), vip)
-			gauge(descSpare, boolValue(v.Free && v.Connections == 0), vip)
+			gauge(descSpare, boolValue(v.Free && v.Connections == 0), vip) // Free: no route uses the VIP
 			gauge(descEligible, boolValue(v.WhyIneligible == ""), vip)
 			gauge(descTerm, float64(v.Term), vip)
 			gauge(descLease, v.LeaseSeconds, vip)

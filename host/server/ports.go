@@ -29,7 +29,7 @@ func collectPorts(v status.VIP, gauge func(*prometheus.Desc, float64, ...string)
 		return
 	}
 	for _, u := range v.Ports {
-		vip := cmp.Or(u.Source, v.Addr).String()
+		vip := cmp.Or(u.Source, v.Addr).String() // Source is set for a further egress IP that moves with the VIP
 		left := math.Inf(1)
 		if u.ExhaustedInSeconds != nil {
 			left = *u.ExhaustedInSeconds

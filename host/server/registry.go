@@ -13,9 +13,9 @@ func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
 	return registry
 }
 
-// nonRealTimeCollector is a collector that never runs with real-time priority. The runtime reads its heap statistics by spinning
-// until no other thread allocates. A real-time thread would keep that thread from the CPU, and the gateways' leader election
-// with it.
+// nonRealTimeCollector is a collector that never runs with real-time priority. The runtime reads its heap statistics by
+// spinning until no other thread allocates. A real-time thread that spins could keep the allocating thread from the CPU, and so
+// would go on spinning. The gateway's leader election would stall meanwhile.
 type nonRealTimeCollector struct{ prometheus.Collector }
 
 // Collect implements prometheus.Collector.

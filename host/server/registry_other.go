@@ -2,5 +2,5 @@
 
 package server
 
-// notRealTime only calls do: Sallyport uses real-time scheduling on Linux alone.
+// notRealTime calls do directly. The Linux version first leaves real-time scheduling, which Sallyport uses on no other system.
 func notRealTime(do func()) { do() }

@@ -12,8 +12,9 @@ var (
 	descRelayedFor = desc("vip_relayed_seconds", "Time for which other gateways have kept relaying the VIP's packets to this holder. 0 while the network delivers here.", "vip")
 )
 
-// collectRelay emits the Prometheus metrics of a routed VIP's relay: other gateways pass the VIP's packets to its holder until
-// the network has followed a move.
+// collectRelay emits the Prometheus metrics of a routed VIP, which moves by BGP or a cloud's API. After a move, the network
+// delivers its packets to the wrong gateway for a while, and that gateway relays them to the holder. gauge and total emit a
+// gauge and a counter.
 func collectRelay(v status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	if r := v.Relay; r != nil {
 		total(descRelayed, r.Sent, v.Addr.String(), "sent")

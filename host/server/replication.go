@@ -22,7 +22,7 @@ func collectReplication(vips []status.VIP, gauge func(*prometheus.Desc, float64,
 		if r == nil {
 			continue
 		}
-		if i == 0 {
+		if i == 0 { // Overruns counts for the whole gateway, and is the same for every VIP
 			total(descOverruns, r.Overruns)
 		}
 		for _, s := range r.Standbys {

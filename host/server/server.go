@@ -29,14 +29,14 @@ type Program interface {
 	Ready() error
 	// Trace returns what this host would do with a packet.
 	Trace(ctx context.Context, q trace.Question, vip netip.Addr) TraceAnswer
-	// Doctor returns the facts about this host that the doctor checks.
+	// Doctor returns the facts about this host that `sallyport doctor` checks.
 	Doctor(ctx context.Context) doctor.Host
 }
 
-// Serve serves HTTP on addr until the context ends: /status, /trace, /doctor, /healthz, /readyz and /metrics, and for a
-// gateway also its page, POST /handover and /alone. Remote clients need the token in tokenFile for the endpoints that name
-// pods. If tokenFile is "", those endpoints are for this host only. Serve binds immediately, so
-// that a port conflict is an error at start.
+// Serve serves HTTP on addr until the context ends: /status, /trace, /doctor, /healthz, /readyz and /metrics, and for a gateway
+// also its status page, POST /handover and POST /alone. Remote clients need the token in tokenFile for the endpoints that name
+// pods. If tokenFile is "", those endpoints are for this host only. Serve binds immediately, so that a port conflict is an error
+// at start.
 func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metrics, log *slog.Logger) error {
 	access := guard(tokenFile)
 	if err := access.check(); err != nil {
@@ -48,6 +48,7 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	}
 	registry := NewRegistry(metrics, statusCollector{p})
 	mux := http.NewServeMux()
+	// sharedJSON builds one response for all concurrent requests, and reuses it for the given time.
 	mux.HandleFunc("GET /status", access.protect(sharedJSON(0, func(ctx context.Context) any { return p.Status(ctx) })))
 	mux.HandleFunc("GET /trace", access.protect(oneAtATime(serveTrace(p))))
 	mux.HandleFunc("GET /doctor", access.protect(sharedJSON(time.Second, func(ctx context.Context) any { return p.Doctor(ctx) })))
@@ -66,9 +67,10 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	if a, ok := p.(aloneProgram); ok {
 		mux.HandleFunc("POST /alone", localProgramOnly(serveAlone(a)))
 	}
-	if f, ok := p.(forwardingProgram); ok {
+	if f, ok := p.(forwardingProgram); ok { // an agent passes requests on to the gateways outside the cluster
 		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.protect(access.forward(f)))
 	}
+	// The metrics name no pods, and need no token. refuseRebinding guards against DNS rebinding by a web page.
 	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
 	if more, ok := p.(interface {
 		Handlers() map[string]http.Handler
@@ -111,7 +113,7 @@ func listen(flag, addr string) (net.Listener, error) {
 	return nil, fmt.Errorf("listen for %s %s: %w (%s)", flag, addr, err, hint)
 }
 
-// ServeOn serves HTTP on a listener until the context ends. Flag names the listener in errors.
+// ServeOn serves HTTP on a listener until the context ends. flag names the listener in errors.
 func ServeOn(ctx context.Context, listener net.Listener, flag string, handler http.Handler, log *slog.Logger) error {
 	server := &http.Server{
 		Handler: handler, ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: 2 * time.Minute,

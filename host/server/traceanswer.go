@@ -16,11 +16,12 @@ type TraceAnswer struct {
 	Gateway *trace.Gateway `json:"gateway,omitempty"`
 }
 
-// TracePath returns the URL path and query that ask a program about the packet. vip may be the zero Addr.
+// TracePath returns the URL path and query that ask an agent or a gateway what it would do with a packet. vip is the VIP to
+// trace the packet through. If it is the zero Addr, the answering process picks the VIP.
 func TracePath(q trace.Question, vip netip.Addr) string {
 	to := fmt.Sprintf("%s/%s", netip.AddrPortFrom(q.Packet.Dst, q.Packet.Port), q.Packet.Protocol)
 	path := fmt.Sprintf("/trace?namespace=%s&pod=%s&to=%s", q.Namespace, q.Pod, to)
-	if q.From.IsValid() {
+	if q.From.IsValid() { // an inbound connection from an external client
 		path = fmt.Sprintf("/trace?from=%s&to=%s", q.From, to)
 	}
 	if vip.IsValid() {
@@ -48,7 +49,7 @@ func serveTrace(p Program) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		vip, _ := netip.ParseAddr(query.Get("vip")) // if it is missing, the program's own view picks the VIP
+		vip, _ := netip.ParseAddr(query.Get("vip")) // if it is missing, p picks the VIP from its own cluster state
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(p.Trace(r.Context(), q, vip)) // fails only if the client went away
 	}

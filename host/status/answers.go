@@ -5,8 +5,8 @@ import "net/netip"
 // Alone is a gateway's response to `sallyport alone`, the request to hold the VIPs without a quorum.
 type Alone struct {
 	Gateway  string   `json:"gateway"`
-	Voters   []string `json:"voters"` // that it reaches, itself included
-	Replicas int      `json:"replicas"`
+	Voters   []string `json:"voters"`   // the voting gateways that it reaches, itself included
+	Replicas int      `json:"replicas"` // the configured number of gateways
 	// Alone is false if the gateway has only checked that it could run alone.
 	Alone bool `json:"alone"`
 }

@@ -12,15 +12,15 @@ import (
 // the VIP.
 type Cloud struct {
 	State vip.CloudState `json:"state"`
-	Since time.Time      `json:"since"`
+	Since time.Time      `json:"since"` // when State last changed
 	// Anchor is the private address of this host that the cloud maps the VIP to, if any.
 	Anchor netip.Addr `json:"anchor,omitzero"`
 	// Checked is when the cloud last answered a check.
 	Checked time.Time `json:"checked,omitzero"`
 	// Error is the output of the mover's last run, if that failed.
 	Error string `json:"error,omitempty"`
-	// Calls counts the mover's runs by verb and result.
+	// Calls counts the mover's runs by verb (its argument, such as "check" or "move") and then by result.
 	Calls map[string]map[string]uint64 `json:"calls"`
-	// Problems are also among those of the status.
+	// Problems are left out of the JSON here, because Status.Problems has them too.
 	Problems []cluster.Problem `json:"-"`
 }

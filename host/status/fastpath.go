@@ -1,6 +1,6 @@
 package status
 
-// FastPath counts the traffic that has bypassed netfilter on this node since the program started. Neither the node's
+// FastPath counts the traffic that has bypassed netfilter on this node since the agent or gateway started. Neither the node's
 // conntrack nor an agent's own counters see that traffic; a gateway adds it to its routes' counters.
 type FastPath struct {
 	On         bool   `json:"on"`

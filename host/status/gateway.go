@@ -12,5 +12,5 @@ type Gateway struct {
 	Addr netip.Addr `json:"-"`              // zero when it is not known
 }
 
-// Pause is a period for which a gateway cannot tell who held the VIPs, because it did not run.
+// Pause is a period in which a gateway did not run, so that it cannot tell who held the VIPs then.
 type Pause struct{ From, To time.Time }

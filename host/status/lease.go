@@ -6,7 +6,7 @@ type Lease struct {
 	// Reason explains the duration. It is "fixed" or, with the default timing, which adapts the lease:
 	//   - "quiet": no gateway has paused lately, so the lease is the shortest;
 	//   - "pauses": a running gateway was silent for a while, so the lease is longer;
-	//   - "no_spare": no successor could be elected, so a short lease would gain nothing.
+	//   - "no_spare": too few gateways are up to elect another holder, so the lease is the longest.
 	Reason string `json:"reason"`
 	// PauseSeconds is the longest recent gap in a voter's messages, with the default timing.
 	PauseSeconds float64 `json:"pauseSeconds,omitempty"`

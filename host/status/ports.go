@@ -6,13 +6,15 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// Ports counts a VIP's source ports that are in use towards one destination, in the port range that is fullest.
+// Ports counts a VIP's source ports that are in use towards one destination, for SNAT. If the VIP has several port ranges, the
+// numbers are those of the fullest.
 type Ports struct {
 	Destination string `json:"destination"` // ADDRESS:PORT/PROTOCOL
 	Used        int    `json:"used"`
 	Usable      int    `json:"usable"`
 	TimeWait    int    `json:"timeWait"` // the part of Used that closed TCP connections still hold
-	// Source is the address whose ports these are, if it is in the VIP's block.
+	// Source is set if these are not the ports of the VIP itself, but of an address in its block: a CIDR of further egress IPs
+	// that move with the VIP.
 	Source netip.Addr `json:"source,omitzero"`
 }
 

@@ -4,8 +4,8 @@ import "net/netip"
 
 // RouteHealth is what a gateway has seen of whether a route works.
 type RouteHealth struct {
-	// Ready is the status of the route's condition Ready, and Reason its reason. They are "" if another gateway holds the
-	// route's first VIP.
+	// Ready is the status of the EgressRoute's condition Ready, such as "True", and Reason is that condition's reason. Both are
+	// "" if another gateway holds the route's first VIP, because that gateway reports them.
 	Ready  string `json:"ready,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	// Partner is PartnerOK, PartnerFailing, or "" if this gateway has lately seen no new TCP connection of the route.

@@ -21,16 +21,16 @@ type Status struct {
 	Version   string    `json:"version"`
 	Started   time.Time `json:"started"`
 	Netfilter string    `json:"netfilter"`
-	// Priority is the scheduling that a gateway runs under, Timing its profile.
+	// Priority is a gateway's CPU scheduling priority, and Timing the name of its election timing profile.
 	Priority string `json:"priority,omitempty"`
 	Timing   string `json:"timing,omitempty"`
 	Lease    Lease  `json:"lease,omitzero"`
 	// PriorityRefused is true if a gateway did not get the priority that it asked for.
 	PriorityRefused bool `json:"priorityRefused,omitempty"`
-	// LockedBytes is the size of a gateway's program if that is locked in memory. Otherwise NotLocked has the reason.
+	// LockedBytes is the size of a gateway's executable if that is locked in memory. Otherwise NotLocked has the reason.
 	LockedBytes uint64 `json:"lockedBytes,omitempty"`
 	NotLocked   string `json:"notLocked,omitempty"`
-	// Live is false while the view is the one saved by an earlier run.
+	// Live is false while the view, the cached cluster state, is the one saved by an earlier run.
 	Live bool `json:"live"`
 	// ViewAgeSeconds is the time since the view was last known to be complete and current; nil if it never was.
 	ViewAgeSeconds *float64                    `json:"viewAgeSeconds,omitempty"`
@@ -39,20 +39,21 @@ type Status struct {
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
-	// ExclusiveDrops counts the packets that an agent dropped because of exclusive routes, by namespace. It covers only the
-	// namespaces with the most pods on the node.
+	// ExclusiveDrops counts the packets that an agent dropped because of exclusive routes, which allow their pods no other
+	// external destination, by namespace. It covers only the namespaces with the most pods on the node.
 	ExclusiveDrops map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems       []cluster.Problem           `json:"problems"`
 	// Names are the hostnames of the routes' FQDN destinations, with their addresses.
 	Names []dnscache.Entry `json:"names,omitempty"`
 	// Notes are like Problems, but may be intended.
 	Notes []cluster.Problem `json:"notes,omitempty"`
-	// WrongSources are an agent's pods with the problem WrongSource. WrongSourceConnections counts since its start.
+	// WrongSources are an agent's pods whose connections have bypassed the VIP. WrongSourceConnections counts such connections
+	// since the agent's start.
 	WrongSources           []WrongSource `json:"wrongSources,omitempty"`
 	WrongSourceConnections uint64        `json:"wrongSourceConnections,omitempty"`
-	// SYNRetry of an agent; nil: it is off, or not possible.
+	// SYNRetry is the state of an agent's --syn-retry; nil: it is off, or not possible.
 	SYNRetry *Retry `json:"synRetry,omitempty"`
-	// RequestRetry of an agent; nil: it is off, or not possible.
+	// RequestRetry is the state of an agent's --request-retry; nil: it is off, or not possible.
 	RequestRetry *Retry `json:"requestRetry,omitempty"`
 	// FastPath of an agent or a gateway; nil: it is off.
 	FastPath *FastPath `json:"fastPath,omitempty"`
@@ -78,9 +79,9 @@ type Route struct {
 	VIP  netip.Addr   `json:"vip"`            // the first VIP, if the route has several
 	VIPs []netip.Addr `json:"vips,omitempty"` // set only if the route has several
 	Pods int          `json:"pods"`
-	// PodsByVIP counts the pods that use each VIP. It is set only if the route has a pool.
+	// PodsByVIP counts the pods that use each VIP. It is set only if the route has a pool: several VIPs of one address family.
 	PodsByVIP map[netip.Addr]int `json:"podsByVIP,omitempty"`
-	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this replica
+	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this gateway
 	// Connections counts the route's conntrack entries on this gateway. Fullest is the destination that uses the most of the
 	// VIP's source ports, or nil. A gateway counts both periodically, as for VIP.Connections.
 	Connections int    `json:"connections"`
@@ -136,7 +137,7 @@ func (p Pod) RouteList() string {
 
 // Distinct returns each of a status's pods once. The status lists a dual-stack pod twice.
 func Distinct(pods []Pod) []Pod {
-	six := slices.IndexFunc(pods, func(p Pod) bool { return p.Addr.Is6() }) // they are sorted by address
+	six := slices.IndexFunc(pods, func(p Pod) bool { return p.Addr.Is6() }) // sorted by address, so IPv4 comes first
 	if six <= 0 {
 		return pods
 	}
@@ -164,6 +165,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 		}
 		s.Routes = append(s.Routes, route)
 	}
+	// The plan has an entry for each address of a Pod that stands for a subnet. List such a subnet only once.
 	listed := map[netip.Prefix]bool{}
 	for _, p := range plan.Pods {
 		if listed[p.Subnet] {
@@ -176,6 +178,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 			if s.Routes[r].PodsByVIP == nil {
 				continue
 			}
+			// VIPFor picks the pod's VIP from the pool, and Sources.Of maps it to the address that partners see.
 			if vip := plan.Routes[r].Sources.Of(plan.Routes[r].Pool(p.Addr.Is6()).VIPFor(p)); vip.IsValid() {
 				if pod.VIPs == nil {
 					pod.VIPs = map[string]netip.Addr{}
@@ -199,7 +202,7 @@ func (s *Status) DescribeUse(plan cluster.Plan) {
 		}
 		slices.Sort(v.Routes)
 		v.BlockUsed = len(plan.InBlock(v.Addr))
-		v.Free = len(v.Routes) == 0 && s.Apply.Done
+		v.Free = len(v.Routes) == 0 && s.Apply.Done // before the first apply, the routes may not be known yet
 	}
 }
 
@@ -208,7 +211,8 @@ func (s *Status) VIP(addr netip.Addr) *VIP {
 	return &s.VIPs[slices.IndexFunc(s.VIPs, func(v VIP) bool { return v.Addr == addr })]
 }
 
-// OfHeldVIPs returns the users of the VIPs that this gateway holds. A standby lacks closed and unanswered connections.
+// OfHeldVIPs returns the users of the VIPs that this gateway holds. The counts for other VIPs would be too low, because closed
+// and unanswered connections are not replicated to a standby.
 func (s *Status) OfHeldVIPs(users []snat.User) []snat.User {
 	return slices.DeleteFunc(slices.Clone(users), func(u snat.User) bool {
 		return !slices.ContainsFunc(s.VIPs, func(v VIP) bool { return v.Held && v.Carries(u.VIP) })

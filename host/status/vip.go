@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// VIP is a VIP as one gateway replica sees it. An agent knows only the address.
+// VIP is a VIP as one gateway ("this replica") sees it. An agent knows only the address.
 type VIP struct {
 	Addr      netip.Addr `json:"vip"`
-	Inside    netip.Addr `json:"inside,omitzero"` // the address that nodes tunnel to, if via= gives one
+	Inside    netip.Addr `json:"inside,omitzero"` // where nodes tunnel to, if the option via= of --vip gives an address
 	Interface string     `json:"interface,omitempty"`
 	Holder    string     `json:"holder"` // "" when none is known
 	Held      bool       `json:"held"`   // by this replica
 	// Since is when it became known that Holder holds the VIP, or that nobody does.
 	Since    time.Time `json:"since,omitzero"`
-	Term     uint64    `json:"term"`
-	Voters   []string  `json:"voters"` // gateways heard from within the last lease, this one included
-	Replicas int       `json:"replicas"`
+	Term     uint64    `json:"term"`     // the election's term
+	Voters   []string  `json:"voters"`   // gateways heard from within the last lease, this one included
+	Replicas int       `json:"replicas"` // how many gateways vote, reachable or not
 	// LeaseSeconds is what is left of this replica's own lease.
 	LeaseSeconds float64 `json:"leaseSeconds"`
-	// HeartbeatSeconds is the last round trip to a quorum.
+	// HeartbeatSeconds is how long a quorum took to answer the last heartbeat.
 	HeartbeatSeconds float64           `json:"heartbeatSeconds"`
 	Transitions      map[string]uint64 `json:"transitions"` // changes of holder seen, by reason
 	// WithoutHolderSeconds is the total time since this replica's start in which it knew of no holder.
@@ -34,7 +34,8 @@ type VIP struct {
 	// match node=, which is no fault.
 	Nodes          *Nodes `json:"nodes,omitempty"`
 	ExcludedByNode bool   `json:"excluded,omitempty"`
-	// Impaired names the kinds of this replica's problems that harm the VIP's traffic here. They make it the last choice.
+	// Impaired names the kinds of this replica's problems that harm the VIP's traffic here. They make this replica the last
+	// choice as holder.
 	Impaired []string `json:"impaired,omitempty"`
 	// Connections counts the VIP's connections in this kernel. Ports lists the destinations that are closest to running
 	// out of source ports, the worst first. Both are counted every 15 to 60 seconds.
@@ -44,10 +45,11 @@ type VIP struct {
 	Replication *Replication `json:"replication,omitempty"`
 	// Cloud is nil unless the VIP is moved through a cloud's API.
 	Cloud *Cloud `json:"cloud,omitempty"`
-	// Relay counts the detours of a routed VIP's packets; nil: it is not routed.
+	// Relay is nil unless the VIP is routed: moved by BGP or a cloud's API, and not by ARP or NDP.
 	Relay *Relay `json:"relay,omitempty"`
 
-	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
+	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none. An empty
+	// Routes alone may only mean that the gateway has not applied the routes yet.
 	Routes []string `json:"routes,omitempty"`
 	Free   bool     `json:"free,omitempty"`
 	// Block is a CIDR of further egress IPs that move with the VIP. BlockUsed is how many of them routes use.
@@ -84,7 +86,7 @@ type Replication struct {
 	InSync    bool      `json:"inStep"` // on a standby: it has caught up with the holder
 	Standbys  []Standby `json:"standbys,omitempty"`
 	Bytes     uint64    `json:"bytes"`     // sent and received
-	Snapshots uint64    `json:"snapshots"` // sent
+	Snapshots uint64    `json:"snapshots"` // full copies of the entries, sent to standbys
 	Refused   uint64    `json:"refused"`   // entries that this kernel refused because its table was full
 	Overruns  uint64    `json:"overruns"`  // times that this kernel's events came faster than they were read
 }
@@ -94,7 +96,7 @@ type Standby struct {
 	Name       string  `json:"name"`
 	InSync     bool    `json:"inStep"` // it has caught up, apart from its lag
 	LagSeconds float64 `json:"lagSeconds"`
-	// Callbacks is always true: every standby gets the connections of callbacks.
+	// Callbacks is always true: every standby also gets the inbound connections to the VIP (callbacks).
 	Callbacks bool `json:"callbacks"`
 }
 

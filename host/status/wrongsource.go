@@ -8,5 +8,5 @@ type WrongSource struct {
 	Name        string         `json:"name"`
 	Route       string         `json:"route"`
 	Destination netip.AddrPort `json:"destination"`
-	Source      netip.Addr     `json:"source"`
+	Source      netip.Addr     `json:"source"` // the source address that the connection had instead of the VIP
 }

@@ -21,7 +21,7 @@ func NotifyReady(log *slog.Logger) {
 	conn, err := net.Dial("unixgram", socket)
 	if err == nil {
 		defer conn.Close()
-		_ = conn.SetWriteDeadline(time.Now().Add(5 * time.Second)) // a Unix socket has deadlines
+		_ = conn.SetWriteDeadline(time.Now().Add(5 * time.Second)) // cannot fail on a Unix socket
 		_, err = conn.Write([]byte("READY=1"))
 	}
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// This file has the steps of `sallyport trace` for a connection to a VIP, from a partner (a callback) or from a pod.
-// Each method of walk checks the collected Facts, and adds steps to the report.
+// This file has the steps of `sallyport trace` for a connection to a VIP, from a partner (a callback) or from a pod. Each method
+// of walk checks the collected Facts, and adds steps to the report. beginStep, or setting w.name, chooses the step on which
+// w.add and w.ok report.
 
 // CallSteps are the names of the steps for an inbound connection to a VIP (a "call"), in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
@@ -32,11 +33,13 @@ func (w *walk) hairpin() {
 	if !known {
 		return
 	}
+	// Callers has the pod's address and its node's, and a route may allow either. If it allows neither, the pod's is reported.
 	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(gw.Call.Admitted, caller) })
 	if !w.serviceAnswers(gw, a.Callers[max(0, allowed)]) {
 		return
 	}
 	w.beginStep("agent", a.Node).applied(a.Common)
+	// filter checks the nftables sets and rules, in two steps with these names.
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet))
 	w.readErrors(a.Common)
 }
@@ -76,9 +79,10 @@ func (w *walk) call() {
 	w.readErrors(holder.Common)
 }
 
-// serviceAnswers checks that a route and a Service allow the client from, and that the Service has a ready pod, according to
-// the gateway's view. It reports whether all of that holds.
+// serviceAnswers checks that a route and a Service allow the client with the address from, and that the Service has a ready pod,
+// according to the gateway's cluster state. It reports whether all of that holds.
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
+	// call.From has the callers that the routes allow, and call.Admitted those of them that the Service allows too.
 	call, to := g.Call, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")
 	w.beginStep("consent", g.Node)

@@ -10,7 +10,11 @@ import (
 )
 
 // This file has the step of `sallyport trace` that compares the pod's conntrack entries on its node with those on the VIP's
-// holder, h. It adds its results to the report with walk.add and walk.ok.
+// holder, h. walk.ok adds a passed result to the report. walk.add takes a verdict, what was found, what was expected, and how to
+// fix it.
+//
+// w.Agent is the answer of the agent on the pod's node. Its Mark is the ct mark that a connection through the VIP should have,
+// and its View.Addr is the pod's address. A Connection's Translated is its source after SNAT.
 
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
@@ -18,6 +22,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	old := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
 	switch {
 	case old < 0:
+	// Dialled is set if the pod has connected to a Service's address.
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
 		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[old].From.Port()),
 			vip.String(), doctor.IPVSAdvice)
@@ -39,7 +44,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 			unanswered = append(unanswered, c.Translated)
 		}
 	}
-	// A connection keeps a VIP that has left its route.
+	// An open connection keeps its VIP when the route changes to another. So ignore those that are SNATed to another egress IP of
+	// this gateway. Blocks.VIP returns the VIP that an egress IP belongs to.
 	h.Connections = slices.DeleteFunc(slices.Clone(h.Connections), func(c Connection) bool {
 		return c.Translated.Addr() != vip && slices.Contains(h.VIPs, h.Blocks.VIP(c.Translated.Addr()))
 	})
@@ -81,12 +87,14 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 // lostInTunnel checks for packets that enter the tunnel at one end and do not come out at the other. Neither end can
 // detect that alone.
 func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
+	// Remote is the address to which the node tunnels the VIP's packets.
 	node, to := w.Agent.Node, w.Agent.Remote
 	from, at := node, to.String()
 	var found string
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), to)
+	// The agent's probes of the tunnel ran without an error, but neither a ping nor a TCP connection got through.
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", to)
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):

@@ -11,13 +11,14 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Facts are the responses that a trace has collected from the API server, the agent and the gateways.
+// Facts are the responses that `sallyport trace` has collected from the API server, the agent and the gateways. A "program"
+// here is an agent or a gateway, and its "view" is its cached cluster state.
 type Facts struct {
-	Question Question
+	Question Question // the packet to trace
 	// Dialled is the Service address that the pod connected to, if its node DNATs that to the Question's destination.
 	// Otherwise it is zero.
 	Dialled cluster.Packet
-	// API is the pod as the API server has it; nil where there is none.
+	// API is the pod as the API server has it; nil if there is no API server, as on plain hosts.
 	API *Pod
 	// Agent of the pod's node; nil: it did not answer, for the reason in Silent.
 	Agent    *Agent
@@ -39,10 +40,10 @@ type Pod struct {
 	Annotation
 }
 
-// Annotation of the pod as the API server has it.
+// Annotation is the pod's annotation sallyport.dev/egress-routes, as the API server has it.
 type Annotation struct {
 	Value string
-	Given bool
+	Given bool // the annotation is present, even if empty
 }
 
 // Silent is an agent or gateway that did not respond.
@@ -66,12 +67,12 @@ type Common struct {
 	KernelRouteError string        `json:"noWay,omitempty"` // set if the lookup failed
 	// NodeProblems are mistakes in this host's Node, because of which other hosts reject its tunnel packets.
 	NodeProblems []string `json:"refused,omitempty"`
-	// Errors are what could not be read.
+	// Errors are the failures to read parts of this answer.
 	Errors []string `json:"errors,omitempty"`
 	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
 	Connections []Connection `json:"connections,omitempty"`
-	// Contacted lists the addresses to which the pod has connections on the packet's port, first those that have answered
-	// none.
+	// Contacted lists the addresses to which the pod has connections on the packet's port, beginning with the addresses that
+	// have answered none of them.
 	Contacted []netip.Addr `json:"contacted,omitempty"`
 }
 
@@ -105,7 +106,8 @@ type Agent struct {
 	DivertedAt []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
-	// Callers is set if the packet's destination is a VIP. It has the pod's address and its node's: a route may allow either.
+	// Callers is set if the packet's destination is a VIP. The pod then calls a Service at that VIP. Callers has the pod's
+	// address and its node's, because a route may allow either as the caller.
 	Callers []netip.Addr `json:"callers,omitempty"`
 	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.
 	IPVS bool `json:"ipvs,omitempty"`
@@ -120,7 +122,7 @@ type Gateway struct {
 	Configured bool   `json:"known"` // it is configured to hold the VIP
 	// VIPs are all that it is configured to hold.
 	VIPs   []netip.Addr   `json:"vips,omitempty"`
-	Blocks cluster.Blocks `json:"blocks,omitempty"`
+	Blocks cluster.Blocks `json:"blocks,omitempty"` // each VIP's CIDR of further egress IPs
 	// Call is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
 	// traced, or if the gateway has no view.
 	Call          *cluster.CallbackExplanation `json:"call,omitempty"`
@@ -134,8 +136,8 @@ type Gateway struct {
 	// node=.
 	Nodes          string `json:"nodes,omitempty"`
 	ExcludedByNode bool   `json:"excluded,omitempty"`
-	// AssignedAddrs lists those of the VIP's addresses that the kernel has. FenceOpenFor is how much longer the fence lets each
-	// through.
+	// AssignedAddrs lists those of the VIP's addresses that the kernel has. FenceOpenFor is how much longer each address's
+	// packets may pass the fence, the nftables rules that silence a VIP without a lease.
 	AssignedAddrs []netip.Addr                 `json:"has,omitempty"`
 	FenceOpenFor  map[netip.Addr]time.Duration `json:"open,omitempty"`
 	// PartnerRoute is the kernel's route to the partner.
@@ -161,7 +163,7 @@ type Probe struct {
 	Listed []netip.Addr `json:"listed,omitempty"`
 	// Error says why there was no connection, or how the server refused to serve it.
 	Error string `json:"error,omitempty"`
-	// Address is where a hostname or a URL led.
+	// Address is the address and port that a hostname or a URL was resolved to.
 	Address netip.AddrPort `json:"address,omitzero"`
 }
 

@@ -10,10 +10,12 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// This file has the steps of `sallyport trace` on the gateway that holds the VIP.
-// Each method of walk checks the collected Facts, and adds steps to the report.
+// This file has the steps of `sallyport trace` on the gateway that holds the VIP. Each method of walk checks the collected
+// Facts, and adds steps to the report. beginStep names a step and its host, and setting w.name begins another step on the same
+// host. add records a verdict, what was found, what was expected, and the fix. The View of an agent or gateway is what should
+// happen to the packet according to its cached cluster state.
 
-// gateways finds the VIP's holder, and checks the path to it and what it does with the packet.
+// gateways finds the VIP's holder, checks the path to the holder, and checks what the holder does with the packet.
 func (w *walk) gateways() {
 	vip := w.Agent.View.VIP
 	w.silentGateways()
@@ -32,11 +34,11 @@ func (w *walk) silentGateways() {
 	}
 }
 
-// noGatewayAnswered adds the step that says so.
+// noGatewayAnswered adds the step for the case that no gateway has answered.
 func (w *walk) noGatewayAnswered(vip netip.Addr) {
 	found := "no gateway answered"
 	for _, s := range w.Silent {
-		if s.Program == "" {
+		if s.Program == "" { // it is unknown whether a gateway or an agent was at that address
 			found += "; " + s.Why
 		}
 	}
@@ -59,6 +61,7 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	case len(w.Gateways) == 0:
 		w.noGatewayAnswered(vip)
 		return h, false
+	// The address is no VIP, but one of the further egress IPs that move with a VIP (its block).
 	case len(known) == 0 && w.Gateways[0].Blocks.VIP(vip) != vip:
 		w.notAVIP(vip, w.Gateways[0].Blocks)
 		return h, false
@@ -135,7 +138,8 @@ func (w *walk) mtu() {
 	}
 }
 
-// whyNoHolder explains why the VIP has no holder, mainly from the response of the gateway that reaches the most voters.
+// whyNoHolder explains why the VIP has no holder. configured are the gateways that have the VIP in their --vip. The explanation
+// comes mainly from the response of the gateway that reaches the most voters.
 func (w *walk) whyNoHolder(known []Gateway) string {
 	best := slices.MaxFunc(known, func(a, b Gateway) int { return len(a.Voters) - len(b.Voters) })
 	for _, g := range known {
@@ -143,6 +147,7 @@ func (w *walk) whyNoHolder(known []Gateway) string {
 			return fmt.Sprintf("%s reports %s as the holder, but that gateway did not confirm it", g.Name, g.Holder)
 		}
 	}
+	// If the VIP's node= excludes that gateway, one that may hold the VIP and has a quorum knows more about the cause.
 	if i := slices.IndexFunc(known, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
 		best = known[i]
 	}
@@ -173,14 +178,17 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	switch {
 	case h.View.Disputed:
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputeCure)
+	// Source is set if the route is SNATed to an address of the VIP's block.
 	case a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip:
 		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways", "give all gateways and agents the same release and --vip")
+	// Pool has all VIPs of the route. The agent may have chosen any of them.
 	case h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip):
 		w.add(Wrong,
 			"in the gateway's cluster state, the packet matches "+or(h.View.Route, "no route"), "route "+a.View.Route, "read the gateway's log to see why its cluster state differs from the agent's")
 	case h.View.VIP == vip && h.View.Source != a.View.Source:
 		w.add(Wrong, "in the gateway's cluster state, the route has "+h.View.EgressIP().String(), a.View.EgressIP().String(), "read the gateway's log to see why its cluster state differs from the agent's")
 	}
+	// PendingFilter lists the nftables state that the kernel lacks. Report the SNAT rules among it in a step of their own.
 	isSNAT := func(p netfilter.Pending) bool {
 		return strings.Contains(p.Text, "snat") || strings.Contains(p.Text, "SNAT")
 	}
@@ -230,7 +238,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.readErrors(h.Common)
 }
 
-// address checks that the holder has the VIP with an open fence, and that no other host claims it.
+// address checks that the holder has the VIP and that no other host claims it. The fence, the rules that silence a VIP when its
+// lease expires, must be open. h.Inside, the address that nodes tunnel to, is checked in the same way.
 func (w *walk) address(h Gateway, vip netip.Addr) {
 	w.name = "address"
 	for _, addr := range slices.Compact([]netip.Addr{vip, h.Inside}) {

@@ -13,7 +13,10 @@ import (
 // precedence and a different VIP. That happens without any edit when two partners share an address of a CDN.
 func (w *walk) hostnameShadowed() {
 	view, name := w.Agent.View, w.Question.Host
+	// view is the agent's explanation of the packet: view.Route wins it, and view.Candidates has a verdict for each route. Keep
+	// the routes that list the hostname and that match the packet too (Refuses is empty).
 	listing := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
+	// All is well if one of them has the same egress IP as the winner.
 	if len(listing) == 0 || slices.ContainsFunc(listing, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
 		return
 	}
@@ -22,8 +25,8 @@ func (w *walk) hostnameShadowed() {
 		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }
 
-// unknownAddress returns advice if one of the routes lists the hostname but lacks the address that the probe dialled, and
-// otherwise "".
+// unknownAddress returns advice if one of the routes lists the hostname but lacks the address that the pod dialled for
+// `sallyport trace --probe`, and otherwise "".
 func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
 	name := w.Question.Host
 	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.Lists(name) && c.LacksAddress() }) {

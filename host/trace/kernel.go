@@ -9,13 +9,15 @@ import (
 	"github.com/sallyport/sallyport/internal/escape"
 )
 
-// This file has the steps of `sallyport trace` that compare a host's kernel with the wanted state.
-// Each method of walk checks the collected Facts, and adds steps to the report.
+// This file has the steps of `sallyport trace` that compare a host's kernel with the wanted state. Each method of walk checks
+// the collected Facts, and adds steps to the report. beginStep names a step and its host. add records a verdict, what was
+// found, what was expected, and the fix. The fields Pending… list the state that the kernel lacks.
 
 // repairCure is the advice for a rule or route that is missing from the kernel.
 const repairCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
 
-// node checks the pod's node: sets, rules, mark, routing table and tunnel.
+// node checks the pod's node: sets, rules, mark, routing table and tunnel. It always returns true: the trace continues at the
+// gateways, whatever it finds.
 func (w *walk) node() bool {
 	a := w.Agent
 	w.beginStep("agent", a.Node).applied(a.Common)
@@ -24,7 +26,7 @@ func (w *walk) node() bool {
 	}
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark))
 	w.checkPresent("ip rule", a.PendingTunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))
-	// A device that is down has no routes either.
+	// Check the device before the routes: if it is down, that is also why the routes are missing.
 	w.device("tunnel", a.Common)
 	w.checkPresent("table", a.PendingTunnel.Routes, fmt.Sprintf("the route into the tunnel to %s is present", a.Remote))
 	w.beginStep("route", a.Node)
@@ -42,7 +44,7 @@ func (w *walk) node() bool {
 	return true
 }
 
-// applied checks that the program could apply its last view to the kernel.
+// applied checks that the agent or gateway could write its latest rules to the kernel.
 func (w *walk) applied(c Common) {
 	if c.ApplyError != "" {
 		w.add(Wrong, "the latest rules could not be applied: "+c.ApplyError, "the latest rules in the kernel", "fix the cause in the error message; the apply is retried automatically")
@@ -51,7 +53,8 @@ func (w *walk) applied(c Common) {
 	w.ok("the latest rules are in the kernel")
 }
 
-// filter checks the packet filter in two steps, one for the sets and one for the rules.
+// filter checks the packet filter in two steps, one for the nftables sets and one for the rules. setsStep and rulesStep are the
+// steps' names, and setsOK is the text for the first step if it passes.
 func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	var inSets, inRules []string
 	for _, p := range c.PendingFilter {
@@ -65,7 +68,8 @@ func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	w.checkPresent(rules, inRules, "all of Sallyport's rules are present")
 }
 
-// checkPresent adds the step name. It is wrong if missing lists anything, and otherwise passes with the text ok.
+// checkPresent adds a step with the given name. The step fails if missing lists anything, and otherwise passes with the text
+// ok.
 func (w *walk) checkPresent(name string, missing []string, ok string) {
 	w.name = name
 	if len(missing) == 0 {
@@ -89,7 +93,8 @@ func (w *walk) device(name string, c Common) {
 // firstFew joins the first few texts into one line, and says how many more there are.
 func firstFew(all []string) string { return escape.Few(all, "; ", 3) }
 
-// nodeProblems adds a wrong step if the other end of the tunnel refuses what the program sends.
+// nodeProblems adds a failed step if the agent's or gateway's --node-ip does not match its Node. The other end of the tunnel
+// then drops its packets.
 func (w *walk) nodeProblems(c Common) {
 	if len(c.NodeProblems) > 0 {
 		w.add(Wrong, firstFew(c.NodeProblems), "a Node with the address of --node-ip", "correct the Node, or the flags --node-name and --node-ip")

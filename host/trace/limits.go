@@ -1,7 +1,8 @@
 package trace
 
-// limits is the step of `sallyport trace` for connection and bandwidth limits. It reports if the VIP's holder, h, rejects the
-// pod's new connections, and which limits the pod's route has.
+// limits is the step of `sallyport trace` for connection and bandwidth limits. It reports whether the VIP's holder, h, rejects
+// the pod's new connections, and which limits the pod's route has. w.add takes a verdict, what was found, what was expected, and
+// how to fix it. w.ok adds a result that has passed.
 func (w *walk) limits(h Gateway) {
 	w.name = "limits"
 	switch {

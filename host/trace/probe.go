@@ -22,7 +22,7 @@ func (w *walk) probe() {
 	w.beginStep(probeStep, "outside")
 	var vip netip.Addr
 	if w.Agent != nil {
-		vip = w.Agent.View.EgressIP()
+		vip = w.Agent.View.EgressIP() // the source that the server should see; zero if no route applies
 	}
 	if p.Connected && w.Question.Host != "" && !p.Address.IsValid() {
 		w.add(Note, "the probe's image does not report which address the pod dialled", w.Question.Packet.Dst.String(), "give the current release with --probe-image, or trace an IP address")
@@ -62,10 +62,12 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 	}
 }
 
-// echo evaluates the request to the echo service, which reports its client's address. That service is not the partner, so its
-// own faults are only notes.
+// echo evaluates the request to the echo service, which reports its client's address. That service is not the partner, so its own
+// faults are only notes. What it saw counts only if the pod reaches it through the same VIP as the destination.
 func (w *walk) echo(e Echo, vip netip.Addr) {
 	const other = "give --echo-url a service that answers with its client's address"
+	// e.EgressIP is the source that the pod's routes give to the request. If the answer lists it among several addresses, assume
+	// that it is the one that the service saw.
 	if e.ReportsSource(e.EgressIP) {
 		e.Seen = e.EgressIP
 	}

@@ -9,9 +9,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Routes reports which routes select a pod, and why the others do not. It needs no agent or gateway: the view has only the
-// routes, the pod and its namespace. The report has no Destination.
+// Routes reports which routes select a pod, and why the others do not. It needs no agent or gateway, and view needs to contain
+// only the routes, the pod and its namespace. No packet is traced, so the report has no Destination.
 func Routes(q Question, view cluster.Snapshot) Report {
+	// A walk collects the report. beginStep takes a step's name and the place where it is checked. add takes a verdict, what
+	// was found, what was expected, and the fix.
 	w := &walk{Facts: Facts{Question: q}}
 	w.beginStep("pod", "API")
 	switch pod, _ := view.FindPod(q.Namespace, q.Pod); {
@@ -27,7 +29,7 @@ func Routes(q Question, view cluster.Snapshot) Report {
 	return r
 }
 
-// routes adds a step for each route that selects the pod, or might be meant to.
+// routes adds a step for each route that selects the pod, that its annotation lists, or that allows its namespace.
 func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	if pod.MisspeltKey != "" {
 		w.add(Wrong, "the pod has the key "+pod.MisspeltKey, "", "make it the annotation sallyport.dev/egress-routes")
@@ -39,6 +41,7 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	var foreign []string
 	selected := false
 	cure := "ask the platform team for a route that allows namespace " + pod.Namespace
+	// The empty Packet does not matter, because only the selection is read. Admits: the route allows the pod's namespace.
 	for _, c := range cluster.Verdicts(view, pod, cluster.Packet{}) {
 		switch {
 		case !c.Exists:
@@ -77,7 +80,7 @@ func (w *walk) selectedBy(r cluster.Route, by string) {
 		destinations = append(destinations, text)
 	}
 	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s", r.Name, by, list(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
-	if r.Reported.Pending {
+	if r.Reported.Pending { // Reported is the route's status, as the gateways wrote it
 		w.add(Note, "no gateway has reported on the current spec of EgressRoute "+r.Name, "", "if this lasts, tell the platform team")
 	}
 	for _, p := range r.Reported.Problems {

@@ -20,7 +20,7 @@ type Question struct {
 	From netip.Addr `json:"-"`
 }
 
-// Source returns the address by which the question names its pod, or the zero Addr. Such a question has no Namespace.
+// Source returns the pod's address if the question has that in Pod, and no Namespace. Otherwise it returns the zero Addr.
 func (q Question) Source() (addr netip.Addr) {
 	if q.Namespace == "" {
 		addr, _ = netip.ParseAddr(q.Pod)
@@ -80,7 +80,7 @@ type Verdict string
 const (
 	OK      Verdict = "ok"
 	Wrong   Verdict = "wrong"
-	Unknown Verdict = "unknown" // it could not be asked
+	Unknown Verdict = "unknown" // the step could not be checked
 	Note    Verdict = "note"    // worth knowing, not wrong
 )
 
@@ -125,6 +125,7 @@ type Report struct {
 // Unchecked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
 // ended at such a step, all later ones.
 func (r Report) Unchecked() (names []string) {
+	// all has the steps without the probe. ended becomes the index in all of the last step, if that step is Unknown.
 	ended, all := -1, Steps[:len(Steps)-1]
 	var probe []string
 	if r.From != "" {

@@ -43,24 +43,24 @@ func (w *walk) beginStep(name, where string) *walk {
 }
 
 // Walk judges each decision in the order in which a packet meets them. It stops at a step that makes the later ones
-// meaningless.
+// meaningless. f.Question describes the packet that the user asked about.
 func Walk(f Facts) Report {
-	if f.Agent != nil && f.Agent.View.Name != "" { // the question may have only an address
+	if f.Agent != nil && f.Agent.View.Name != "" { // the user may have given only the pod's address
 		f.Question.Namespace = f.Agent.View.Namespace
 		f.Question.Pod = f.Agent.View.Name
 	}
 	w := &walk{Facts: f}
 	switch {
-	case f.Question.From.IsValid():
+	case f.Question.From.IsValid(): // an inbound connection from an external client to a VIP
 		w.call()
-	case !w.pod():
-	case len(w.Agent.Callers) > 0:
+	case !w.pod(): // the pod cannot be traced, and the step says why
+	case len(w.Agent.Callers) > 0: // the pod connects to a VIP
 		w.hairpin()
-	case w.selection() && w.node():
+	case w.selection() && w.node(): // the pod connects to a partner
 		w.gateways()
 	}
 	w.probe()
-	if f.Dialled != (cluster.Packet{}) {
+	if f.Dialled != (cluster.Packet{}) { // the steps have followed a Service's endpoint, but the report names the Service
 		f.Question.Packet = f.Dialled
 	}
 	r := reportOf(f.Question, w.steps)
@@ -88,7 +88,7 @@ func (w *walk) whyUnproven() string {
 	return "conntrack has no answered connection of the pod to this destination through the VIP: add --probe to open one"
 }
 
-// pod reports whether the pod exists, can be steered and is known to the agent.
+// pod reports whether the pod exists, can use a route and is known to the agent.
 func (w *walk) pod() bool {
 	name := w.Question.name()
 	if api := w.API; api != nil {
@@ -160,6 +160,8 @@ const ftpPort = 21
 
 // selection reports whether a route matches the packet. If none does, it adds the step at which the closest route failed.
 func (w *walk) selection() bool {
+	// view is the agent's explanation of the packet. Its Candidates have a verdict for each route that selects the pod or has
+	// the destination.
 	view, to := w.Agent.View, w.Question.Packet.String()
 	if w.Dialled != (cluster.Packet{}) {
 		to += ", the endpoint of Service " + w.Dialled.String()
@@ -189,13 +191,18 @@ func (w *walk) selection() bool {
 		}
 		return true
 	}
+	// No route matches. Sort the candidates into three lists:
+	//   - admitted select the pod and allow its namespace, but lack the destination;
+	//   - annotated are named by an annotation, but do not exist or do not allow the namespace;
+	//   - usable allow the namespace, but do not select the pod.
 	var selected, admitted []cluster.RouteVerdict
 	var candidates []string
 	for _, c := range view.Candidates {
 		switch {
 		case c.SelectedBy != "" && c.Exists && c.Admits:
 			admitted = append(admitted, c)
-		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector: // older agents report the podSelector of any namespace's route
+		// Older agents report a matching podSelector even if the route is for another namespace. Ignore those routes.
+		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector:
 			selected = append(selected, c)
 		case c.Admits:
 			candidates = append(candidates, c.Route)
@@ -206,7 +213,8 @@ func (w *walk) selection() bool {
 	if len(candidates) > 0 {
 		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(candidates, ", ")
 	}
-	// Among the routes that select the pod, those that have the destination are most likely the ones that were meant.
+	// Among the annotated routes, those that have the destination are most likely the ones that were meant. Refuses says why
+	// none of a route's destinations matches, so "" means that one does.
 	slices.SortStableFunc(selected, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
 	switch {
 	case len(selected) > 0 && (len(admitted) == 0 || selected[0].Exists && selected[0].Refuses == ""):
@@ -219,7 +227,7 @@ func (w *walk) selection() bool {
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.SelectedBy)
 		w.beginStep("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
 			"a route that allows the namespace", "remove the route from the annotation; "+instead)
-	case len(admitted) > 0 && admitted[0].Excluded():
+	case len(admitted) > 0 && admitted[0].Excluded(): // the destination is one of the cluster's own addresses
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
 		w.beginStep("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", admitted[0].Route, admitted[0].Refuses), "an address that a route can match",
 			"trace the partner's own address: no route can match this one (for a Service, connect from a pod first, so that the node knows the endpoint)")

@@ -22,8 +22,8 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Source delivers the whole view once it has read everything, and again after every change. Run returns when its
-// context ends.
+// Source delivers the whole cluster state, called the view, once it has read everything, and again after every change. Run
+// returns when its context ends.
 type Source interface {
 	Run(ctx context.Context, deliver func(cluster.Snapshot)) error
 }
@@ -35,14 +35,15 @@ type View struct {
 	file    string
 	changed func()
 	log     *slog.Logger
-	// roster has all pods after UseRoster, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
+	// roster is a gateway's compact store of all pods, and snap then has only those that the gateway needs. It is nil unless
+	// UseRoster was called. sourceFillsRoster means that the source writes pods straight to it, and its views have none.
 	roster            *podstore.Store
 	sourceFillsRoster bool
-	outside           cluster.Outside
+	outside           cluster.Outside // the gateway hosts that have no Node
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
-	joined       cluster.Memo[joinedNodes] // see withOutside
+	joined       cluster.Memo[joinedNodes] // caches snap's Nodes with outside added
 	hasSnapshot  bool                      // snap is set, by the source or from the saved file
 	live         bool                      // snap comes from the source
 	podsOutdated bool                      // snap has changed since the last call of Pods
@@ -150,8 +151,8 @@ func (v *View) Run(ctx context.Context) error {
 
 // deliver accepts a view from the source. Until the source has given a view without errors, the objects that only the
 // saved view has are kept. Otherwise a file that broke while the daemon was down, or a directory that is not mounted
-// yet, would cause a leak. An object that the source rejects as invalid keeps its saved form for as long as it is
-// rejected. deliver reports whether the view has changed.
+// yet, would remove routes, and their pods would use the node's IP. An object that the source rejects as invalid keeps its saved
+// form for as long as it is rejected. deliver reports whether the view has changed.
 func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
 	if v.savedRemainder != nil {
@@ -161,7 +162,7 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 				Object: cluster.Object{Name: "source"}, Reason: cluster.Unreadable,
 				Message: "it has no objects at all: using the saved cluster state until it has some",
 			})
-		case !s.Incomplete():
+		case !s.Incomplete(): // the source has read everything: keep only the saved forms of invalid objects
 			*v.savedRemainder = s.LastValidVersions(*v.savedRemainder)
 		}
 		s = s.WithMissing(*v.savedRemainder)
@@ -249,14 +250,14 @@ func (v *View) save(ctx context.Context) error {
 		v.mu.Unlock()
 		began := time.Now()
 		var err error
-		// On a busy host, a normal-priority thread would wait long for a CPU, and the garbage collector's pause would wait
-		// for it.
+		// NotRealTime runs this at nice -20 in a real-time process. On a busy host, a normal-priority thread would wait long for
+		// a CPU, and a pause of the garbage collector would wait for it.
 		priority.NotRealTime(func() { err = savedview.Save(v.file, s) })
 		if err != nil {
 			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))
 		}
 		pause = saveDelay(time.Since(began))
-		if err != nil && ctx.Err() == nil { // a quiet cluster may bring no other change
+		if err != nil && ctx.Err() == nil { // retry, because a quiet cluster may bring no other change
 			pause = maxSaveDelay
 			v.markDirty()
 		}

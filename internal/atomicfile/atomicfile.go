@@ -66,7 +66,8 @@ func record(file string, err error) error {
 	return fmt.Errorf("write %s: %w", file, cause)
 }
 
-// Failed reports whether the last write of the file has failed. Its writer must try again to end the problem.
+// Failed reports whether the last write of the file has failed. The file counts as failed until a later write succeeds, so its
+// writer must try again.
 func Failed(file string) bool {
 	_, failed := failures.Load(file)
 	return failed

@@ -16,14 +16,15 @@ import (
 // an idle machine, while a thread in a system call occupies that P. An Alarm uses two timers of the kernel instead
 // (timerfd_create(2)).
 //
-// The runtime's network poller waits for the first timer, which is cheap, but late while no thread polls. A thread of
-// its own waits for the second, which is set a little later and so rarely expires. If that thread woke at every ring, it
-// would hold a P each time, and the runtime's sysmon thread would never sleep.
+// The runtime's network poller waits for the first timer (polled). That is cheap, but late whenever no thread is polling. So a
+// dedicated thread waits for a second timer (backstop). The backstop is set a little later, and the next Set usually comes
+// before it expires. If that thread woke at every ring, it would hold a P each time, and the runtime's sysmon thread would
+// never sleep.
 type Alarm struct {
 	ring             func()
-	polled, backstop int
-	file             *os.File // owns polled
-	at               time.Duration
+	polled, backstop int           // the timers' file descriptors
+	file             *os.File      // owns polled
+	at               time.Duration // the time of the last Set
 	ended            atomic.Bool
 	readers          sync.WaitGroup
 }
@@ -65,8 +66,9 @@ func (a *Alarm) readBackstop() {
 			return
 		}
 		a.ring()
-		// The polling thread may have handed its P to a thread of low priority, which waits for a CPU. No socket is read
-		// meanwhile. A new goroutine wakes an idle thread, which then polls.
+		// The backstop has expired, so the network poller may be stalled: the polling thread may have handed its P to a thread
+		// of low priority, which waits for a CPU. No socket is read meanwhile. Starting an empty goroutine wakes an idle
+		// thread, which then polls.
 		go func() {}()
 	}
 }
@@ -79,7 +81,7 @@ func (a *Alarm) Set(at time.Duration) {
 	}
 	a.at = at
 	arm(a.polled, at)
-	arm(a.backstop, max(at, at+backstopAfter)) // the sum overflows for a time that means never
+	arm(a.backstop, max(at, at+backstopAfter)) // max, because the sum overflows if at is huge, meaning never
 }
 
 func arm(timer int, at time.Duration) {
@@ -92,7 +94,7 @@ func arm(timer int, at time.Duration) {
 // Close stops the alarm and its thread. Set must not be called meanwhile, or afterwards.
 func (a *Alarm) Close() {
 	a.ended.Store(true)
-	arm(a.backstop, 0)
+	arm(a.backstop, 0) // expires at once, which wakes readBackstop
 	_ = a.file.Close()
 	a.readers.Wait()
 	_ = unix.Close(a.backstop)

@@ -5,7 +5,7 @@ package checksum
 func Of(b []byte) uint16 {
 	var sum uint64
 	for i, v := range b {
-		sum += uint64(v) << (8 * (1 - i%2))
+		sum += uint64(v) << (8 * (1 - i%2)) // a byte at an even index is the high one of its 16-bit word
 	}
 	for sum > 0xffff {
 		sum = sum>>16 + sum&0xffff

@@ -20,6 +20,7 @@ func Listen(ctx context.Context, at netip.AddrPort) (net.Listener, error) {
 		}
 		return errors.Join(c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) }), err)
 	}}
-	free.SetMultipathTCP(false) // an MPTCP socket lacks TCP_SAVE_SYN
+	// Go listens with MPTCP by default. An MPTCP socket lacks TCP_SAVE_SYN, which package holderapi sets on this listener.
+	free.SetMultipathTCP(false)
 	return free.Listen(ctx, "tcp", at.String())
 }

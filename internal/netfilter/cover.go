@@ -5,12 +5,13 @@ import "net/netip"
 // Cover reduces targets to a plain list of sorted, disjoint prefixes. They contain exactly the addresses that some target
 // matches, for any protocol and port, and that are not in except.
 func Cover(targets []Target, except ...netip.Prefix) (prefixes []netip.Prefix) {
-	if len(except) > 0 { // what is left is the complement of the exceptions and of the targets' complement
+	// Subtract by complements: targets - except = not(not(targets) + except).
+	if len(except) > 0 {
 		return complement(append(complement(Cover(targets)), except...))
 	}
 	addresses := make([]Target, len(targets))
 	for i, t := range targets {
-		addresses[i] = Target{CIDR: t.CIDR, Except: t.Except, Value: 1}
+		addresses[i] = Target{CIDR: t.CIDR, Except: t.Except, Value: 1} // no ports and one value, so that neighbours merge
 	}
 	for _, b := range Flatten(addresses) {
 		prefixes = append(prefixes, Prefixes(b.First, b.Last)...)

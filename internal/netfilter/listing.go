@@ -25,6 +25,7 @@ func (t Table) Listing() string {
 	for _, s := range t.SenderSets {
 		fmt.Fprintf(&b, "set %s: %s\n", s.Name, join(s.Senders))
 	}
+	// A classifier gives each source a class. A class is a list of destinations (targets), each with its result.
 	for _, c := range t.Classifiers {
 		fmt.Fprintf(&b, "classifier %s", c.Name)
 		if c.Inbound {
@@ -43,7 +44,7 @@ func (t Table) Listing() string {
 				who = Socket{src.Addr, src.Protocol, src.Port}
 			}
 			fmt.Fprintf(&b, "  %s is of class %d\n", who, src.Class)
-			if src.Fallback > 0 {
+			if src.Fallback > 0 { // one more than the index of a second class to try; 0: none
 				fmt.Fprintf(&b, "    and then of class %d\n", src.Fallback-1)
 			}
 		}

@@ -17,6 +17,7 @@ func (t Table) Validate() error {
 	if !strings.HasPrefix(t.Name, "sally") || len(t.Name) > 16 {
 		bad("the name must begin with sally and have at most 16 characters")
 	}
+	// regular has the chains without a hook, the only ones that a rule can go to.
 	regular, sets := map[string]bool{}, map[string]bool{}
 	for _, c := range t.Chains {
 		if c.Hook == "" {
@@ -39,6 +40,7 @@ func (t Table) Validate() error {
 			if s.Class < 0 || s.Class >= len(c.Classes) {
 				bad("classifier %s: source %s has class %d of %d", c.Name, s.Addr, s.Class, len(c.Classes))
 			}
+			// Fallback is the index of a second class plus 1, or 0 for none.
 			if s.Fallback < 0 || s.Fallback > len(c.Classes) || (s.Fallback > 0 && (c.Inbound || c.BeforeDNAT)) {
 				bad("classifier %s: source %s cannot have the second class %d", c.Name, s.Addr, s.Fallback-1)
 			}
@@ -76,6 +78,7 @@ func (t Table) Validate() error {
 			if r.Match.Unselected != "" && !classifiers[r.Match.Unselected] {
 				bad("%s: there is no classifier %s", at, r.Match.Unselected)
 			}
+			// Unselected matches the sources without a class, and a classifier with default targets has none.
 			if hasDefault[r.Match.Unselected] {
 				bad("%s: classifier %s has a class for every source", at, r.Match.Unselected)
 			}

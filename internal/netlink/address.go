@@ -41,9 +41,9 @@ func ParseAddress(body []byte) (Address, error) {
 	return a, err
 }
 
-// Addresses calls each for the host's addresses of a family, or for all with AF_UNSPEC. It allocates nothing for an
-// address, because kube-proxy in IPVS mode adds one for each Service. With NETLINK_GET_STRICT_CHK, an index other than 0
-// lists only that interface. An interrupted dump ends as in Ask.
+// Addresses calls each for the host's addresses of a family, or for all with AF_UNSPEC. It allocates nothing for an address,
+// because kube-proxy in IPVS mode adds one for each Service. With NETLINK_GET_STRICT_CHK, an index other than 0 lists only that
+// interface. If a change interrupts the dump, Addresses returns nl.ErrDumpInterrupted after the last address.
 func (s *Socket) Addresses(family uint8, index int, each func(Address)) error {
 	var r Request
 	r.Begin(unix.RTM_GETADDR, unix.NLM_F_DUMP, 0)

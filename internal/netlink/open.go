@@ -19,17 +19,17 @@ type Config struct {
 	ReceiveBuffer int
 	// Filter runs in the kernel on each event, and decides whether the socket receives it.
 	Filter []bpf.Instruction
-	// Ports are the netlink ports to try. If it is nil or all are taken, the kernel chooses one.
+	// Ports are the netlink port IDs (nl_pid) to try to bind to. If it is nil or all are taken, the kernel chooses one.
 	Ports iter.Seq[uint32]
 }
 
-// answerTimeoutSeconds bounds the wait for an answer. The kernel has the answer ready when sendto returns, or makes it
-// while the socket is read.
+// answerTimeoutSeconds bounds the wait for an answer. Normally there is no wait: the kernel has the answer ready when sendto
+// returns, or makes it while the socket is read.
 const answerTimeoutSeconds = 10
 
 // Open opens a socket in the network namespace of the calling thread.
 func Open(c Config) (*Socket, error) {
-	// The socket is blocking, which keeps it out of the runtime's poller: the kernel would wake that at every event.
+	// The socket is blocking, which keeps it out of the runtime's poller: the kernel would wake the poller at every event.
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, c.Protocol)
 	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket: %w", err)
@@ -64,8 +64,8 @@ func (s *Socket) setUp(c Config) (err error) {
 	return err
 }
 
-// enlarge sets a buffer's size with the option forced, such as SO_RCVBUFFORCE. If that is refused, it uses the option
-// limited, which a sysctl caps.
+// enlarge sets a buffer's size with the socket option given in forced, such as SO_RCVBUFFORCE. If that is refused, it uses the
+// one in limited, such as SO_RCVBUF, which a sysctl caps.
 func (s *Socket) enlarge(forced, limited, bytes int) error {
 	if bytes == 0 || unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, forced, bytes) == nil {
 		return nil

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Request builds consecutive messages in one reusable buffer. At ten thousand new connections a second, an allocation
-// for each would keep the garbage collector busy. Numbers are written in network byte order, as netfilter wants them.
+// Request builds consecutive messages in one reusable buffer. At ten thousand new connections a second, an allocation for each
+// would keep the garbage collector busy. The values of attributes are written in network byte order, as netfilter wants them.
+// Headers are in the host's byte order.
 type Request struct {
 	b         []byte
 	lastStart int // where the last message begins
@@ -42,7 +43,7 @@ func (r *Request) End() {
 
 // AskForAck sets NLM_F_ACK on the last message.
 func (r *Request) AskForAck() {
-	flags := r.b[r.lastStart+6:]
+	flags := r.b[r.lastStart+6:] // nlmsg_flags
 	binary.NativeEndian.PutUint16(flags, binary.NativeEndian.Uint16(flags)|unix.NLM_F_ACK)
 }
 
@@ -52,7 +53,8 @@ func (r *Request) Append(encoded ...byte) {
 	r.pad()
 }
 
-// Nest opens a nested attribute, which contains all attributes until Close. It has room for 64 KiB.
+// Nest opens a nested attribute, which contains all attributes until Close. Its content must stay below 64 KiB, because its
+// length has 16 bits. Pass the result to Close.
 func (r *Request) Nest(kind uint16) (at int) {
 	at = len(r.b)
 	r.head(kind|unix.NLA_F_NESTED, 0)

@@ -15,7 +15,8 @@ import (
 
 // Socket is a netlink socket. Only Close may be called while another method runs.
 type Socket struct {
-	// ReadSize, if set, limits the datagrams of a dump. The kernel fills as much as the largest read so far has asked for.
+	// ReadSize, if set, is the number of bytes that each read asks for. It limits the size of a dump's datagrams, because the
+	// kernel makes them only as large as the largest read on the socket so far.
 	ReadSize int
 
 	fd   int
@@ -45,8 +46,8 @@ func (s *Socket) NextSeq() uint32 {
 	return s.seq
 }
 
-// call runs a system call, and again after a signal. The runtime's preemption signals do not restart a call that has a
-// timeout.
+// call runs a system call, and repeats it after EINTR. The Go runtime sends signals to preempt goroutines, and the kernel does
+// not restart an interrupted call on a socket that has a timeout.
 func (s *Socket) call(f func() error) (err error) {
 	if s.raw.Control(func(uintptr) {
 		for err = f(); errors.Is(err, unix.EINTR); {
@@ -126,12 +127,12 @@ func (s *Socket) receive(flags int, each func(h Header, body []byte) error) erro
 // nl.ErrDumpInterrupted after the last message.
 func (s *Socket) Ask(r *Request, each func(body []byte) error) error {
 	seq := s.NextSeq()
-	binary.NativeEndian.PutUint32(r.b[8:], seq)
+	binary.NativeEndian.PutUint32(r.b[8:], seq) // nlmsg_seq
 	if err := s.Send(r.b); err != nil {
 		return err
 	}
 	var failure, interrupted error
-	for done := false; !done; { // to the end also after a failure: a socket has only one dump at a time
+	for done := false; !done; { // read to the end even after a failure: a socket has only one dump at a time
 		if err := s.Receive(func(h Header, body []byte) error {
 			if h.Seq != seq || done {
 				return nil

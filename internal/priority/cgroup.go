@@ -9,12 +9,14 @@ import (
 	"strings"
 )
 
-// cgroupFiles returns the contents of a controller's files in the cgroup of this process and in its visible ancestors,
-// for cgroup v1 and v2. root is the root directory. A container without a cgroup namespace finds its own cgroup as the
-// last ancestor.
+// cgroupFiles returns the contents of a controller's files in the cgroup of this process and in its visible ancestors, for
+// cgroup v1 and v2. root is the file system's root. In a container without a cgroup namespace, /proc shows the host's path of
+// the cgroup, which does not exist under the mount point. The mount point itself is then the container's cgroup, and the loop
+// reaches it last.
 func cgroupFiles(root fs.FS, controller string, names ...string) (contents []string) {
 	memberships, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(memberships)) {
+		// A line is ID:CONTROLLERS:PATH. With cgroup v2, CONTROLLERS is empty.
 		_, line, _ = strings.Cut(strings.TrimSpace(line), ":")
 		controllers, own, _ := strings.Cut(line, ":")
 		mount := "sys/fs/cgroup"
@@ -34,7 +36,8 @@ func cgroupFiles(root fs.FS, controller string, names ...string) (contents []str
 	return contents
 }
 
-// memoryLimit returns the lowest memory limit of those cgroups in bytes, or math.MaxUint64.
+// memoryLimit returns the lowest memory limit of this process's cgroup and its ancestors in bytes, or math.MaxUint64 if there
+// is none.
 func memoryLimit(root fs.FS) uint64 {
 	lowest := uint64(math.MaxUint64)
 	for _, text := range cgroupFiles(root, "memory", "memory.max", "memory.high", "memory.limit_in_bytes") {

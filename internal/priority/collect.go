@@ -50,8 +50,8 @@ func disableGC() {
 //     turns of up to 10 ms, which needs a small heap and a tolerant lease.
 //   - Otherwise all threads run at nice -20. On an overcommitted host, that can take seconds.
 //
-// Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect
-// immediately, in real time: a stopping gateway was seen to starve its successor on the same CPUs for a second.
+// Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect immediately,
+// in real time: a stopping gateway was seen to starve the next gateway process on the same CPUs for a second.
 func Collect(ctx context.Context, lease time.Duration) {
 	if !inRealTime.Load() || gogc < 0 {
 		return
@@ -59,6 +59,7 @@ func Collect(ctx context.Context, lease time.Duration) {
 	// Reading the heap's size also spins, waiting for threads that are allocating.
 	NotRealTime(func() {
 		c := newCollector(gogc)
+		// The loop also keeps the runtime supplied with idle real-time threads.
 		var idle threadReserve
 		for {
 			idle.replenish()
@@ -72,8 +73,9 @@ func Collect(ctx context.Context, lease time.Duration) {
 	})
 }
 
-// collector paces collections as GOGC does, but from minHeap on. It counts whole pages, because each P fills pages of
-// its own. So a small heap always peaks at the same size.
+// collector paces collections as GOGC does, but lets the heap reach minGoal first. It measures the heap in whole pages,
+// including their unused parts, because each P fills pages of its own. The memory of a small heap then peaks at the same size,
+// however many Ps have allocated.
 type collector struct {
 	percent uint64 // GOGC
 	minGoal uint64 // see minGoalFor
@@ -91,8 +93,8 @@ func newCollector(percent int) *collector {
 	return c
 }
 
-// minGoalFor returns minHeap, or less if GOGC or a memory limit asks for less. The limit must also hold the program and
-// the eBPF maps.
+// minGoalFor returns minHeap, or less if GOGC or a memory limit asks for less. The heap gets only a quarter of the limit, which
+// must also hold the program and the eBPF maps.
 func minGoalFor(percent, limit uint64) uint64 { return min(minHeap, minHeap*percent/100, limit/4) }
 
 // read returns the size of the pages in use, and the live heap after the last collection.
@@ -139,9 +141,11 @@ func collectionSettings(live uint64, lease time.Duration) (level schedClass, pro
 	if live <= smallHeap && lease >= tolerantLease {
 		return realtime, 1
 	}
-	return niced, runtime.GOMAXPROCS(0) - realTimeProcs // each P gets a worker, which competes with the election
+	// Each P gets a GC worker, which competes with the election. So the Ps that were added for real time are left out.
+	return niced, runtime.GOMAXPROCS(0) - realTimeProcs
 }
 
+// collect runs one collection with GOMAXPROCS set to procs, and then restores GOMAXPROCS.
 func (c *collector) collect(procs int) {
 	done := make(chan struct{})
 	go func() { // a goroutine that is locked to a thread would switch threads at every step of the collection
@@ -153,8 +157,9 @@ func (c *collector) collect(procs int) {
 	<-done
 }
 
-// setGoal also sets GOGC so that the runtime collects by itself some way beyond the goal, in case the heap grows too
-// fast between two checks. GOGC also decides how much free memory the runtime keeps.
+// setGoal sets the heap size for the next collection. It also sets GOGC so that the runtime collects by itself once the heap
+// has grown by twice the goal, in case the heap grows too fast between two checks. GOGC also decides how much free memory the
+// runtime keeps.
 func (c *collector) setGoal() {
 	size, live := c.read()
 	c.last = time.Now()

@@ -19,7 +19,7 @@ type Counters struct {
 	cpuWaits    map[int]time.Duration // by thread
 }
 
-// ReadCounters reads one file for each thread, so the election should not wait for it.
+// ReadCounters returns the current Counters. It reads one file for each thread, so do not call it in the election's loop.
 func ReadCounters() Counters {
 	var usage unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)
@@ -76,7 +76,8 @@ func (c Counters) Since(before Counters) Delays {
 	return d
 }
 
-// Cause names the delays that can explain a pause. The kernel does not time page faults by default, so one is enough.
+// Cause names the delays that can explain a pause. A delay counts if it is at least half of the pause. The kernel does not time
+// page faults by default, so a single major fault counts.
 func (d Delays) Cause(pause time.Duration) string {
 	var causes []string
 	if d.MajorFaults > 0 {

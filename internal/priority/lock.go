@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minMemoryLimitToLock is the lowest memory limit under which the executable is locked into memory. It fits the executable
-// and the largest gateway of docs/reference/sizing.md. A gateway may fit into a lower limit only because the kernel evicts
-// its unused code, and mlock would then get it OOM-killed.
+// minMemoryLimitToLock is the lowest memory limit under which the executable is locked into memory. It leaves room for the
+// whole executable and for the heap of the largest gateway in docs/reference/sizing.md. A gateway may fit into a lower limit
+// only because the kernel evicts its unused code, and mlock would then get it OOM-killed.
 const minMemoryLimitToLock = 512 << 20
 
 // LockProgram locks the whole executable into memory with mlock(2), and returns its size. After an error nothing is locked.

@@ -14,7 +14,7 @@ import (
 type Mutex struct {
 	mu      sync.Mutex
 	waiting atomic.Int32
-	lifted  bool       // Lock has raised the holder's thread
+	lifted  bool       // Lock has raised the priority of the thread that holds m
 	before  schedClass // that thread's scheduling class before Lock
 }
 
@@ -37,9 +37,10 @@ func (m *Mutex) Unlock() {
 		return
 	}
 	if m.waiting.Load() > 0 {
-		runtime.Gosched() // the next holder is queued on this thread's Go processor
+		// Go has queued the woken waiter on this thread's P. Let it run before this thread drops to its low priority.
+		runtime.Gosched()
 	}
-	if !allInOneClass.Load() { // otherwise withAllThreadsIn restores the class
+	if !allInOneClass.Load() { // otherwise withAllThreadsIn has changed every thread's class, and will restore them
 		_ = setClass(0, before)
 	}
 	runtime.UnlockOSThread()
@@ -47,10 +48,10 @@ func (m *Mutex) Unlock() {
 
 // raiseToCeiling raises the calling thread if its class is below the election's. The goroutine then stays locked to that thread.
 func raiseToCeiling() (before schedClass, lifted bool) {
-	if !isRaised.Load() || allInOneClass.Load() {
+	if !isRaised.Load() || allInOneClass.Load() { // the election has no raised priority, or all threads have the same
 		return before, false
 	}
-	ceiling := niced
+	ceiling := niced // nice -20
 	if inRealTime.Load() {
 		ceiling = realtime
 	}

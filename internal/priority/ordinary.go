@@ -12,16 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A gateway raises the priority of all its threads for the sake of the leader election (see Raise). This file runs other
-// work on threads of lower priority, and keeps track of those threads. Ordinary, Default, Urgent and NotRealTime have one
-// signature, so that a task can name its priority by one of them.
+// A gateway raises the priority of all its threads for the sake of the leader election (see Raise). This file runs other work
+// on threads of lower priority, and keeps track of those threads. Ordinary, Default, Urgent and NotRealTime have the same
+// signature, so that any of them can be a task's Priority (package task).
 
 // extraProcs is added to GOMAXPROCS. A normal-priority thread keeps its Go processor (P) while it waits for a CPU, and a
 // heartbeat must not have to wait for that P.
 const extraProcs = 4
 
-// realTimeProcs is added as well in real time: about one for each ordinary task of a gateway. On an overcommitted host
-// they all wait for a CPU at once, and a real-time thread without a P would wait with them.
+// realTimeProcs is added to GOMAXPROCS as well if the process has real-time priority. It is about one for each normal-priority
+// task of a gateway. On an overcommitted host those may all hold a P while they wait for a CPU, and a real-time thread that
+// found no free P would have to wait with them.
 const realTimeProcs = 28
 
 // Ordinary runs do on a thread of its own at normal priority, and returns when do has finished. It is for long work
@@ -37,12 +38,12 @@ func Default(do func()) {
 	Ordinary(do)
 }
 
-// Urgent calls do directly. In a new goroutine of a gateway, do then has the election's priority, which can be real time.
+// Urgent calls do directly. In a new goroutine of a gateway, do then has the process's raised priority, which can be real time.
 func Urgent(do func()) { do() }
 
-// NotRealTime runs do on a thread of its own at nice -20 if the process runs in real time, and otherwise calls it
-// directly. It is for urgent work that takes a while or runs other programs: a real-time thread would keep the election
-// from the CPU for as long.
+// NotRealTime runs do on a thread of its own at nice -20 if the process runs in real time, and otherwise calls it directly. It
+// is for urgent work that takes a while or runs other programs: on a real-time thread, such work could keep the election off
+// the CPU until it is done.
 func NotRealTime(do func()) {
 	if !inRealTime.Load() {
 		do()
@@ -71,12 +72,13 @@ var exempt = exemptThreads{classes: map[int]schedClass{}}
 type exemptThreads struct {
 	mu      sync.Mutex // held while threads are changed
 	classes map[int]schedClass
-	sysmon  int // thread ID of runtime.sysmon
+	sysmon  int // thread ID of runtime.sysmon; set only in a real-time process
 }
 
-// enter gives the calling thread class c, and lists it as an exception until leave is called. The goroutine stays
-// locked to the thread, so that no other thread is cloned from it, and must end after leave. The thread ends with it,
-// except in real time, where it becomes one of the spareThreads again.
+// enter gives the calling thread class c, and lists it as an exception until leave is called. It locks the goroutine to the
+// thread, because the runtime clones no new threads from a locked one, and those would inherit class c. The goroutine must end
+// after leave. The thread then ends too, except in a real-time process: there leave restores its real-time priority and unlocks
+// it, so that the runtime can reuse it.
 //
 // Lowering a priority needs no capability. If a seccomp filter forbids it anyway, the thread keeps the process's
 // priority.
@@ -97,8 +99,9 @@ func (e *exemptThreads) enter(c schedClass) (leave func()) {
 	}
 }
 
-// addSysmon takes the sysmon thread out of real time. There it would get no timer slack, and each wake-up would preempt
-// the kernel's packet processing. No thread waits for sysmon, by spinning or otherwise.
+// addSysmon takes the sysmon thread out of real time. In real time it would get no timer slack, and each of its wake-ups would
+// preempt the kernel's packet processing. The lower priority is safe, because no real-time thread ever waits for sysmon, by
+// spinning or otherwise.
 func (e *exemptThreads) addSysmon() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -118,9 +121,9 @@ func sysmonThread() (first int) {
 	return first
 }
 
-// sysmonSlack is the timer slack of the sysmon thread. For 10 ms after any blocking system call, sysmon wakes every 20
-// µs plus the default slack of 50 µs, which was half of an idle gateway's CPU time. It wakes to hand on the Ps of
-// blocked threads, and there are enough Ps (see extraProcs).
+// sysmonSlack is the timer slack of the sysmon thread. For 10 ms after any blocking system call, sysmon wakes every 20 µs plus
+// the default slack of 50 µs, which was half of an idle gateway's CPU time. sysmon wakes to pass the Ps of blocked threads to
+// other threads. Doing that later is harmless, because there are spare Ps (see extraProcs).
 const sysmonSlack = 2 * time.Millisecond
 
 // RelaxSysmon gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)). It
@@ -137,12 +140,14 @@ func RelaxSysmon() (tid int) {
 // allInOneClass is true while withAllThreadsIn holds all threads in one scheduling class.
 var allInOneClass atomic.Bool
 
-// withAllThreadsIn runs do with every thread of a real-time process in one class, and then restores the threads' classes. It
-// ignores changes that the kernel refuses.
+// withAllThreadsIn runs do with every thread of a real-time process in one class, and then restores the threads' classes. The
+// garbage collection uses it (collect.go). It ignores changes that the kernel refuses.
 func withAllThreadsIn(level schedClass, do func()) {
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()
-	_ = setResetOnFork(0, level) // first, so that no half-done change waits for a CPU
+	// Change the calling thread (0) first, so that it does not wait for a CPU with the change half done. With reset-on-fork, a
+	// child process that an exempt thread starts meanwhile does not inherit level.
+	_ = setResetOnFork(0, level)
 	allInOneClass.Store(true)
 	_ = setAll(level, exempt.classes)
 	for tid := range exempt.classes {

@@ -52,28 +52,36 @@ var inRealTime atomic.Bool
 // isRaised is true once Raise has succeeded in either way.
 var isRaised atomic.Bool
 
-// Raise raises the priority of every thread of the process. inEffect describes the result for the log and the status:
-// "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
-// serves at normal priority. Call Raise once, before anything else in this package.
+// Raise raises the priority of every thread of the process. inEffect describes the result for the log and the status: "real
+// time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a gateway still works at
+// normal priority. Call Raise once, before anything else in this package.
 func Raise(w Policy) (inEffect string, raised bool) {
+	// A thread of normal priority keeps its Go processor (P) while it waits for a CPU. Add Ps, so that one is always free for
+	// the election's heartbeats.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
-	defer RelaxSysmon() // last, because a change of class resets the timer slack
+	// RelaxSysmon sets the timer slack of the runtime's sysmon thread. It runs last, because a change of class resets the
+	// slack.
+	defer RelaxSysmon()
 	if w != RealTime {
 		return raise(niced)
 	}
+	// The garbage collector waits for other threads by spinning, which can starve them in real time. So Collect triggers the
+	// collections instead of the runtime.
 	disableGC()
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + realTimeProcs) // this stops the world, which is unsafe in real time
 	err := setAll(realtime, nil)
 	if worst, readErr := lowest(); err == nil && readErr == nil && worst == realtime {
 		inRealTime.Store(true)
 		isRaised.Store(true)
-		exempt.addSysmon()
+		exempt.addSysmon() // takes the runtime's sysmon thread out of real time again
 		if gogc >= 0 {
+			// The user has not set GOGC=off. Touch the heap that garbage will fill now, so that heartbeats take no page faults.
 			NotRealTime(func() { newCollector(gogc).prefault() })
 		}
-		new(threadReserve).replenish()
+		new(threadReserve).replenish() // creates idle real-time threads in advance
 		return worst.String(), true
 	}
+	// The kernel has refused real time. Undo the preparations, and fall back to nice.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) - realTimeProcs)
 	debug.SetGCPercent(gogc)
 	if errors.Is(err, unix.EPERM) {
@@ -104,7 +112,7 @@ func raise(to schedClass) (inEffect string, raised bool) {
 	return worst.String() + ": the kernel did not apply the requested priority", false
 }
 
-// setAll sets the class of every thread except those in but. sched_setattr(2) changes only one thread, and a new thread
+// setAll sets the class of every thread except those in skip. sched_setattr(2) changes only one thread, and a new thread
 // inherits its creator's class, so setAll lists the threads again until it finds no new one.
 func setAll(to schedClass, but map[int]schedClass) error {
 	done := map[int]bool{}
@@ -133,7 +141,8 @@ func setAll(to schedClass, but map[int]schedClass) error {
 // setClass sets the class of one thread; 0 is the calling thread. Its new threads and child processes inherit the class.
 func setClass(tid int, to schedClass) error { return change(tid, to, 0) }
 
-// setResetOnFork is like set, but the thread's new threads and child processes get normal priority (SCHED_FLAG_RESET_ON_FORK).
+// setResetOnFork is like setClass, but the thread's new threads and child processes get normal priority
+// (SCHED_FLAG_RESET_ON_FORK).
 func setResetOnFork(tid int, to schedClass) error {
 	return change(tid, to, unix.SCHED_FLAG_RESET_ON_FORK)
 }

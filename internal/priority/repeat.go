@@ -14,20 +14,23 @@ const (
 	heavyFor = time.Second
 )
 
-// Repeat calls step until it returns an error. It is for a loop that wakes often, and whose caller runs at normal priority
-// under Ordinary. step returns how many units of work it did, such as conntrack entries. Each call counts as one more unit.
+// Repeat calls step until it returns an error. It is for a loop that wakes often, and is called inside Ordinary, which locks
+// the goroutine to a thread of normal priority. step returns how many units of work it did, such as conntrack entries. Each
+// call counts as one more unit.
 //
 // Waking a goroutine that is locked to a normal-priority thread takes two extra thread switches, which cost more than a small
 // step. So while the load is light, the steps run on an unlocked goroutine, at the process's raised priority. Under heavy
 // load, and always in a real-time process, they run on the caller's thread. A step must itself call Ordinary for unbounded
 // work.
 func Repeat(step func() (work int, err error)) (err error) {
+	// stepWhile runs steps for as long as the load is light (true) or heavy (false). Its work++ counts the call itself.
 	stepWhile := func(light bool) {
 		for work := 0; err == nil && light == (!inRealTime.Load() && repeatLoad.add(work, time.Now())); work++ {
 			work, err = step()
 		}
 	}
 	for err == nil {
+		// Under light load, step on a new goroutine, which is not locked to a thread. Under heavy load, step on this one.
 		var plain sync.WaitGroup
 		plain.Go(func() { stepWhile(true) })
 		plain.Wait()

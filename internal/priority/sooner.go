@@ -10,16 +10,17 @@ import (
 
 var collectSooner sync.Once
 
-// CollectSooner sets GOGC to 50: garbage may grow to half of the live heap instead of all of it. It is for a process
-// with a large heap that hardly changes. It does nothing if the variable GOGC is set, or with real-time priority, where
-// Collect keeps collections rare.
+// CollectSooner sets GOGC to 50: garbage may grow to half of the live heap instead of all of it. It is for a process with a large
+// heap that hardly changes. It does nothing if the environment variable GOGC is set. It also does nothing in a process with
+// real-time priority, in which this package's Collect keeps collections rare.
 func CollectSooner() {
 	if os.Getenv("GOGC") == "" && !inRealTime.Load() {
 		collectSooner.Do(func() { debug.SetGCPercent(50) })
 	}
 }
 
-// ballast is never touched, so the kernel gives it no memory.
+// ballast makes the live heap look larger, so that the collector runs less often. It is never touched, so the kernel gives it no
+// memory.
 var ballast []byte //nolint:unused // the collector counts it
 
 // CollectLater lets that many more bytes of garbage accumulate between two collections, for a process with a small heap

@@ -8,8 +8,8 @@ import (
 )
 
 // spareThreads is how many idle threads a process with real-time priority creates in advance. Without an idle thread, the Go
-// runtime's sysmon thread creates one. That thread inherits sysmon's nice -20 instead of real time, and then runs any
-// goroutine, including those of the leader election.
+// runtime's sysmon thread creates one. sysmon runs at nice -20 instead of in real time, and the new thread inherits that. It
+// may then run any goroutine, including those of the leader election.
 const spareThreads = 16
 
 // threadReserve keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last
@@ -17,12 +17,12 @@ const spareThreads = 16
 type threadReserve struct{ threads uint64 }
 
 // replenish tops up the idle threads and gives them real-time priority. It does so only if the process's thread count has
-// changed, which suggests that they ran out.
+// changed, which suggests that the idle threads ran out and the runtime has created more.
 func (s *threadReserve) replenish() {
 	if countThreads() == s.threads {
 		return
 	}
-	occupyThreads(spareThreads)()
+	occupyThreads(spareThreads)() // makes the runtime create the threads, and releases them at once
 	s.threads = countThreads()
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()

@@ -4,6 +4,6 @@
 // The periodic run, every 30 s, is needed because the kernel sends no event for changes to iptables-legacy, to most
 // sysctls, or for a detached BPF program.
 //
-// A loop is stuck when one step of a run takes two minutes. Only that fails /healthz, because a restart does not help a
-// loop that fails, and sets back one that is slow.
+// A loop is stuck when one step of a run takes two minutes. Only a stuck loop fails /healthz, and so gets the process restarted.
+// A restart would not help a loop whose runs return errors, and would make a slow one start over.
 package reconcile

@@ -30,6 +30,7 @@ func AwaitPersistent(ctx context.Context, changes <-chan struct{}, log *slog.Log
 			before = now.What
 			since = time.Now()
 		}
+		// Read again when the condition will have lasted long enough.
 		l.Resync = now.MinDuration - time.Since(since)
 		switch {
 		case now.What == "":

@@ -17,7 +17,8 @@ type Loop struct {
 	Do   func(context.Context) error
 	// Debounce is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Debounce time.Duration
-	// RateLimited keeps constant requests from taking more than about 7% of a CPU. One run then serves more of them.
+	// RateLimited spaces the runs out, so that a constant stream of requests takes at most about 7% of a CPU. Each run then
+	// serves more requests.
 	RateLimited bool
 	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
@@ -32,18 +33,20 @@ type Loop struct {
 
 	kick, hurry chan struct{}
 
-	mu          sync.Mutex
-	progressed  time.Time     // when the current run began or last made progress; zero between runs
-	err         error         // of the last run
-	backoff     time.Duration // the wait after the last run; 0 if it succeeded
-	logged      time.Time     // when err was logged
-	repaired    []time.Time   // start times of the last minute's runs that Repair asked for
-	repairing   bool          // Repair has asked for a run that has not begun yet
-	lastChanged string        // the object that other software changed last
+	mu         sync.Mutex
+	progressed time.Time     // when the current run began or last made progress; zero between runs
+	err        error         // of the last run
+	backoff    time.Duration // the wait after the last run; 0 if it succeeded
+	logged     time.Time     // when err was logged
+	// The last three fields belong to Repair (repair.go), which asks for a run when other software has changed an object that
+	// this loop maintains.
+	repaired    []time.Time // start times of the last minute's runs that Repair asked for
+	repairing   bool        // Repair has asked for a run that has not begun yet
+	lastChanged string      // the object named in the last call of Repair
 }
 
-// The runs of a RateLimited loop begin intervalFactor times their duration apart, and at most maxInterval. The first
-// requestBurst requests after a quiet time do not wait.
+// In a RateLimited loop, the time from the start of one run to the next is intervalFactor times the run's duration, but at most
+// maxInterval. The first requestBurst requests after a quiet time do not wait.
 const (
 	intervalFactor = 15
 	maxInterval    = 300 * time.Millisecond
@@ -104,7 +107,7 @@ func (l *Loop) Run(ctx context.Context) error { return l.RunOn(ctx, nil) }
 
 // RunOn is Run with a Kick for each value from changes. That channel may be closed only when the context is done.
 func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
-	ctx = context.WithValue(ctx, loopKey{}, l)
+	ctx = context.WithValue(ctx, loopKey{}, l) // lets Do call Progress
 	var next <-chan time.Time
 	limiter := rate.NewLimiter(rate.Inf, requestBurst)
 	for {
@@ -147,7 +150,8 @@ func (l *Loop) awaitRateLimit(ctx context.Context, limiter *rate.Limiter) bool {
 	if !Pause(ctx, l.Debounce) {
 		return false
 	}
-	select { // also without a wait, or this Hurry would speed up a later run
+	// Consume a pending Hurry even if the limiter would not wait. Left in the channel, it would speed up a later run.
+	select {
 	case <-l.hurry:
 		reservation.Cancel()
 		return true
@@ -196,7 +200,8 @@ func (l *Loop) endRun(err error) time.Duration {
 	return l.backoff
 }
 
-// Recovered clears the last error and resets the backoff. It is for a Do that serves until it fails.
+// Recovered clears the last error and resets the backoff. A Do that runs until it fails, such as a watch, calls it once it
+// works again.
 func (l *Loop) Recovered() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,7 +19,7 @@ const (
 func (l *Loop) Repair(what string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.repairing {
+	if l.repairing { // a repair is already waiting to run
 		return
 	}
 	l.repairing, l.lastChanged = true, what
@@ -44,6 +44,7 @@ func (l *Loop) Undone() string {
 
 // repairDelay returns how long the next Repair delays its run. The caller holds l.mu.
 func (l *Loop) repairDelay() time.Duration {
+	// l.repaired has the start times of the repairs. Only those of the last minute count.
 	for len(l.repaired) > 0 && time.Since(l.repaired[0]) > time.Minute {
 		l.repaired = l.repaired[1:]
 	}

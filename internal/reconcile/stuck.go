@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// StuckAfter is how long a run may go without progress. The longest step, a cold apply of 5,000 pods, takes under a
-// second of CPU time, so an overloaded node stays far below this. Every timeout inside a run must be shorter.
+// StuckAfter is how long a run, one call of a Loop's function, may go without progress. The longest step is writing the rules for
+// 5,000 pods from scratch. It takes under a second of CPU time, so even an overloaded node stays far below this. Every timeout
+// inside a run must be shorter.
 const StuckAfter = 2 * time.Minute
 
 // loopKey is the key of the Loop in the context of its runs.
@@ -22,7 +23,7 @@ func Progress(ctx context.Context) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.progressed.IsZero() {
+	if !l.progressed.IsZero() { // it is zero between runs
 		l.progressed = time.Now()
 	}
 }

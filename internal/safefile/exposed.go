@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// Exposed reports whether users other than root and the file's owner can read the file. It returns false in a
-// Kubernetes container, which has no other users, and where a Secret's files are world-readable.
+// Exposed reports whether users other than root and the file's owner can read the file. It always returns false in a Kubernetes
+// container. A Secret's files are world-readable there, but the container has no other users.
 func Exposed(path string) bool {
 	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
 		return false
@@ -23,6 +23,7 @@ func Exposed(path string) bool {
 	if err != nil || statErr != nil || !permits(info, 0o4) {
 		return false
 	}
+	// To reach the file, a user also needs the permission to search (0o1) every directory above it.
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err != nil || !permits(info, 0o1) {
 			return false
@@ -33,7 +34,8 @@ func Exposed(path string) bool {
 	}
 }
 
-// permits reports whether the mode grants the access to others, or to a group other than root's.
+// permits reports whether the mode grants the access to others, or to a group other than root's. access is a permission bit for
+// others: 0o4 to read, or 0o1 to search.
 func permits(info fs.FileInfo, access fs.FileMode) bool {
 	sys, known := info.Sys().(*syscall.Stat_t)
 	return info.Mode()&access != 0 || info.Mode()&(access<<3) != 0 && (!known || sys.Gid != 0)

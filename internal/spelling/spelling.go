@@ -19,6 +19,7 @@ func Nearest(word string, known []string) string {
 // distance returns the restricted Damerau-Levenshtein distance: the fewest insertions, deletions, substitutions and
 // swaps of adjacent letters, with no letter swapped twice.
 func distance(a, b string) int {
+	// row[j] is the distance between a[:i] and b[:j]. The two earlier rows are those for i-2 and i-1.
 	var before, last []int
 	row := make([]int, len(b)+1)
 	for j := range row {

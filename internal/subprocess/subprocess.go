@@ -22,7 +22,8 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Timeout is how long one program may run. A loop that waits for it must not count as stuck.
+// Timeout is how long one program may run. It is shorter than the time after which a reconcile loop that waits for the program
+// would be reported as stuck.
 const Timeout = reconcile.StuckAfter / 2
 
 // Run runs a program and returns its output. It starts the program on the caller's thread, which decides the network
@@ -60,7 +61,7 @@ func WithTimeout(ctx context.Context, call func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	thread := fmt.Sprintf("/proc/self/task/%d", unix.Gettid())
-	others := childrenOf(thread) // other goroutines have used this thread before
+	others := childrenOf(thread) // started by other goroutines that used this thread before; they must not be killed
 	running, returned := context.WithCancel(context.Background())
 	var killer sync.WaitGroup
 	killer.Go(func() {
@@ -79,7 +80,8 @@ func WithTimeout(ctx context.Context, call func() error) error {
 	return nil
 }
 
-// startTimeout starts the timeout of one program. Its end counts as progress of the loop that waits for it.
+// startTimeout starts the timeout of one program. The program's start and end count as progress of the calling reconcile loop, so
+// that a loop that runs many programs is not reported as stuck.
 func startTimeout(ctx context.Context) (_ context.Context, end func()) {
 	reconcile.Progress(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("killed after %v", Timeout))

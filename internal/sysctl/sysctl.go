@@ -1,5 +1,5 @@
-// Package sysctl reads the kernel's settings, and writes those of Sallyport's own devices. It acts in the network
-// namespace of the calling thread. A name is a path below /proc/sys, because an interface's name may contain dots.
+// Package sysctl reads the kernel's settings, and writes those of Sallyport's own devices. It acts in the network namespace of
+// the calling thread. A name is a path below /proc/sys, because an interface's name may contain dots.
 package sysctl
 
 import (

@@ -56,7 +56,8 @@ func DefaultHops(v6 bool) (hops []Hop, err error) {
 	return hops, err
 }
 
-// HasRouter reports whether the body of a route message has a next hop other than an interface.
+// HasRouter reports whether the body of a route message has a router, several paths or a nexthop object, as opposed to only an
+// interface.
 func HasRouter(route []byte) bool {
 	attrs, _ := nl.ParseRouteAttr(route[unix.SizeofRtMsg:])
 	return slices.ContainsFunc(attrs, func(a syscall.NetlinkRouteAttr) bool {
@@ -71,13 +72,14 @@ func familyOf(v6 bool) uint8 {
 	return unix.AF_INET
 }
 
-// hopsOf decodes the attributes of a route, or those of one path of a multipath route. A path has its index in its header.
+// hopsOf decodes the attributes of a route, or those of one path of a multipath route. index is the interface index from the
+// path's header, or 0 for a whole route.
 func hopsOf(attributes []byte, index int) (hops []Hop) {
 	attrs, _ := nl.ParseRouteAttr(attributes)
 	hop := Hop{Index: index}
 	for _, a := range attrs {
 		switch a.Attr.Type {
-		case rtaNexthopID: // with nexthop_compat_mode=0, the route has nothing else
+		case rtaNexthopID: // with nexthop_compat_mode=0, the route has no other next hop attributes
 			return objectHops(a.Value)
 		case unix.RTA_OIF:
 			hop.Index = int(binary.NativeEndian.Uint32(a.Value))

@@ -27,6 +27,7 @@ func Routes(table, kind uint8) ([]Route, error) {
 	return append(four, six...), errors.Join(err4, err6)
 }
 
+// routes is Routes for one address family, and only for the prefix lengths that wanted accepts.
 func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, error) {
 	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE})
 	if err != nil {
@@ -59,6 +60,7 @@ func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, er
 func routeOf(header *nl.RtMsg, attributes []byte) Route {
 	r := Route{Protocol: header.Protocol}
 	if header.Dst_len == 0 {
+		// A default route has no RTA_DST. Any address of the family, masked to length 0, gives 0.0.0.0/0 or ::/0.
 		r.Dst = netip.PrefixFrom(DefaultRouteProbe(header.Family == unix.AF_INET6), 0).Masked()
 		r.Hops = hopsOf(attributes, 0)
 	}

@@ -48,7 +48,8 @@ func hasDefault(v6 bool, index int) bool {
 	return slices.ContainsFunc(Hops(DefaultRouteProbe(v6), index), func(h Hop) bool { return h.Index == index })
 }
 
-// IsOurs reports whether an interface is Sallyport's tunnel or segment.
+// IsOurs reports whether an interface is one of Sallyport's VXLAN devices: the pods' tunnel, or the network between the
+// gateways.
 func IsOurs(link netlink.Link) bool {
 	return link.Type() == "vxlan" && strings.Contains(link.Attrs().Name, "sally")
 }

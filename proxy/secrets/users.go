@@ -39,6 +39,7 @@ func OpenUsers(folder string, log *slog.Logger) (*Users, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	// The directory has no valid user, and lastErr says why.
 	case len(*c.value) == 0:
 		return nil, errors.New(c.lastErr)
 	}
@@ -52,8 +53,9 @@ func (u *Users) Verify(name, password string) bool {
 	return subtle.ConstantTimeCompare(want[:], have[:]) == 1 && known
 }
 
-// readUsers returns nil, which keeps the last users, only if a read failed and no user was found. A Secret without
-// users admits nobody.
+// readUsers returns the valid users in the directory, and an error about the invalid ones. If a read has failed and no user was
+// found, it returns nil, and the cache keeps the last users. A readable Secret without users gives an empty map, which admits
+// nobody.
 func readUsers(folder string) (*passwords, error) {
 	texts, err := readFolder(folder)
 	for range 2 { // the kubelet may have swapped the directory during the read
@@ -83,9 +85,9 @@ func readUsers(folder string) (*passwords, error) {
 	return &users, errors.Join(errs...)
 }
 
-// basicAuth returns the one user of a kubernetes.io/basic-auth Secret, and the keys of any other Secret unchanged. A
-// mounted Secret does not show its type. Kubernetes requires only one of the two keys and allows further keys, so
-// either key decides: no value of such a Secret may become the password of a user that is named after its key.
+// basicAuth returns the one user of a kubernetes.io/basic-auth Secret, and the keys of any other Secret unchanged. A mounted
+// Secret does not show its type. Kubernetes requires only one of the two keys and allows further keys, so either key marks the
+// Secret as basic-auth. Otherwise its keys would become users: the key username, say, with the user's name as its password.
 func basicAuth(texts map[string]string) (map[string]string, error) {
 	name, hasName := texts[basicName]
 	password, hasPassword := texts[basicPassword]
@@ -103,7 +105,7 @@ func basicAuth(texts map[string]string) (map[string]string, error) {
 	return map[string]string{name: password}, err
 }
 
-// readFolder returns the text of each file, without what editors and echo add to it. An unreadable file
+// readFolder returns the text of each file, without what editors and echo add to it, such as a final newline. An unreadable file
 // has the empty text.
 func readFolder(folder string) (map[string]string, error) {
 	entries, err := os.ReadDir(folder)

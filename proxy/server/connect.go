@@ -17,10 +17,11 @@ const connectTimeout = 10 * time.Second
 // KeepAlive notices within two minutes that the other end of a silent connection has gone.
 var KeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 15 * time.Second, Count: 4}
 
-// connect dials the target and answers the client. The tunnel counts as open while it is being dialled.
+// connect dials the target and answers the client. The result, a tunnel, joins the client's connection to the partner's. It
+// counts towards the limit of open tunnels from the start of the dial.
 func (s *Server) connect(c *pendingClient) (*tunnel, error) {
 	partner, route, refusal := s.openTarget(c.Target)
-	// If the answer to an accepted client cannot be written, the tunnel will notice.
+	// A failure to answer an accepted client is ignored here, because the tunnel's first read or write then fails too.
 	_ = c.conn.socket.SetDeadline(time.Now().Add(requestTimeout))
 	err := c.Answer(refusal)
 	if refusal != nil {
@@ -30,7 +31,8 @@ func (s *Server) connect(c *pendingClient) (*tunnel, error) {
 	return newTunnel(s, c, partner, route), nil
 }
 
-// openTarget checks the limit of tunnels, and dials the target if the route allows it.
+// openTarget checks the limit of tunnels, and dials the target if the proxy's EgressRoute allows it. route is the name of that
+// EgressRoute.
 func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refusal *proxy.Refusal) {
 	allowed, err := s.cfg.Allowed()
 	if err != nil {
@@ -39,7 +41,7 @@ func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refu
 	if s.open.Add(1) > int64(s.cfg.Tunnels) {
 		refusal = proxy.Refuse(proxy.Full, "%d tunnels are open: try again, or raise the proxy's limit of tunnels", s.cfg.Tunnels)
 	} else {
-		ctx, cancel := context.WithTimeout(s.ended, connectTimeout)
+		ctx, cancel := context.WithTimeout(s.ended, connectTimeout) // s.ended is cancelled when the server closes its tunnels
 		defer cancel()
 		var conn *net.TCPConn
 		if conn, refusal = dial(ctx, to, allowed); refusal == nil {
@@ -50,8 +52,8 @@ func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refu
 	return nil, "", refusal
 }
 
-// dial resolves the target, and connects to the first allowed address that answers. It dials the address that was
-// checked, never the name.
+// dial resolves the target, and connects to the first allowed address that answers. It dials the address that was checked,
+// never the name, which could resolve to another address the second time.
 func dial(ctx context.Context, t proxy.Target, allowed *proxy.Allowed) (*net.TCPConn, *proxy.Refusal) {
 	addrs := []netip.Addr{t.Addr}
 	if t.Name != "" {

@@ -10,15 +10,18 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// A forward (a listener with a fixed target) identifies a client's pod by its source address. But the kubelet reports a pod's
-// address only after the pod has started. A forward cannot refuse all unknown addresses: a node's own processes can have an
-// unlisted address in the pod CIDR too, such as that of flannel's device. So it delays such a client until the view catches up.
+// A forward (a listener of the proxy with a fixed target) refuses the pods of namespaces that may not use it. It identifies a
+// client's pod by its source address. But the kubelet reports a pod's address only after the pod has started. A forward cannot
+// refuse all unknown addresses: a node's own processes can have an unlisted address in the pod CIDR too, such as that of
+// flannel's device. So the forward delays a client with an unknown address, until the view (the cached cluster state) has the
+// address or maxDelay has passed.
 
 const (
 	// maxDelay is how long after an address's first connection its clients may wait.
 	maxDelay      = 5 * time.Second
 	viewPollEvery = 50 * time.Millisecond
-	// delayedKeptFor is how long an address is remembered after its last connection, so that a node waits only once.
+	// delayedKeptFor is how long an address is remembered after its last connection, so that a node's own processes, whose
+	// address never becomes known, wait only once.
 	delayedKeptFor = time.Hour
 )
 

@@ -6,24 +6,24 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// A forward is a listener with a fixed target. It has no password, so it checks the namespace of the pod that has the client's
-// address: when the client connects, and again whenever the cluster state changes.
+// A forward is a listener of the proxy with a fixed target. It has no password, so it checks the namespace of the pod that has
+// the client's address: when the client connects, and again whenever the cluster state changes.
 
 // checkForwardClient returns why the client may not use a forward, or nil.
 func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
 	allowed, err := s.cfg.Allowed()
-	if err != nil { // openTarget reports it
+	if err != nil { // no cluster state yet; openTarget reports that to the client
 		return nil
 	}
 	refusal := allowed.CheckForwardClient(client)
 	if refusal != nil {
-		s.denied.note(allowed.DeniedPods[client])
+		s.denied.note(allowed.DeniedPods[client]) // remember the pod's namespace, to report it
 	}
 	return refusal
 }
 
 // Recheck resets the open tunnels of forwards whose clients Config.Allowed now excludes. That is needed because a new pod can
-// connect before the view has it.
+// connect before the view (the cached cluster state) has it.
 func (s *Server) Recheck() {
 	if allowed, err := s.cfg.Allowed(); err == nil {
 		s.delayed.forget(allowed)
@@ -33,14 +33,16 @@ func (s *Server) Recheck() {
 	}
 }
 
-// recheck resets the tunnel if its client is denied. It waits while the labels of the client's namespace are unknown.
+// recheck resets the tunnel if its client is denied. It leaves the tunnel open while the labels of the client's namespace are
+// unknown, because they may yet permit the client.
 func (t *tunnel) recheck() {
 	if allowed, err := t.server.cfg.Allowed(); err == nil && allowed.UnknownNamespaces[allowed.DeniedPods[t.from.Addr()]] {
 		return
 	}
+	// t.why is nil while the tunnel is open.
 	if refusal := t.server.checkForwardClient(t.from.Addr()); refusal != nil && t.why.Load() == nil {
 		t.server.refused(t.from, "", t.target, refusal)
-		t.end(&broken)
+		t.end(&broken) // resets both connections
 	}
 }
 

@@ -39,16 +39,16 @@ func (s *Server) readRequest(c *pendingClient) error {
 	release := s.pending.Acquire(c.from.Addr())
 	if release == nil {
 		_ = conn.SetReadDeadline(time.Now().Add(overflowTimeout))
-		_, _ = io.ReadFull(conn, b.first) // a silent client is refused in HTTP
+		_, _ = io.ReadFull(conn, b.first) // the first byte shows the protocol for the refusal; without one, it is HTTP
 		return wire.Reject(conn, b.first[0], proxy.Refuse(proxy.Full, "too many connections from %s have not sent a request yet: try again", c.from.Addr()))
 	}
 	defer release()
-	// Writes have longer, so that a client that is too slow can be told.
+	// The write deadline is later than the read deadline, so that a client that is too slow can still be sent a refusal.
 	now := time.Now()
 	if err := errors.Join(conn.SetDeadline(now.Add(2*requestTimeout)), conn.SetReadDeadline(now.Add(requestTimeout))); err != nil {
 		return err
 	}
-	// wire.Read gets the same timeout or EOF again, and answers it.
+	// An error can be ignored here, because wire.Read gets the same timeout or EOF again, and handles it.
 	n, _ := io.ReadFull(conn, b.first)
 	b.first = b.first[:n]
 	var in io.ReadWriter = b

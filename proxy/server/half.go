@@ -83,7 +83,7 @@ type socket struct {
 	raw syscall.RawConn
 
 	writing sync.Mutex // held during a write; guards broken
-	broken  error
+	broken  error      // the error that a write has received
 }
 
 func (s *socket) Read(p []byte) (int, error) {
@@ -98,15 +98,16 @@ func (s *socket) Write(p []byte) (int, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	n, err := s.Conn.Write(p)
-	// EPIPE means that a FIN came before the RST (tcp_reset in net/ipv4/tcp_input.c), or that the error was reported.
+	// EPIPE means that a FIN came before the RST (tcp_reset in net/ipv4/tcp_input.c), or that an earlier call has already got
+	// the real error. Neither makes a later EOF false, so EPIPE is not stored.
 	if err != nil && !errors.Is(err, unix.EPIPE) {
 		s.broken = err
 	}
 	return n, err
 }
 
-// SetWriteDeadline does nothing. crypto/tls calls it to give close_notify five seconds, which is too little behind a
-// full send buffer. SetDeadline and the tunnel's idle timeout still limit writes.
+// SetWriteDeadline does nothing. crypto/tls calls it to give close_notify five seconds, which is too little if the send buffer
+// is full. SetDeadline and the tunnel's idle timeout still limit writes.
 func (s *socket) SetWriteDeadline(time.Time) error { return nil }
 
 // eof returns io.EOF if a read of zero bytes stands for a FIN, and otherwise the error that a write received.
@@ -114,7 +115,7 @@ func (s *socket) eof() error {
 	if !s.gone() {
 		return io.EOF
 	}
-	s.writing.Lock() // no write blocks on a connection that is gone
+	s.writing.Lock() // this cannot wait long, because no write blocks on a connection that is gone
 	defer s.writing.Unlock()
 	if s.broken != nil {
 		return s.broken

@@ -8,11 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// buffers is a pool from which a tunnel borrows only while data passes. Most tunnels are idle most of the time, and two buffers
-// of its own would be most of a tunnel's memory.
+// buffers is a pool from which a tunnel, a client's connection through the proxy to its target, borrows only while data passes.
+// Most tunnels are idle most of the time, and two buffers of its own would be most of a tunnel's memory.
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// copyStream writes the bytes in early, and then everything that it reads from the connection. It returns nil at EOF.
+// copyStream writes early, the bytes that were already read from the connection, and then everything that it reads from the
+// connection. It returns nil at EOF.
 func copyStream(to io.Writer, from *tunnelConn, early []byte) error {
 	if len(early) > 0 {
 		if _, err := to.Write(early); err != nil {

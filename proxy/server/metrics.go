@@ -8,6 +8,8 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
+// metrics are the proxy's Prometheus metrics. A tunnel here is a client's connection joined to a partner's, not the VXLAN
+// tunnel.
 type metrics struct {
 	open, limit    prometheus.GaugeFunc
 	tunnels        prometheus.Counter
@@ -31,7 +33,7 @@ func newMetrics(s *Server) *metrics {
 			Name: "sallyport_proxy_refused_total", Help: "Clients that were refused, by reason.",
 		}, []string{"reason"}),
 	}
-	// Create each series at zero: one that first appears at one shows no increase.
+	// Create each series at zero. If a series first appeared with the value 1, Prometheus's increase() would miss that refusal.
 	for _, reason := range proxy.Reasons {
 		m.refused.WithLabelValues(string(reason))
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/sallyport/sallyport/proxy/wire"
 )
 
-// Config of a proxy.
+// Config of a proxy. A "tunnel" here is one client's TCP connection through the proxy to a target.
 type Config struct {
 	// Allowed returns the targets that clients may reach, or why they may reach none.
 	Allowed func() (*proxy.Allowed, error)
 	// Admits checks a name and password; nil: anyone who reaches the proxy may use it.
 	Admits func(user, password string) bool
-	// TLS serves the clients that begin a handshake; nil: they are refused.
+	// TLS is for the clients that begin a TLS handshake; nil: they are refused.
 	TLS *tls.Config
 	// Tunnels is how many tunnels may be open at a time.
 	Tunnels int
@@ -55,8 +55,9 @@ const (
 	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
 	// high because node ports and Services may give many clients the same address.
 	maxPending, maxPendingPerAddr = 4096, 3072
-	// maxPasswordChecks is how many wrong passwords from one address are delayed at a time. Further clients from that address
-	// wait, even with the right password.
+	// maxPasswordChecks is how many password checks from one address may run at a time. A wrong password keeps its slot during a
+	// delay, which slows guessing down. While all slots are taken, further clients from that address wait, even with the right
+	// password.
 	maxPasswordChecks = 16
 	// refusalLinger is how long a refused client has to read its refusal and close the connection.
 	refusalLinger = time.Second
@@ -73,9 +74,9 @@ type Server struct {
 	pending        *semaphore.Semaphore // limits the clients that have not sent their request yet
 	passwordChecks *semaphore.Semaphore // limits the concurrent password checks
 	clients        sync.WaitGroup
-	forwards       sync.Map // the open tunnels of forwards
-	denied         deniedNamespaces
-	delayed        delayedClients
+	forwards       sync.Map         // the open tunnels of forwards
+	denied         deniedNamespaces // whose pods a forward has recently refused
+	delayed        delayedClients   // see awaitView
 	stopping       atomic.Bool
 	open           atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
@@ -150,7 +151,7 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	var err error
 	if to != nil {
 		c.Target = *to
-		s.awaitView(c.from.Addr())
+		s.awaitView(c.from.Addr()) // waits if the client may be a new pod whose namespace is not known yet
 		if refusal := s.checkForwardClient(c.from.Addr()); refusal != nil {
 			err = refusal
 		}
@@ -160,7 +161,7 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	if err == nil {
 		var t *tunnel
 		if t, err = s.connect(c); err == nil {
-			// A new goroutine needs only a quarter of the stack that this one has grown to.
+			// Copy in a new goroutine to save memory: it needs only a quarter of the stack that this one has grown to.
 			if to != nil {
 				s.clients.Go(t.copyForward)
 			} else {

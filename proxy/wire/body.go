@@ -57,8 +57,8 @@ func (f framing) fields() fields {
 	return fields{{"Content-Length", strconv.FormatInt(int64(f), 10)}}
 }
 
-// stream passes one direction of an exchange on. It collects small writes, but never holds any back while it waits
-// for input.
+// stream forwards one direction of an HTTP exchange: the request or the response. It collects small writes, but never holds any
+// back while it waits for input.
 type stream struct {
 	in  *bufio.Reader
 	out *bufio.Writer
@@ -100,8 +100,8 @@ func (s stream) copy(n int64) error {
 // copyRest passes everything on, and returns io.EOF at a clean end.
 func (s stream) copyRest() error { return s.copy(math.MaxInt64) }
 
-// copyChunks forwards a chunked body (RFC 9112, 7.1). It writes new chunk headers without extensions, or none if decode is
-// true. It returns io.EOF if the input ends before the body.
+// copyChunks forwards a chunked body (RFC 9112, 7.1). It writes new chunk headers without extensions. If decode is true, it
+// writes only the data, without chunk headers and trailers. It returns io.EOF if the input ends before the body is complete.
 func (s stream) copyChunks(decode bool) error {
 	var frame io.Writer = s.out
 	if decode {
@@ -113,6 +113,7 @@ func (s stream) copyChunks(decode bool) error {
 			return err
 		}
 		if size == 0 {
+			// With false, fields rejects malformed trailers instead of repairing them.
 			trailers, err := (&lineReader{s.in, maxRequestBytes}).fields(false)
 			if err != nil {
 				return err
@@ -124,6 +125,7 @@ func (s stream) copyChunks(decode bool) error {
 		if err := s.copy(size); err != nil {
 			return err
 		}
+		// The limit of two bytes makes anything but CRLF a syntax error, which gets the clearer message below.
 		if end, err := (&lineReader{s.in, len("\r\n")}).raw(); err != nil && !isSyntax(err) {
 			return err
 		} else if end != "\r\n" {

@@ -23,12 +23,12 @@ import (
 type Exchange struct {
 	request *request
 	target  proxy.Target
-	line    string // the request line for the partner
-	fields  fields
-	body    framing
-	upgrade bool // the client offers another protocol
+	line    string  // the request line for the partner
+	fields  fields  // the header fields for the partner
+	body    framing // the length of the request's body, or chunked, or undeclared (no body)
+	upgrade bool    // the client offers another protocol
 
-	answering sync.Mutex // held while a head is written to the client; guards answered
+	answering sync.Mutex // held while a response's header is written to the client; guards answered
 	answered  bool       // the client's final response has begun
 	switched  chan bool  // receives whether the partner has accepted the upgrade
 }
@@ -54,7 +54,7 @@ func newExchange(r *request) (*Exchange, *proxy.Refusal) {
 	}
 	authority = strings.TrimSuffix(authority, ":")
 	hostPort := authority
-	if strings.LastIndexByte(authority, ':') <= strings.LastIndexByte(authority, ']') {
+	if strings.LastIndexByte(authority, ':') <= strings.LastIndexByte(authority, ']') { // no port; an IPv6 address has colons too
 		hostPort += ":80"
 	}
 	target, err := proxy.ParseTarget(hostPort)
@@ -114,7 +114,7 @@ func (x *Exchange) Send(partner io.Writer, client io.ReadWriter) error {
 	switch {
 	case err != nil:
 	case x.body == chunked:
-		err = s.copyChunks(false)
+		err = s.copyChunks(false) // false: keep the chunked encoding
 	case x.body != undeclared:
 		err = s.copy(int64(x.body))
 	}

@@ -37,7 +37,7 @@ func isSyntax(err error) bool { return errors.As(err, new(syntaxError)) }
 // which changes the case and order of fields, adds fields, and hides those that make the framing ambiguous.
 type lineReader struct {
 	in   *bufio.Reader
-	left int // bytes
+	left int // how many more bytes the head may have
 }
 
 // raw returns the next line with its line ending.
@@ -73,8 +73,8 @@ func (l *lineReader) first() (string, error) {
 	}
 }
 
-// fields reads header or trailer fields up to the empty line. It rejects folded lines and whitespace before a colon,
-// which other parsers read in different ways (RFC 9112, 5). With repair it corrects both, as a proxy must in a response.
+// fields reads header or trailer fields up to the empty line. It rejects folded lines and whitespace before a colon, which other
+// parsers read in different ways (RFC 9112, 5). If repair is true it corrects both instead, as a proxy must in a response.
 func (l *lineReader) fields(repair bool) (fields, error) {
 	var unfolded [][]byte
 	for {

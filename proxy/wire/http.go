@@ -24,13 +24,14 @@ type request struct {
 	fields                  fields
 }
 
-// http reads a CONNECT request, or a request for an http:// URL. After one without credentials it reads the next: many
-// clients send theirs only when challenged, on the same connection (RFC 9110, 9.3.6 and 11.7).
+// http reads a CONNECT request, or a request for an http:// URL. If the request lacks credentials, http answers 407 and reads
+// another request. Many clients send credentials only after that challenge, on the same connection (RFC 9110, 9.3.6 and 11.7).
 func (c client) http(admit Admit) (*ClientRequest, error) {
-	var asked error // the challenge, once one was sent
+	var asked error // the refusal that was sent as a 407, if any
 	for {
 		r, err := c.readRequest()
 		if err != nil {
+			// The client has left or stalled after the challenge, so report the missing credentials.
 			if asked != nil && !isSyntax(err) {
 				return nil, errors.Join(err, asked)
 			}
@@ -84,7 +85,7 @@ func (c client) readRequest() (*request, error) {
 
 // keepsAlive reports whether another request can follow this head directly.
 func (r *request) keepsAlive() bool {
-	body, err := r.fields.framing(r.version)
+	body, err := r.fields.framing(r.version) // the body's length; undeclared: there is no body
 	connection := r.fields.list("Connection")
 	return err == nil && (body == undeclared || body == 0) && !slices.Contains(connection, "close") &&
 		(r.version != http10 || slices.Contains(connection, "keep-alive"))
@@ -121,8 +122,8 @@ func (r *request) refuse(w io.Writer, why *proxy.Refusal) error {
 	return r.writeRefusal(w, why.Reason.HTTP(), why, false)
 }
 
-// writeRefusal puts the message in the status line, which is what clients show, and in the body. again keeps the
-// connection open for another request.
+// writeRefusal puts the message in the status line, which is what clients show, and in the body. keepOpen keeps the connection
+// open for another request.
 func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, again bool) error {
 	header := ""
 	if why.Reason == proxy.BadCredentials {

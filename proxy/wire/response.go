@@ -33,7 +33,7 @@ func (x *Exchange) Receive(client io.Writer, partner io.Reader) error {
 		case err != nil:
 			return err
 		}
-		if !r.final() && x.request.version == http10 { // RFC 9110, 15.2
+		if !r.final() && x.request.version == http10 { // HTTP/1.0 has no interim responses (RFC 9110, 15.2)
 			continue
 		}
 		if err := x.answer(client, r); err != nil {
@@ -70,7 +70,7 @@ func (x *Exchange) readResponse(s stream) (*response, error) {
 	}
 	r := &response{version: version, reason: reason, body: undeclared}
 	r.status, _ = strconv.Atoi(code)
-	if r.fields, err = head.fields(true); err != nil {
+	if r.fields, err = head.fields(true); err != nil { // true: repair folded lines and spaces before a colon
 		return nil, err
 	}
 	if r.status == http.StatusSwitchingProtocols && (!x.upgrade || r.fields.upgrade() == nil) {
@@ -79,7 +79,7 @@ func (x *Exchange) readResponse(s stream) (*response, error) {
 	if r.status < http.StatusOK || r.status == http.StatusNoContent {
 		return r, nil
 	}
-	if r.fields.values("Transfer-Encoding") != nil { // RFC 9112, 6.3
+	if r.fields.values("Transfer-Encoding") != nil { // it overrides Content-Length (RFC 9112, 6.3)
 		r.fields = r.fields.without("content-length")
 	}
 	r.body, err = r.fields.framing(version)
@@ -88,8 +88,8 @@ func (x *Exchange) readResponse(s stream) (*response, error) {
 
 // answer writes the head of a response to the client.
 func (x *Exchange) answer(client io.Writer, r *response) error {
-	out := r.fields.endToEnd(r.version)
-	if r.body != chunked || x.request.version != http10 {
+	out := r.fields.endToEnd(r.version)                   // without the hop-by-hop fields
+	if r.body != chunked || x.request.version != http10 { // an HTTP/1.0 client gets a chunked body decoded
 		out = append(out, r.body.fields()...)
 	}
 	switch {
@@ -102,7 +102,7 @@ func (x *Exchange) answer(client io.Writer, r *response) error {
 	}
 	x.answering.Lock()
 	defer x.answering.Unlock()
-	if x.answered {
+	if x.answered { // Send, which runs concurrently, has sent the client a refusal
 		return errAnswered
 	}
 	x.answered = r.final()
@@ -112,7 +112,7 @@ func (x *Exchange) answer(client io.Writer, r *response) error {
 func (x *Exchange) copyResponseBody(s stream, r *response) error {
 	switch {
 	case r.status == http.StatusSwitchingProtocols:
-		x.switched <- true
+		x.switched <- true // tells Send that the partner has accepted the upgrade
 		return s.copyRest()
 	case x.request.method == http.MethodHead, r.status == http.StatusNoContent, r.status == http.StatusNotModified:
 		return nil

@@ -92,6 +92,7 @@ func (c client) socksUser(admit Admit) (string, error) {
 	}
 	answer := func(b ...byte) error { _, err := c.Write(b); return err }
 	if !bytes.Contains(methods, []byte{withPassword}) {
+		// Ask whether the proxy accepts a client without a name and password.
 		refusal := admit("", "")
 		if refusal == nil && !bytes.Contains(methods, []byte{noPassword}) {
 			refusal = proxy.Refuse(proxy.Unsupported, "the SOCKS5 client offers no supported authentication method (password, or none): check the client's proxy settings")
@@ -115,6 +116,7 @@ func (c client) socksUser(admit Admit) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// The answer has the version of RFC 1929, which is 1, and a status, which is 0 for success.
 	if refusal := admit(string(user), string(password)); refusal != nil {
 		return "", errors.Join(answer(1, 1), refusal)
 	}

@@ -12,8 +12,8 @@ import (
 // Admit checks a name and password, and returns nil if they are accepted. Both are "" if the client gave none.
 type Admit func(user, password string) *proxy.Refusal
 
-// ClientRequest is the request of an authenticated client. One with only a Target stands for a client of a listener with a
-// fixed target, which gets no protocol reply.
+// ClientRequest is the request of an authenticated client. A listener with a fixed target speaks no proxy protocol. Its clients
+// get a ClientRequest with only a Target, for which Answer sends nothing.
 type ClientRequest struct {
 	User   string
 	Target proxy.Target
@@ -55,8 +55,8 @@ func IsTLS(first byte) bool { return first == tlsHandshake }
 
 var tooSlow = proxy.Refuse(proxy.Malformed, "the client sent no complete request in time: check that it is configured to use this port as an HTTP or SOCKS5 proxy")
 
-// Reject refuses a client of which only the first byte is known, in the protocol that this byte begins. The result
-// contains the Refusal.
+// Reject refuses a client of which only the first byte is known, in the protocol that this byte begins. The returned error
+// wraps why.
 func Reject(w io.Writer, first byte, why *proxy.Refusal) error {
 	var err error
 	switch first {
@@ -72,8 +72,8 @@ func Reject(w io.Writer, first byte, why *proxy.Refusal) error {
 	return errors.Join(err, why)
 }
 
-// Read reads and authenticates the client's request. If the error contains a Refusal, the client has been sent it. Any
-// other error means that the client has gone.
+// Read reads and authenticates the client's request. If the error contains a Refusal, the client was refused, and was told why
+// where its protocol allows that. Any other error means that the client has gone.
 func Read(conn io.ReadWriter, admit Admit) (*ClientRequest, error) {
 	c := client{conn, bufio.NewReaderSize(conn, 1<<10)}
 	first, err := c.in.Peek(1)
@@ -83,7 +83,8 @@ func Read(conn io.ReadWriter, admit Admit) (*ClientRequest, error) {
 	var req *ClientRequest
 	switch first[0] {
 	case socksVersion:
-		// A stalled SOCKS5 client could take any reply for the answer to another message, so only the log tells.
+		// A SOCKS5 client that has timed out gets no reply, because it could mistake one for the answer to another message. The
+		// reason goes only into the error, for the log.
 		if req, err = c.socks(admit); errors.Is(err, os.ErrDeadlineExceeded) {
 			err = errors.Join(err, tooSlow)
 		}

@@ -32,12 +32,12 @@ type Block struct {
 	listener  *layer2.BlockListener
 	answering sync.WaitGroup
 
-	probed map[netip.Addr]bool // only Probe uses it
+	probed map[netip.Addr]bool // the addresses that Probe has probed; only Probe uses it
 
 	mu            sync.Mutex
-	use           vip.BlockUse
-	onLink        bool
-	interfaceAddr *layer2.InterfaceAddr // nil unless the VIP is claimed
+	use           vip.BlockUse          // which addresses routes or connections use
+	onLink        bool                  // see OnLink
+	interfaceAddr *layer2.InterfaceAddr // the VIP on its interface; nil unless this host holds the VIP
 	claimedAt     time.Time
 	conflicts     map[netip.Addr]conflict
 }
@@ -49,7 +49,8 @@ type conflict struct {
 }
 
 const (
-	// conflictGrace is how long after a claim frames of the previous holder may still arrive.
+	// conflictGrace is how long frames of the previous holder may still arrive after this host has got the VIP. They are no
+	// conflict.
 	conflictGrace = 3 * time.Second
 	// conflictReportedFor is how long a conflict stays a problem after the other host's last frame.
 	conflictReportedFor = 2 * time.Minute
@@ -102,8 +103,8 @@ func (b *Block) OnLink() bool {
 }
 
 // Probe sends ARP or NDP probes, so that other hosts that use the block's addresses reveal themselves. It probes each address
-// of a sample only once (RFC 5227, section 2.1). It always probes suspect, and the lowest address with a known conflict. Only
-// one goroutine may call it.
+// of a sample only once (RFC 5227, section 2.1). Two addresses are probed at every call: suspect, if it is valid, which is an
+// address whose test pings were lost, and the lowest address with a known conflict. Only one goroutine may call it.
 func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Addr) {
 	if !b.OnLink() {
 		return
@@ -144,7 +145,8 @@ func (b *Block) listen(context.Context) error {
 	if err != nil {
 		return err
 	}
-	v, _ := vip.Resolve(b.vip, seen) // a VIP without an interface has its own problem
+	// Resolve fills in the VIP's interface. If there is none, that is reported elsewhere.
+	v, _ := vip.Resolve(b.vip, seen)
 	onLink := v.BlockIsOnLink(seen)
 	b.mu.Lock()
 	b.onLink = onLink
@@ -161,6 +163,7 @@ func (b *Block) listen(context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The last address is the VIP itself, on whose interface the block is.
 	if outside := interfaceAddrs[len(interfaceAddrs)-1]; b.listener == nil || !b.listener.Listens(outside) {
 		b.stopListening()
 		listener, err := host.ListenBlock(outside, v.Block)
@@ -181,15 +184,20 @@ func (b *Block) stopListening() {
 	}
 }
 
-// answer serves until the listener is closed.
+// answer replies to the listener's ARP requests or neighbour solicitations until it is closed. It replies only while the fence
+// is open, that is, while this host's lease for the VIP lasts.
 func (b *Block) answer(l *layer2.BlockListener) {
 	for q, err := l.Next(); err == nil; q, err = l.Next() {
 		if interfaceAddr := b.handleQuery(q); interfaceAddr != nil && b.announcer.fence.IsOpen(interfaceAddr.Addr) {
-			if q.From.Is6() { // the kernel learns from ARP requests for addresses that it does not have
+			// Update this host's neighbour entry for the sender. In IPv4 the kernel does that itself, even if the request is
+			// for an address that it does not have.
+			if q.From.Is6() {
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
-			_ = b.announcer.host.Answer(*interfaceAddr, q) // the neighbour asks again
-			// The kernel sends an answer to another subnet through a router, and the neighbour discards it (RFC 4861, section 7.1.2).
+			_ = b.announcer.host.Answer(*interfaceAddr, q) // if it fails, the neighbour asks again
+			// With the option onlink, this host has no address in the asker's subnet. The kernel then sends the answer through
+			// a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well, which reaches the
+			// asker directly.
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {
 				_ = b.announcer.host.AnnounceFor(*interfaceAddr, q.For, 0)
 			}

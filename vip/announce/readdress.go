@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// FollowMACChanges restarts the announcements of a claimed VIP when its interface gets another MAC: a bond or a bridge takes the
-// MAC of another port, or somebody sets it. It also follows an interface that is recreated. It returns when ctx is done.
+// FollowMACChanges restarts the ARP or NDP announcements of a VIP that this host holds (has claimed) when its interface gets
+// another MAC: a bond or a bridge takes the MAC of another port, or somebody sets it. It also follows an interface that is
+// recreated. It returns when ctx is done.
 func (a *Announcer) FollowMACChanges(ctx context.Context) error {
 	for range a.host.Changes(ctx, layer2.Links) {
 		a.announceNewMACs()
@@ -25,6 +26,7 @@ func (a *Announcer) announceNewMACs() {
 		if err != nil {
 			continue // a missing interface is reported elsewhere
 		}
+		// The interface may have been recreated or have a new MAC, so make sure that ARP or NDP requests on it are answered.
 		for _, e := range interfaceAddrs {
 			if err := a.startAnswering(e); err != nil {
 				a.log.Warn("cannot answer ARP or NDP for the VIP", "vip", c.vip.Addr, "error", err)

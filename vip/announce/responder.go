@@ -8,16 +8,17 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A responder answers ARP or NDP for one address while it is claimed, where the kernel does not: see layer2.HeldDevice.
-// Its socket outlives a claim, because closing a packet socket takes longer than a handover.
+// A responder answers ARP or NDP for one address while it is claimed (this host holds the VIP). The address is on a separate
+// device (layer2.HeldDevice), so the kernel does not answer for it in IPv6 or with strict ARP. Its socket outlives a claim,
+// because closing a packet socket takes longer than a handover.
 type responder struct {
-	listener *layer2.BlockListener
+	listener *layer2.BlockListener // listens for a prefix: here, the single address
 
 	mu            sync.Mutex            // held while an answer is sent
 	interfaceAddr *layer2.InterfaceAddr // nil unless the address is claimed
 }
 
-// startAnswering replies to ARP or NDP requests for the address until stopAnswering. The caller holds mu.
+// startAnswering replies to ARP or NDP requests for the address until stopAnswering. The caller holds a.mu.
 func (a *Announcer) startAnswering(e layer2.InterfaceAddr) (err error) {
 	if len(e.MAC) != 6 {
 		return nil // no Ethernet: no neighbour asks on such a link
@@ -29,11 +30,13 @@ func (a *Announcer) startAnswering(e layer2.InterfaceAddr) (err error) {
 		}
 	}
 	r.setInterfaceAddr(&e)
-	r.listener.Leave() // no switch notices, because the listener for conflicts stays in the group
+	// Leave and rejoin the IPv6 solicited-node group, because the interface may have silently forgotten it. No switch notices
+	// the Leave, because the socket that listens for address conflicts stays in the group.
+	r.listener.Leave()
 	return r.listener.Join([]netip.Addr{e.Addr})
 }
 
-// stopAnswering returns when no further answer for the addresses can follow. The caller holds mu.
+// stopAnswering returns when no further answer for the addresses can follow. The caller holds a.mu.
 func (a *Announcer) stopAnswering(addrs []netip.Addr) {
 	for _, addr := range addrs {
 		if r := a.responders[addr]; r != nil {
@@ -51,7 +54,8 @@ func (a *Announcer) openResponder(e layer2.InterfaceAddr) (*responder, error) {
 	a.closeResponder(e.Addr)
 	r := &responder{listener: listener}
 	a.responders[e.Addr] = r
-	a.responding.Go(func() { priority.Ordinary(func() { a.respond(r) }) }) // any neighbour can flood it
+	// Run at normal priority, because any neighbour can flood the responder.
+	a.responding.Go(func() { priority.Ordinary(func() { a.respond(r) }) })
 	return r, nil
 }
 
@@ -67,13 +71,16 @@ func (a *Announcer) respond(r *responder) {
 	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
 		r.mu.Lock()
 		e := r.interfaceAddr
+		// Answer only if the kernel will not, and only while the lease lasts: the fence is open for that long.
 		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
 		if answers {
-			_ = a.host.Answer(*e, q) // the neighbour asks again
+			_ = a.host.Answer(*e, q) // after a failure, the neighbour asks again
 		}
 		r.mu.Unlock()
 		if answers {
-			_ = a.host.Learn(*e, q) // fails if there is no entry
+			// Update the asker's neighbour entry, as the kernel would if it answered. That fails harmlessly if there is no
+			// entry.
+			_ = a.host.Learn(*e, q)
 		}
 	}
 }

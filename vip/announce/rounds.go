@@ -18,7 +18,7 @@ var roundPauses = []time.Duration{time.Second, 4 * time.Second}
 
 const (
 	roundEvery = 5 * time.Minute
-	// catchUp limits the burst that follows a late timer.
+	// catchUp limits the burst that follows a late timer: paced makes up for at most this much lost time.
 	catchUp = 10 * time.Millisecond
 )
 
@@ -30,8 +30,8 @@ func (b *Block) RoundDuration() time.Duration {
 	return b.vip.AnnounceDuration(len(b.inUse()))
 }
 
-// announce announces the addresses in rounds until the context ends. An address that comes into use is announced at once,
-// because a neighbour may still have an earlier holder's MAC for it.
+// announce announces the block's addresses in rounds until the context ends. e is the VIP with its interface. An address that
+// comes into use is announced at once, because a neighbour may still have an earlier holder's MAC for it.
 func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 	b.setInterfaceAddr(&e)
 	defer b.setInterfaceAddr(nil)
@@ -62,10 +62,10 @@ func (b *Block) announceNew(ctx context.Context, e layer2.InterfaceAddr, round i
 		_, was := slices.BinarySearchFunc(announced, a, netip.Addr.Compare)
 		return was
 	}), func(a netip.Addr) {
-		if !b.announcer.fence.IsOpen(e.Addr) {
+		if !b.announcer.fence.IsOpen(e.Addr) { // the lease has lapsed, so another gateway may hold the VIP
 			return
 		}
-		if err := b.announcer.host.AnnounceFor(e, a, round); err != nil {
+		if err := b.announcer.host.AnnounceFor(e, a, round); err != nil { // rounds alternate between two forms of ARP
 			failure = err
 		}
 	})

@@ -77,6 +77,7 @@ type errorResponse struct {
 }
 
 func (r *errorResponse) Error() string {
+	// Cut off the long encoded text that EC2 appends to an authorization failure.
 	message, _, _ := strings.Cut(r.Message, " Encoded authorization failure message")
 	switch r.Code {
 	case "UnauthorizedOperation":
@@ -116,7 +117,7 @@ func (a *api) request(ctx context.Context, action string, result any, parameters
 		}
 		return r
 	}
-	// A proxy's page must not pass for an empty list.
+	// Check the root element: the page of an HTTP proxy must not be decoded as an empty list.
 	var root struct{ XMLName xml.Name }
 	if xml.Unmarshal(text, &root) != nil || root.XMLName.Local != action+"Response" {
 		return fmt.Errorf("ec2:%s: the response of %s is not from EC2: check the endpoint and HTTPS_PROXY", action, a.endpoint)

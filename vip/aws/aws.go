@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Mover checks or changes the association of one Elastic IP, for one run of the mover program. It knows the state of the cloud
-// as of its Lookups. The target is the anchor: this host's private address that AWS maps the Elastic IP to.
+// Mover checks or changes the association of one Elastic IP. A gateway runs a helper program (--mover) to have the cloud
+// deliver a VIP to its host, and each run of that program uses one Mover. The Mover associates the Elastic IP with the anchor:
+// this host's private address that AWS maps the Elastic IP to. It knows the cloud's state only as its Lookups have read it.
 type Mover struct {
 	api     *api
 	vip     vip.VIP
@@ -46,8 +47,8 @@ func Open(ctx context.Context, v vip.VIP) (*Mover, error) {
 	return m, nil
 }
 
-// Lookups returns the reads that must precede the other methods, in order. They return a vip.UnsafeError if the anchor
-// has another path to the internet.
+// Lookups returns the reads that must precede the other methods, in order. They return a vip.UnsafeError if the anchor's
+// packets could reach the internet with another source address than the Elastic IP.
 func (m *Mover) Lookups() []func(context.Context) error {
 	return []func(context.Context) error{m.findInterface, m.checkRoutes, m.findAddress}
 }
@@ -57,7 +58,8 @@ func (m *Mover) IDs() map[string]any {
 	return map[string]any{"interface": &m.eni.ID, "subnet": &m.eni.Subnet, "vpc": &m.eni.VPC, "allocation": &m.address.Allocation}
 }
 
-// findInterface also compares the MAC address, because VPCs of one account may have the same CIDR.
+// findInterface finds the network interface (ENI) that has the anchor. It also compares the MAC address, because VPCs of one
+// account may have the same CIDR.
 func (m *Mover) findInterface(ctx context.Context) error {
 	var found struct {
 		Items []networkInterface `xml:"networkInterfaceSet>item"`
@@ -97,7 +99,7 @@ func (m *Mover) Here() bool {
 	return m.address.Interface == m.eni.ID && m.address.Private == m.vip.Anchor.String()
 }
 
-// Move associates the Elastic IP with the anchor, wherever it is.
+// Move associates the Elastic IP with the anchor, even if it is associated with another host.
 func (m *Mover) Move(ctx context.Context) error { return m.associate(ctx) }
 
 // CheckPermission returns an error if Move would be denied.

@@ -37,7 +37,7 @@ type networkInterface struct {
 	} `xml:"tagSet>item"`
 }
 
-// The tags by which the Amazon VPC CNI marks its interfaces, and is told to ignore one.
+// The Amazon VPC CNI puts cniTag on its interfaces, and ignores an interface that has unmanagedTag.
 const cniTag, unmanagedTag = "node.k8s.amazonaws.com/instance_id", "node.k8s.amazonaws.com/no_manage"
 
 // checkAnchor returns an error if anything but the gateway uses the anchor.
@@ -86,7 +86,8 @@ type route struct {
 	Transit    string `xml:"transitGatewayId"`
 }
 
-// mayLeadToPartners is true for a prefix list, whose contents are unknown.
+// mayLeadToPartners reports whether the route is for public IPv4 addresses. It is also true for a prefix list, which has no CIDR
+// and whose contents are unknown.
 func (r route) mayLeadToPartners() bool {
 	cidr, err := netip.ParsePrefix(r.CIDR)
 	return r.CIDR6 == "" && (err != nil || vip.IsPublic(cidr.Addr()))
@@ -94,8 +95,8 @@ func (r route) mayLeadToPartners() bool {
 
 func (r route) toInternetGateway() bool { return strings.HasPrefix(r.Gateway, "igw-") }
 
-// checkRoutes returns an error unless the anchor's subnet is public. An internet gateway drops the packets of an anchor
-// without a public address, but a NAT gateway would send them with its own.
+// checkRoutes returns an error unless the anchor's subnet is public. An internet gateway drops the packets of an anchor without
+// a public address, but a NAT gateway would send them on with its own public address.
 func (m *Mover) checkRoutes(ctx context.Context) error {
 	var found struct {
 		Items []routeTable `xml:"routeTableSet>item"`
@@ -103,7 +104,7 @@ func (m *Mover) checkRoutes(ctx context.Context) error {
 	if err := m.api.call(ctx, "DescribeRouteTables", &found, "Filter.1.Name", "vpc-id", "Filter.1.Value.1", m.eni.VPC); err != nil {
 		return err
 	}
-	var own, main *routeTable
+	var own, main *routeTable // a subnet without a route table of its own uses the VPC's main one
 	for i, t := range found.Items {
 		for _, a := range t.Associations {
 			if a.Subnet == m.eni.Subnet {
@@ -143,8 +144,8 @@ func (t routeTable) check(subnet string) (warning error) {
 	return warning
 }
 
-// CheckFirewall returns an error if no rule of the anchor's security groups could allow a partner's packets for a
-// connection that began on another gateway.
+// CheckFirewall returns an error if no rule of the anchor's security groups could allow a partner's packets for a connection
+// that began on another gateway. Security groups are stateful, and have no state for such a connection.
 func (m *Mover) CheckFirewall(ctx context.Context) error {
 	var found struct {
 		Rules []struct {
@@ -165,8 +166,8 @@ func (m *Mover) CheckFirewall(ctx context.Context) error {
 	var sources []string
 	for _, r := range found.Rules {
 		isTCP := r.Protocol == "tcp" || r.Protocol == "6"
-		if r.Protocol == "-1" || (isTCP && vip.CoversSourcePorts(r.From, r.To)) {
-			if len(r.PrefixLists) > 0 {
+		if r.Protocol == "-1" || (isTCP && vip.CoversSourcePorts(r.From, r.To)) { // -1 means all protocols
+			if len(r.PrefixLists) > 0 { // their contents are unknown, and may include the partners
 				return nil
 			}
 			sources = append(sources, r.CIDRs...)

@@ -14,16 +14,18 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// A gateway's nftables tables outlive its process, so that a dead gateway stays fenced. This file lets the node's agent remove
-// them once the gateway has left the node for good.
+// A gateway's nftables tables outlive its process, so that the fence, its filter on the VIPs, keeps a dead gateway's host from
+// using a VIP. This file lets the node's agent remove them once the gateway has left the node for good.
 
 // ErrStillNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.
 var ErrStillNeeded = errors.New("a gateway may still need its tables")
 
 // RemoveAbandoned deletes a gateway's tables of one name, in all families and in one transaction. It returns ErrStillNeeded
-// while a gateway's process exists, however long that has hung, and while the host has a VIP.
+// while a gateway's process exists, even a hung one, and while the host has a VIP.
 func (f *Fence) RemoveAbandoned(name string) error {
-	for range 5 { // a service proxy's transactions change the generation too
+	// ERESTART means that the ruleset has changed since the checks. Retry, because any software's transaction causes that, such
+	// as kube-proxy's.
+	for range 5 {
 		tx, err := f.removal(name)
 		if err != nil {
 			return err
@@ -79,7 +81,8 @@ func (f *Fence) Tables(names ...string) (found []wire.Table, err error) {
 	return found, nil
 }
 
-// GatewayExists looks for the raw socket that sends renewals. A gateway of any release opens it before it installs its fence.
+// GatewayExists reports whether a gateway's process is on this host. It looks for the raw socket with which a gateway renews its
+// fence, which every release opens before it installs the fence. /proc lists a raw socket's protocol number as its port.
 func (f *Fence) GatewayExists() (exists bool, err error) {
 	err = f.host.InNamespace(func() error {
 		for _, list := range []string{"raw", "raw6"} {

@@ -16,8 +16,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Follow repairs the fence when other software changes it, when a renewal finds no rule, and when the interfaces that
-// use ARP change. It returns when ctx is done.
+// Follow repairs the fence: the nftables rules that block a VIP on this host unless its holder keeps renewing the VIP's element
+// in their sets. The fence is "open" for a VIP while that element exists. Follow repairs it when other software changes it, when
+// a renewal finds no rule, and when the interfaces that use ARP change. It returns when ctx is done.
 func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
@@ -42,7 +43,8 @@ func (f *Fence) followARPInterfaces(ctx context.Context) {
 	}
 }
 
-// closedEarly returns the addresses that are missing from a table's timer sets although their last renewal has not expired.
+// closedEarly returns the addresses that are missing from a table's sets of expiring elements (timerSets), although their last
+// renewal has not expired.
 func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 	f.rulesMu.Lock() // a table that is being replaced is closed for a moment
 	defer f.rulesMu.Unlock()
@@ -55,7 +57,7 @@ func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 // missingFrom is closedEarly for one set.
 func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending) {
 	f.mu.Lock()
-	sure := maps.Clone(f.sureUntil)
+	sure := maps.Clone(f.sureUntil) // until when each address's element must exist
 	f.mu.Unlock()
 	if f.nft.Elements(t, set, func(e wire.Element) {
 		a, _ := netip.AddrFromSlice([]byte(e.Key))
@@ -77,7 +79,7 @@ func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending
 func (f *Fence) Repair(context.Context) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
-	if f.rungs == nil {
+	if f.rungs == nil { // no fence has been installed yet
 		return nil
 	}
 	var errs []error
@@ -97,8 +99,9 @@ func (f *Fence) Repair(context.Context) error {
 // Pending returns how the kernel differs from the installed fence.
 func (f *Fence) Pending() []netfilter.Pending { return f.nft.Pending() }
 
-// writeAndReopen writes tables of a family. A replaced table is closed, so the leases that still last are renewed, up to
-// the instants that their last renewals asked for. Timeouts written in the transaction could end later than the leases.
+// writeAndReopen writes tables of a family. A replaced table has empty sets, and so blocks all VIPs. So each lease that still
+// lasts is renewed again, up to the instant that its last renewal asked for. The transaction itself must not add the elements: it
+// may wait in the kernel, and their timeouts would then end later than the leases.
 func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, write writer) error {
 	if replaced, err := write(tx); err != nil || !replaced {
 		return err
@@ -112,7 +115,7 @@ func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, writ
 		if until, is := f.leased[a]; is {
 			_ = f.renew(a, until) // the holder's next renewal reports a failure
 		}
-		errs = append(errs, f.updateBypass(a))
+		errs = append(errs, f.updateBypass(a)) // tell the BPF fast path how long it may use the address
 	}
 	return errors.Join(errs...)
 }

@@ -19,8 +19,8 @@ import (
 // perPage is the largest page that the API returns.
 const perPage = 50
 
-// Mover checks or changes the assignment of one Floating IP (the VIP), for one run of the mover program that a gateway starts.
-// It knows the state of the cloud as of its Lookups.
+// Mover checks or changes the assignment of one Floating IP (the VIP), for one run of sallyport-cloud, the program that a
+// gateway starts to check or move a VIP. Its methods work on the server and the address as the Lookups have read them.
 type Mover struct {
 	api     *hcloud.Client
 	vip     vip.VIP
@@ -35,6 +35,7 @@ func Open(v vip.VIP, server string) (*Mover, error) {
 	if token == "" {
 		return nil, errors.New("HCLOUD_TOKEN is not set: set it to an API token of the project with read and write permission")
 	}
+	// An anchor is a private address that a cloud maps to the VIP by NAT. The error tells the gateway not to hold the VIP.
 	if v.Anchor.IsValid() {
 		return nil, vip.Unsafef("%s has the anchor %s, but Hetzner routes a Floating IP without NAT: remove anchor= from the VIP", v.Addr, v.Anchor)
 	}
@@ -50,7 +51,8 @@ func (m *Mover) Lookups() []func(context.Context) error {
 	return []func(context.Context) error{m.findServer, m.findAddress}
 }
 
-// IDs returns pointers to the results of the lookups that Move needs. The caller may set them beforehand.
+// IDs returns pointers to the results of the lookups that Move needs. The caller saves them between runs, and sets them before
+// the lookups, so that Move can succeed even if a lookup fails.
 func (m *Mover) IDs() map[string]any {
 	return map[string]any{"server": &m.server.ID, "address": &m.address.ID}
 }
@@ -97,8 +99,9 @@ func (m *Mover) Move(ctx context.Context) error {
 	return explain("assign the Floating IP", err)
 }
 
-// CheckPermission returns an error if Move would be denied. The API has no dry run and does not describe a token, so
-// this sends an update without any field.
+// CheckPermission returns an error if Move would be denied. It checks the network zone and the server's Primary IP, and then
+// the token. The API has no dry run and does not reveal a token's permissions, so the test of the token is an update that
+// changes no field.
 func (m *Mover) CheckPermission(ctx context.Context) error {
 	if home, at := m.address.HomeLocation, m.server.Location; home != nil && at != nil && home.NetworkZone != at.NetworkZone {
 		return fmt.Errorf("the Floating IP is in the network zone %s, and the server %s in %s: run the gateways in the address's zone", home.NetworkZone, m.server.Name, at.NetworkZone)
@@ -113,8 +116,9 @@ func (m *Mover) CheckPermission(ctx context.Context) error {
 	return explain("test the token's write permission", err)
 }
 
-// CheckFirewall returns an error if the server has firewalls, and none of their rules could allow a partner's packets
-// for a connection that began on another gateway.
+// CheckFirewall returns an error if the server has firewalls, and none of their rules could allow a partner's packets for a
+// connection that began on another gateway. Hetzner's firewall is stateful, and has no state for such a connection after a
+// failover.
 func (m *Mover) CheckFirewall(ctx context.Context) error {
 	applied := m.server.PublicNet.Firewalls
 	if len(applied) == 0 {

@@ -16,8 +16,8 @@ import (
 // whenever it appears.
 const minReportInterval = 100 * time.Millisecond
 
-// WatchRemovals calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
-// returns when ctx is done.
+// WatchRemovals calls report at the start, and whenever one of addrs may have been removed from the host. report gets those of
+// addrs that the host still has. It returns when ctx is done.
 func (h *Host) WatchRemovals(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
 	loop := reconcile.New("addresses", log, func(context.Context) error {
 		present, err := h.present(addrs)
@@ -34,16 +34,18 @@ func (h *Host) WatchRemovals(ctx context.Context, addrs []netip.Addr, log *slog.
 }
 
 // WaitUntilLost blocks until the host has lacked one of its own addresses, such as the node IP, for the duration patience, and
-// then returns an error. That time does not count while the address's interface has no other address either, as during an
-// outage of its link. The same address on HeldDevice, where the VIPs are, does not count. WaitUntilLost returns nil when ctx is
-// done.
+// then returns an error. It returns nil when ctx is done.
+//
+// The time counts only once the address's interface has another address in its place, or if the address was never seen. So an
+// outage of the link, which removes all addresses, is no loss. The address counts as missing even if a gateway has added it as
+// a VIP, on HeldDevice.
 func (h *Host) WaitUntilLost(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	index := 0 // of the interface that had the address last
 	lost := reconcile.AwaitPersistent(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
 		all, err := h.addresses()
 		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr && !h.onHeldDevice(a) }); i >= 0 {
 			index = all[i].index
-			return reconcile.Condition{}, nil
+			return reconcile.Condition{}, nil // the zero Condition means that all is well
 		}
 		replaced := slices.ContainsFunc(all, func(a address) bool {
 			return a.index == index && a.addr.Is6() == addr.Is6() && a.addr.IsGlobalUnicast()

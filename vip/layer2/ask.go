@@ -18,11 +18,12 @@ import (
 // This file sends ARP requests and neighbour solicitations, and receives the answers. A gateway uses them to check that its
 // next hops are alive and answer the VIP.
 
-// Solicit sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
-// which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). Without a source, ARP
-// uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to the MAC at, or is broadcast if at is nil.
+// Solicit sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source, from, is an address of this
+// host, which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). If from is the zero
+// Addr, ARP uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to dstMAC, or is broadcast if that is nil.
 func (h *Host) Solicit(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
-	link, err := h.links.LinkByIndex(index) // a former MAC would send the neighbour's packets astray
+	// Read the MAC each time: the neighbour learns it, and an outdated one would misdirect the neighbour's packets.
+	link, err := h.links.LinkByIndex(index)
 	if err != nil {
 		return err
 	}
@@ -46,7 +47,8 @@ func (h *Host) ResolvesNeighbours(index int) (name string, resolves bool) {
 	return a.Name, faultOf(a) == "" && a.EncapType == "ether" && a.RawFlags&unix.IFF_NOARP == 0
 }
 
-// StaticNeighbours returns the addresses on an interface for which the kernel never asks, with their MACs.
+// StaticNeighbours returns the addresses on an interface that have a static neighbour entry, with their MACs. The kernel sends
+// no ARP or NDP requests for those.
 func (h *Host) StaticNeighbours(index int) (map[netip.Addr]net.HardwareAddr, error) {
 	all, err := listwatch.RetryDump(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -89,8 +91,8 @@ func (a *AnswerListener) open() (err error) {
 	if a.arp, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|flags, int(networkOrder(unix.ETH_P_ARP))); err != nil {
 		return err
 	}
-	onlyReplies := []unix.SockFilter{ // the requests of a large segment would fill the socket
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: 6},
+	onlyReplies := []unix.SockFilter{ // the requests of a large network would fill the socket's buffer
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: 6}, // the ARP operation
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: Reply, Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: frameSize},
 		{Code: unix.BPF_RET | unix.BPF_K},
@@ -98,7 +100,7 @@ func (a *AnswerListener) open() (err error) {
 	if err := attachFilter(a.arp, onlyReplies); err != nil {
 		return err
 	}
-	// A packet socket would have to look at every IPv6 packet that the host forwards.
+	// NDP uses a raw ICMPv6 socket, because a packet socket would have to look at every IPv6 packet that the host forwards.
 	a.ndp, err = unix.Socket(unix.AF_INET6, unix.SOCK_RAW|flags, unix.IPPROTO_ICMPV6)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
 		return nil
@@ -106,7 +108,7 @@ func (a *AnswerListener) open() (err error) {
 	if err != nil {
 		return err
 	}
-	const hopLimit = 0xfff00000 + 7       // from SKF_NET_OFF
+	const hopLimit = 0xfff00000 + 7       // SKF_NET_OFF, plus the hop limit's offset in the IPv6 header
 	onlyFromTheLink := []unix.SockFilter{ // RFC 4861, section 7.1.2
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: hopLimit},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 255, Jf: 1},
@@ -129,7 +131,7 @@ func (a *AnswerListener) Close() {
 	_ = unix.Close(a.ndp)
 }
 
-// readLimit ends a Read during a flood.
+// readLimit is the most packets that one Read takes from each socket, so that it returns even during a flood.
 const readLimit = 1024
 
 // Read returns the answers that have arrived since the last call. It does not wait.
@@ -143,6 +145,8 @@ func (a *AnswerListener) readARP() (answers []Answer) {
 			break
 		}
 		link, is := from.(*unix.SockaddrLinklayer)
+		// b is the ARP packet without its Ethernet header (RFC 826): the sender's MAC is at 8, its IP at 14, and the target's
+		// IP at 24.
 		if is && link.Pkttype != unix.PACKET_OTHERHOST && n >= 28 && binary.BigEndian.Uint16(b[2:]) == unix.ETH_P_IP && b[4] == 6 {
 			answers = append(answers, Answer{
 				Index: link.Ifindex, MAC: slices.Clone(b[8:14]), From: netip.AddrFrom4([4]byte(b[14:])), To: netip.AddrFrom4([4]byte(b[24:])),
@@ -160,6 +164,8 @@ func (a *AnswerListener) readNDP() (answers []Answer) {
 			break
 		}
 		messages, _ := unix.ParseSocketControlMessage(control[:controlSize])
+		// b is the advertisement, with its flags at 4 and its target at 8. The control message is an in6_pktinfo: the packet's
+		// destination address, then the interface's index.
 		if n >= 24 && b[0] == advertisement && b[4]&solicited != 0 && len(messages) == 1 && len(messages[0].Data) >= unix.SizeofInet6Pktinfo {
 			info := messages[0].Data
 			answers = append(answers, Answer{

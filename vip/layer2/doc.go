@@ -3,15 +3,17 @@
 //
 // # Where the address is
 //
-// On the interface that carries its packets, a VIP could be listed before the node's own address, and the kubelet would
-// publish it. Linux accepts packets for the addresses of all its devices, so the VIP is on cnisally-held, a device that
-// stays down. helddevice.go says why each kind of software skips that device. An IPv6 VIP skips duplicate address
+// On the interface that carries its packets, a VIP could be listed before the node's own address, and the kubelet would publish
+// it as the node's IP. Linux accepts packets for the addresses of all its devices, so the VIP is on cnisally-held, a device
+// that stays down. helddevice.go says why the kubelet and the CNIs ignore that device. An IPv6 VIP skips duplicate address
 // detection, which could disable the address permanently.
 //
-// A local route would hide the VIP as well. But an IPv4 route has no lifetime, which a VIP needs.
+// A route of type local, instead of an address, would hide the VIP from the kubelet as well. But an IPv4 route cannot expire,
+// and a VIP must: the kernel has to remove it by itself if the gateway dies.
 //
-// The kernel answers ARP for an address of another device, unless strict ARP is on. It never answers NDP for it. The
-// gateway answers in just these cases, so that each request gets one reply. Like the kernel, it corrects its neighbour
-// entry if the request names a new MAC. Its NDP answers are raw frames, which the fence does not see. They lack the
-// override flag, so that a late one cannot displace a new holder.
+// The kernel answers ARP for an address of another device, unless strict ARP (arp_ignore) is on. It never answers NDP for such
+// an address. The gateway process answers exactly where the kernel does not, so that each request gets one reply. Like the
+// kernel, the gateway corrects its neighbour entry if the request names a new MAC. Its NDP answers are raw frames. They bypass
+// the fence, the nftables rules that silence a VIP once its lease has expired. So they lack the override flag, and a late one
+// cannot displace a new holder's MAC.
 package layer2

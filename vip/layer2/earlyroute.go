@@ -19,10 +19,10 @@ const (
 	localRouteTimeout   = 100 * time.Millisecond
 )
 
-// addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel adds its own local route
-// later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between
-// would be lost. cleanUp removes our route if the kernel's appears within
-// localRouteTimeout. Otherwise ours is removed by RenewLifetime, or with the address.
+// addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel adds its own local route later, in a
+// work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between would be lost. cleanUp removes our
+// route if the kernel's appears within localRouteTimeout. Otherwise our route is removed later: when RenewLifetime next extends
+// the address's lifetime, or when the address is removed.
 func (h *Host) addEarlyRoute(e InterfaceAddr) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -53,7 +53,8 @@ func (h *Host) retireEarlyRoute(e InterfaceAddr) bool {
 func earlyRoute(addr netip.Addr, index int) *netlink.Route {
 	return &netlink.Route{
 		Dst: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(128, 128)}, LinkIndex: index,
-		Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Protocol: tunnel.Protocol, Priority: 1024, // the kernel's has 0
+		// The kernel's own route has the priority 0, and so wins once it exists.
+		Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Protocol: tunnel.Protocol, Priority: 1024,
 	}
 }
 

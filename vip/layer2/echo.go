@@ -19,9 +19,11 @@ const (
 	echoTimeout = 300 * time.Millisecond
 )
 
-// Ping pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface. It
-// listens before the host's firewall, which may drop a reply to a VIP.
+// Ping pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface with the given
+// index. It listens on a packet socket, before the host's firewall, which may drop a reply to a VIP.
 func (h *Host) Ping(ctx context.Context, index int, from, neighbour netip.Addr) (replied bool, err error) {
+	// The filter passes ICMP (IPv4 header offset 9) with the source neighbour (12) and the destination from (16), if the frame
+	// is addressed to this host's MAC.
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 9, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_ICMP, SkipTrue: 7},

@@ -17,17 +17,18 @@ import (
 // on the interfaces that carry their packets. Linux accepts packets for an address on any interface, also if the address is
 // on a device that is down.
 //
-// Other software takes none of its addresses for the node's. The kubelet and k3s read only the default route's interface
-// and lo. Talos and Cilium skip a device that is down, and Calico skips a name that begins with "cni".
+// The purpose is that other software does not mistake a VIP for the node's IP. The kubelet and k3s read only the default route's
+// interface and lo. Talos and Cilium skip a device that is down, and Calico skips a name that begins with "cni".
 //
-// It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of the tunnel removes it.
-// GPE makes it a point-to-point device, which network managers leave alone.
+// It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of Sallyport's VXLAN tunnel then
+// removes it too. The option GPE makes it a point-to-point device, which network managers leave alone.
 const HeldDevice = tunnel.VIPDevicePrefix + "held"
 
 // heldPort is the discard port. The device opens no socket while it is down.
 const heldPort = 9
 
-// heldDeviceName returns the name of the device for a VRF's index, or for 0. A VRF accepts only its own devices' addresses.
+// heldDeviceName returns the name of the device for the VRF with that index, where 0 means no VRF. Each VRF needs its own
+// device, because it accepts packets only for its own devices' addresses.
 func heldDeviceName(vrf int) string {
 	if vrf == 0 {
 		return HeldDevice
@@ -38,14 +39,15 @@ func heldDeviceName(vrf int) string {
 // withAddressDevice returns e with its interface replaced by the device that gets the address, which is usually HeldDevice.
 func (h *Host) withAddressDevice(e InterfaceAddr) (InterfaceAddr, error) {
 	if e.PrefixRoute {
-		return e, nil // BGP speakers watch that interface
+		return e, nil // a BGP VIP stays on e.Interface, which the BGP speaker watches
 	}
 	device, err := h.ensureHeldDevice(e.VRF)
 	if err != nil {
 		return e, err
 	}
 	if e.Addr.Is6() && h.lacksIPv6(device.Name) {
-		return e, nil // a pod cannot write the sysctl, and traffic matters more than the place of the address
+		// The gateway's pod cannot write the sysctl. An address on e.Interface is better than no traffic.
+		return e, nil
 	}
 	e.Interface = device.Name
 	e.Index = device.Index

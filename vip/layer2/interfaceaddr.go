@@ -17,11 +17,11 @@ type InterfaceAddr struct {
 	Index     int // of the interface
 	MAC       net.HardwareAddr
 	VRF       int  // the index of the interface's VRF, or 0
-	Routed    bool // of a routed VIP: the address gets a short lifetime
-	Cloud     bool // of a cloud VIP: on its VXLAN segment, a broadcast costs one packet for each node
-	// PrefixRoute adds the address without the flag noprefixroute, because FRR's BGP ignores an address with it. It is false
-	// for a cloud VIP: in IPv6 the kernel would take that VIP's route into the VXLAN segment for the address's prefix route,
-	// and remove it with the address.
+	Routed    bool // of a VIP that moves by BGP or a cloud's API: the address gets a short lifetime
+	Cloud     bool // of a cloud VIP: on its VXLAN network, a broadcast costs one packet for each node
+	// PrefixRoute adds the address without the flag noprefixroute, because FRR's BGP ignores an address with it. It is false for
+	// a cloud VIP, which has a separate route into its VXLAN network. In IPv6 the kernel would mistake that route for the
+	// address's prefix route, and remove it with the address.
 	PrefixRoute bool
 }
 
@@ -36,8 +36,9 @@ func (h *Host) CheckFamily(v vip.VIP) error {
 	return nil
 }
 
-// InterfaceAddrs returns the VIP's addresses with their current interface indexes and MACs. The inside address (via=)
-// comes first, because nodes send all traffic there. If the VIP names no interface, the address's subnet selects one.
+// InterfaceAddrs returns the VIP's addresses with their current interface indexes and MACs. On a host with two networks, a VIP
+// can have a second address (via=) that moves with it, and to which nodes send their tunnel packets. That address comes first,
+// because all traffic of the nodes goes there. If the VIP names no interface, the address's subnet selects one.
 func (h *Host) InterfaceAddrs(v vip.VIP) ([]InterfaceAddr, error) {
 	if !v.InterfacesKnown() {
 		seen, err := h.Interfaces()

@@ -13,15 +13,17 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// routesLostWith returns the routes that the kernel removes with the address if it is the last IPv4 address of its
-// interface (fib_inetaddr_event, net/ipv4/fib_frontend.c). That happens on a segment that carries a VIP although its
-// hosts have no addresses there.
+// routesLostWith returns the routes that the kernel removes with the address if it is the last IPv4 address of its interface
+// (fib_inetaddr_event, net/ipv4/fib_frontend.c). A VIP is that last address on a network in which the hosts have no addresses
+// of their own. The result leaves out the routes that should go with the address: the kernel's own, and those with it as their
+// source.
 func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 	if !a.addr.Is4() {
 		return nil, nil
 	}
 	if link, err := h.links.LinkByIndex(a.index); err == nil && link.Attrs().Flags&net.FlagUp == 0 {
-		return nil, nil // HeldDevice has no routes, and listing them would delay a handover
+		// A device that is down, such as HeldDevice, has no routes. Listing them anyway would delay a handover.
+		return nil, nil
 	}
 	all, err := h.addresses()
 	if err != nil {

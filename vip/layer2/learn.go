@@ -8,15 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Learn corrects the neighbour entry of a host that has sent an ARP request or a neighbour solicitation. The kernel does
-// that only when it answers itself (RFC 826, and RFC 4861, section 7.2.3), and here the gateway answers. Otherwise the packets
-// to a replaced node or router would go to the old MAC until the entry fails. Learn creates no entry, and leaves static entries
-// and those of a control plane alone.
+// Learn corrects this host's neighbour entry for the sender of q, an ARP request or a neighbour solicitation. The kernel does
+// that only for a request that the kernel answers (RFC 826, and RFC 4861, section 7.2.3), and here the gateway process answers.
+// Otherwise the packets to a replaced node or router would go to the old MAC until the entry fails. Learn creates no entry, and
+// leaves static entries and those of a control plane alone.
 func (h *Host) Learn(e InterfaceAddr, q Query) error {
-	if q.impliedMAC {
+	if q.impliedMAC { // the solicitation has no link-layer address option to learn from
 		return nil
 	}
-	return h.InNamespace(func() error { // with its own sockets, so that a flood of queries delays no takeover
+	// The requests use sockets of their own. On the Host's shared socket, a flood of queries could delay adding a VIP.
+	return h.InNamespace(func() error {
 		req := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
 		req.AddData(&netlink.Ndmsg{Family: uint8(nl.GetIPFamily(q.From.AsSlice())), Index: uint32(e.Index)})
 		req.AddData(nl.NewRtAttr(unix.NDA_DST, q.From.AsSlice()))

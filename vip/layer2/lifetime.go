@@ -7,14 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A VIP's address has a lifetime, which its holder restarts. If the gateway dies on a host without an agent, the kernel
-// removes the address. A BGP speaker then withdraws a routed VIP. A layer 2 VIP then stays silent, even if other software
-// removes the fence.
+// A VIP's address has a lifetime (valid_lft), which its holder keeps restarting. If the gateway dies on a host without an agent
+// to clean up, the kernel removes the address. For a routed VIP, which the network delivers by a route, a BGP speaker then
+// withdraws that route. For a layer 2 VIP, the host then no longer answers ARP, even if other software removes the nftables rules
+// that silence a VIP without a lease.
 const (
 	// layer2Lifetime is in seconds. It is long, because it must never end before the lease, and because each restart
 	// wakes all software that watches addresses.
 	layer2Lifetime = 15
-	// longestRoutedLifetime is that of the longest lease. A layer 2 VIP has more left while its holder runs.
+	// longestRoutedLifetime is the lifetime of a routed VIP with the longest lease, in seconds. While its holder runs, a layer 2
+	// VIP always has more than that left.
 	longestRoutedLifetime = 7
 )
 
@@ -36,8 +38,11 @@ func (e InterfaceAddr) RenewLifetimeEvery() time.Duration {
 	return 3 * time.Second
 }
 
-// RenewLifetime restarts the lifetime of an address. It also deletes a routed VIP's neighbour entry, or this host would relay to
-// an earlier holder after this process's death. Add leaves the entry, because packets that are already routed still need it.
+// RenewLifetime restarts the lifetime of an address.
+//
+// For a routed VIP it also deletes the neighbour entry, which has the MAC of an earlier holder. If this process died, the host
+// would relay the VIP's packets to that MAC. Add cannot delete the entry yet, because packets that are already routed still need
+// it.
 func (h *Host) RenewLifetime(e InterfaceAddr) error {
 	at, err := h.withAddressDevice(e)
 	if err != nil {
@@ -47,7 +52,9 @@ func (h *Host) RenewLifetime(e InterfaceAddr) error {
 		return err
 	}
 	if e.Addr.Is6() {
-		h.retireEarlyRoute(e) // it would outlast the address's lifetime, and keep this host from reaching the next holder
+		// Add may have installed a local route ahead of the kernel's own. That route would outlast the address's lifetime, and
+		// keep this host from reaching the next holder.
+		h.retireEarlyRoute(e)
 	}
 	if !e.Routed {
 		return nil

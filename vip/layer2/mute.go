@@ -20,7 +20,7 @@ func (h *Host) ARPBlockingSysctl(v vip.VIP) (setting string, err error) {
 		if addr.Is6() {
 			continue // no such setting silences neighbour discovery
 		}
-		iface := []string{v.Interface, v.ViaInterface}[i]
+		iface := []string{v.Interface, v.ViaInterface}[i] // Addrs returns Addr, and then Via if it is set
 		ignore, err := h.effectiveSysctl(iface, "arp_ignore")
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the interface may have gone
 			return "", err
@@ -32,16 +32,17 @@ func (h *Host) ARPBlockingSysctl(v vip.VIP) (setting string, err error) {
 	return "", nil
 }
 
-// NeedsAnswer reports whether this process must reply to ARP or NDP requests for the address, because the kernel will not. By
-// default the kernel answers ARP for the addresses of all devices. With strict ARP, and in IPv6, it answers only for the
-// interface's own.
+// NeedsAnswer reports whether this process must reply to ARP or NDP requests for the address, because the kernel will not. The
+// holder normally has a VIP on a device of its own, and not on the interface at which the requests arrive. By default the
+// kernel answers ARP for the addresses of all devices. With strict ARP, and in IPv6, it answers only for the interface's own.
 func (h *Host) NeedsAnswer(e InterfaceAddr) bool {
 	if e.Addr.Is6() {
-		return !e.PrefixRoute
+		return !e.PrefixRoute // an address with PrefixRoute is on the interface itself
 	}
 	ignore, errIgnore := h.effectiveSysctl(e.Interface, "arp_ignore")
 	filter, errFilter := h.effectiveSysctl(e.Interface, "arp_filter")
 	byDefault := errors.Join(errIgnore, errFilter) == nil && ignore == 0 && filter == 0
+	// If arp_ignore forbids every reply, this process respects that too.
 	return ignore != ignoreAll && (!byDefault || h.rpFilterDropsARP(e.Interface))
 }
 
@@ -51,7 +52,9 @@ func (h *Host) rpFilterDropsARP(iface string) bool {
 	if filter, err := h.effectiveSysctl(iface, "rp_filter"); err == nil && filter == 0 {
 		return false
 	}
-	err := h.InNamespace(func() error { // listing all addresses would be slow beside IPVS
+	// SIOCGIFADDR fails if the interface has no IPv4 address. A netlink dump would be slow on a host on which kube-proxy's IPVS
+	// mode has added an address for each Service.
+	err := h.InNamespace(func() error {
 		request, err := unix.NewIfreq(iface)
 		if err != nil {
 			return err

@@ -13,16 +13,18 @@ import (
 // other software may have left it on an interface.
 
 // PrimaryAddrs returns those of addrs that are primary addresses of this host: another host that used one as a VIP would take
-// this host off the network. A secondary IPv4 address, a further /32 or /128, and an address of lo do not count, because VIPs
-// that another program left look like that. IPv6 has no secondary addresses, so each one with a subnet counts.
+// this host off the network. A secondary IPv4 address, a /32 or /128 that is not the interface's first address, and an address of
+// lo do not count, because VIPs that another program left look like that. IPv6 has no secondary addresses, so each one with a
+// subnet counts.
 func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(all, func(a, b address) int { return a.addr.BitLen() - b.addr.BitLen() })
+	slices.SortStableFunc(all, func(a, b address) int { return a.addr.BitLen() - b.addr.BitLen() }) // IPv4 first
 	if six := slices.IndexFunc(all, func(a address) bool { return a.addr.Is6() }); six >= 0 {
-		slices.Reverse(all[six:]) // the kernel has the newest first (ipv6_link_dev_addr, net/ipv6/addrconf.c)
+		// Put the oldest first. The kernel lists the newest first (ipv6_link_dev_addr, net/ipv6/addrconf.c).
+		slices.Reverse(all[six:])
 	}
 	lo, err := h.links.LinkByName("lo")
 	if err != nil {
@@ -35,7 +37,8 @@ func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 			continue
 		}
 		of := onInterface{FamilyOf(a.addr), a.index}
-		// Clouds give a host its only address without a subnet, and DHCPv6 addresses never have one.
+		// An address is primary if it has a subnet. A /32 or /128 is primary too in two cases: it is the interface's first
+		// address, as clouds assign it, or it is an IPv6 address that expires, as one from DHCPv6 does.
 		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !numbered[of] || a.addr.Is6() && a.expires) {
 			own = append(own, a.addr)
 		}

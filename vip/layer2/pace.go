@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// maxARPPerSecond is the rate limit for ARP frames that can wait: with such a frame, at most this many may have left the
-// interface in the last second. A switch with dynamic ARP inspection usually shuts a port that sends more than 15. The
-// difference is left for the requests to next hops and for the kernel's own.
+// maxARPPerSecond is the rate limit of an interface. Every ARP frame that this package sends counts towards it, but only those
+// that go through SendRateLimited wait for it. A switch with dynamic ARP inspection usually shuts down a port that sends more
+// than 15 a second. The other 5 are left for the requests to next hops and for the kernel's own.
 const maxARPPerSecond = 10
 
 // arpLimiter limits the rate of ARP frames on one interface.
 type arpLimiter struct {
-	waitQueue chan struct{} // waiters queue for its one slot
+	waitQueue chan struct{} // capacity 1: a lock that a context can interrupt
 
 	mu   sync.Mutex
 	sent []time.Time // of the last maxARPPerSecond frames, the oldest first
@@ -27,8 +27,9 @@ func (h *Host) arpLimiterOf(index int) *arpLimiter {
 	return p.(*arpLimiter)
 }
 
-// SendRateLimited waits until the rate limit of e's interface allows that many more ARP frames, and then calls send. It does
-// not call send if the context ends first. IPv6 and routed VIPs pass no ARP inspection, and do not wait.
+// SendRateLimited waits until the rate limit of e's interface has room for the given number of ARP frames, and then calls send.
+// It does not call send if the context ends first. IPv6 VIPs, and routed VIPs (which are announced only inside a VXLAN
+// network), do not wait, because no switch inspects their frames as ARP.
 func (h *Host) SendRateLimited(ctx context.Context, e InterfaceAddr, frames int, send func()) {
 	if e.Addr.Is6() || e.Routed {
 		send()
@@ -54,6 +55,7 @@ func (p *arpLimiter) waitAndSend(ctx context.Context, frames int, send func()) {
 	send()
 }
 
+// untilRoom returns how long it takes until enough earlier frames are a second old, so that the new ones fit.
 func (p *arpLimiter) untilRoom(frames int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,14 +10,15 @@ import (
 )
 
 // Prepare creates HeldDevice, the device that gets the VIPs' addresses, so that it exists before a VIP is added. It repairs the
-// device after each change of links or addresses, until ctx is done. VIPs that BGP announces need no such device.
+// device after each change of links or addresses, until ctx is done. Routed VIPs, which BGP announces, need no such device.
+// Cloud VIPs count as routed too, but do need it.
 func (h *Host) Prepare(ctx context.Context, vips []vip.VIP, log *slog.Logger) error {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return !v.Routed || v.Cloud }) {
 		<-ctx.Done()
 		return nil
 	}
 	loop := reconcile.New("interfaces", log, func(context.Context) error {
-		_, err := h.ensureHeldDevice(0)
+		_, err := h.ensureHeldDevice(0) // 0: in no VRF
 		return err
 	})
 	loop.Failure = "cannot prepare the interfaces for the VIPs, will retry"

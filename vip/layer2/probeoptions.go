@@ -16,9 +16,10 @@ import (
 type ProbeOptions struct {
 	Wait time.Duration // how long to wait for an answer, over all probes
 	// Ordinary sends a normal ARP request from this host's own address, if it has one in the subnet, instead of a probe from
-	// 0.0.0.0. A host that is itself probing for the address would treat an ARP probe as a conflict (RFC 5227, section 2.1.1).
+	// 0.0.0.0. Use it where another host may itself be probing for the address: that host would treat an ARP probe as a
+	// conflict (RFC 5227, section 2.1.1).
 	Ordinary bool
-	// Except are neighbours whose MACs do not count in an answer.
+	// Except has the IP addresses of neighbours whose answers are ignored. They are recognized by their MACs.
 	Except []netip.Addr
 }
 
@@ -37,7 +38,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 
 // addressInSubnet returns this host's IPv4 address in the subnet of e.Addr, or 0.0.0.0.
 func (h *Host) addressInSubnet(e InterfaceAddr) netip.Addr {
-	all, _ := h.Interfaces() // 0.0.0.0 works too
+	all, _ := h.Interfaces() // after an error, the fallback 0.0.0.0 works too
 	for _, i := range all {
 		for _, p := range i.Prefixes {
 			if i.Name == e.Interface && p.Contains(e.Addr) && p.Addr() != e.Addr {

@@ -16,8 +16,8 @@ import (
 const traceroutePort = 33434
 
 // ElicitsICMPError sends a router an empty datagram from an address of this host, and reports whether an ICMP error comes back.
-// That proves both directions, also with a router that filters pings. A failed ARP request is no such error, because
-// the kernel reports it only to a socket with IP_RECVERR.
+// Such an error proves that packets pass in both directions, even if the router filters pings. A failed ARP request cannot be
+// mistaken for it: the kernel reports that failure only to a socket with IP_RECVERR, which this one lacks.
 func (h *Host) ElicitsICMPError(router uplink.Hop, source netip.Addr, timeout time.Duration) bool {
 	dialer := net.Dialer{
 		LocalAddr: &net.UDPAddr{IP: source.AsSlice()},

@@ -20,6 +20,7 @@ import (
 // UnansweredPings tests whether a router delivers packets for some egress IPs to this host. It pings the router from each of
 // the sources, which need not be addresses of this host, and returns those whose reply has not arrived within the timeout.
 func (h *Host) UnansweredPings(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
+	// The filter passes ICMP echo replies. Its offsets count from the 14-byte Ethernet header, and the ICMP type is 0 or 129.
 	const ipv4Protocol, echoReply6 = 14 + 9, 129
 	etherType := unix.ETH_P_IP
 	program := slices.Concat(requireByte(ipv4Protocol, unix.IPPROTO_ICMP), requireByte(14+20, 0))
@@ -27,13 +28,15 @@ func (h *Host) UnansweredPings(router uplink.Hop, sources []netip.Addr, timeout 
 		etherType = unix.ETH_P_IPV6
 		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), requireByte(ndpType, echoReply6))
 	}
-	program = append(program, // a switch floods the replies to a dead holder's MAC, and many virtual NICs do not filter them
+	// Ignore frames for another MAC. A switch floods the replies to a dead holder's MAC, and many virtual NICs do not filter
+	// them.
+	program = append(program,
 		bpf.LoadExtension{Num: bpf.ExtType},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.PACKET_OTHERHOST, SkipTrue: 1},
 		bpf.RetConstant{Val: frameSize},
 		bpf.RetConstant{},
 	)
-	replies, err := h.listenFrames(0, etherType, program) // a reply may be relayed
+	replies, err := h.listenFrames(0, etherType, program) // on all interfaces, because another gateway may relay a reply
 	if err != nil {
 		return nil, fmt.Errorf("listen for the replies of %s: %w", router.Router, err)
 	}

@@ -12,14 +12,14 @@ import (
 
 // Acknowledgement is the header of a TCP segment with the ACK flag that has arrived on an interface.
 type Acknowledgement struct {
-	Index    int
+	Index    int // of the interface
 	From, To netip.AddrPort
 	Seq, Ack uint32
 }
 
 // TCPSampler is a packet socket that collects as many arriving TCP headers as its buffer holds. They show whether partners'
-// traffic flows (see TCPProgress). It sees them before the BPF fast path does. While it is open, every packet of the host
-// passes its filter.
+// traffic flows (see TCPProgress). The socket also sees the packets that take the BPF fast path. While it is open, the kernel
+// runs its filter for every arriving packet of the host.
 type TCPSampler struct{ socket int }
 
 // sampleSize holds the longest IPv4 header, and a TCP header without options.
@@ -48,10 +48,12 @@ func (h *Host) SampleTCP(to ...netip.Prefix) (*TCPSampler, error) {
 // tcpTo returns a classic BPF filter that accepts the TCP packets to the prefixes.
 func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 	const etherType = 0xfffff000 // SKF_AD_PROTOCOL
+	// A packet matches a prefix if, for each word, the 32 bits at offset equal value under mask. The words test the EtherType,
+	// the IP header's protocol field, and the destination address.
 	type word struct{ offset, mask, value uint32 }
 	for _, prefix := range prefixes {
 		words := []word{{etherType, 0xffff, unix.ETH_P_IP}, {6, 0x1fff00ff, unix.IPPROTO_TCP}} // and no fragment offset
-		destination := 16
+		destination := 16                                                                      // offset in the header
 		if prefix.Addr().Is6() {
 			words = []word{{etherType, 0xffff, unix.ETH_P_IPV6}, {4, 0xff00, unix.IPPROTO_TCP << 8}}
 			destination = 24
@@ -61,21 +63,21 @@ func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 			words = append(words, word{uint32(destination + i), math.MaxUint32 << max(0, 8*i+32-prefix.Bits()), binary.BigEndian.Uint32(addr[i:])})
 		}
 		for i, w := range words {
-			toNextPrefix := uint8(3*(len(words)-1-i) + 1)
+			toNextPrefix := uint8(3*(len(words)-1-i) + 1) // skip three instructions for each later word, and the accept
 			filter = append(filter,
 				unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: w.offset},
 				unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: w.mask},
 				unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: w.value, Jf: toNextPrefix})
 		}
-		filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: sampleSize})
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: sampleSize}) // accept that many bytes
 	}
-	return append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K})
+	return append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}) // no prefix matched: drop
 }
 
 // Close closes the socket. That blocks for an RCU grace period.
 func (s *TCPSampler) Close() { _ = unix.Close(s.socket) }
 
-// Read returns what has arrived since the last call. It does not wait.
+// Read returns the ACKs to this host that are waiting in the socket. It reads at most readLimit packets. It does not wait.
 func (s *TCPSampler) Read() (all []Acknowledgement) {
 	var b [sampleSize]byte
 	for range readLimit {

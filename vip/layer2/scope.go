@@ -6,9 +6,12 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// scopeForCilium returns the scope for a VIP's address. On a node with Cilium it turns RT_SCOPE_HOST into RT_SCOPE_NOWHERE. If
-// the node's own addresses are private, Cilium would otherwise masquerade all pods to a public VIP. After a boot, before Cilium
-// has started, the name of the tunnel device shows that the node has Cilium.
+// scopeForCilium returns the scope for a VIP's address. On a node with Cilium it turns RT_SCOPE_HOST into RT_SCOPE_NOWHERE.
+// Otherwise, if the VIP is public and the node's own addresses are private, Cilium would choose the VIP as the address to
+// masquerade all pods to.
+//
+// Cilium is recognized by its own device. After a boot that is missing until Cilium starts, so the special name that Sallyport's
+// tunnel device has beside Cilium counts too.
 func (h *Host) scopeForCilium(scope uint8) uint8 {
 	for _, name := range []string{tunnel.CiliumHost, tunnel.CiliumIgnoredPrefix + "0"} {
 		if _, err := h.links.LinkByName(name); err == nil && scope == unix.RT_SCOPE_HOST {

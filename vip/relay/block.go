@@ -18,22 +18,26 @@ func toBlock(block netip.Prefix) wire.Statement {
 	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.EtherTypeIs(ip), ip.Dst().Within(block))
 }
 
-// relayBlock adds the handover relay's rule for the block of e's VIP, if it has one.
+// relayBlock adds the rule that forwards the packets of e's block, if it has one, to the next holder during a handover.
 func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e movingAddr) {
 	if block, has := vip.Blocks(f.vips)[e.Addr]; has {
+		// The set has the VIPs that this host is handing over. Constant makes the rule look up the VIP, not the packet's
+		// address.
 		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Constant(e.Addr))
 		tx.AddRule(f.table(), chain, "", toBlock(block), leaving, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
 	}
 }
 
-// relayBlocks adds the rules for the blocks of routed VIPs to a base chain. kind says where that chain's packets come from:
-// fromNetwork or fromSegment.
+// relayBlocks adds the rules for the blocks of routed (BGP or cloud) VIPs to a base chain. kind says where that chain's packets
+// come from: fromNetwork, or fromSegment for the VXLAN network between the gateways.
 func (l Layout) relayBlocks(r rules, chain, kind string) {
 	for _, v := range l.VIPs {
 		if !v.Block.IsValid() {
 			continue
 		}
 		toHolder := wire.All(wire.Count(v.name(sent)), wire.Forward(v.Addr, l.Segment))
+		// Relay while this host is about to remove the VIP, and while it does not have the VIP. Count what other gateways relay
+		// here.
 		r.add(chain, toBlock(v.Block), leavingOf(v.Addr).Has(v.ip().Dst().Constant(v.Addr)), toHolder)
 		r.add(chain, toBlock(v.Block), wire.AddrNotLocal(v.Addr), toHolder)
 		if kind == fromSegment {

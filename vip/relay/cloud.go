@@ -12,8 +12,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// A cloud delivers a VIP to one gateway, and accepts packets from the VIP only there. The rules in this file make that
-// gateway work for the holder, in both directions:
+// A cloud delivers a VIP's packets to one gateway, and accepts packets from the VIP only from that gateway. After a failover it
+// takes seconds to switch to the new holder. Until then, the rules in this file make the old gateway relay for the holder, in
+// both directions. The holder does not know which gateway the cloud accepts, so it sends a copy to each:
 //
 //	in:   partner → the gateway that has the address → segment → holder
 //	out:  holder ┬→ its own uplink                     the cloud's source check
@@ -23,8 +24,8 @@ import (
 // gateway, its anchor. Each gateway then rewrites the packets to and from its own anchor.
 
 // Inside a host, a relayed packet is "tagged": its skb priority is relayedPriority, because no bit of the fwmark is free on
-// every host. On the segment its source MAC begins with relayedMAC. That tells a partner's packet from a node's, which also
-// comes by the segment.
+// every host. On the segment its source MAC begins with relayedMAC. The MAC tells a relayed packet of a partner from a packet
+// that a node has sent over the segment.
 const (
 	relayedPriority = 0x5353_0001
 	relayedMAC      = 0x06
@@ -63,16 +64,20 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 }
 
 // relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment their destination is the VIP, not an
-// anchor. unlessHolder adds rules that apply a statement if this host does not have the VIP.
+// anchor. unlessHolder adds rules that apply a statement if this host does not have the VIP, or is handing it over.
 func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain string, then wire.Statement)) {
+	// network and segment are the chains for the packets that arrive from the cloud's network and from the segment.
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.EtherTypeIs(v.ip()), v.Anchor.IsValid()
+	// partners tags a partner's packet, and passes it to the chain named sent, which forwards it to the holder.
 	partners := r.chain(v.name("of-partner"), wire.Hook{})
 	if anchored {
-		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr))
-		r.add(network, toPort(unix.IPPROTO_UDP, dhcpClientPort), wire.Return) // the anchor may be its interface's only address
+		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
+		// Leave DHCP replies alone: the anchor may be its interface's only address, and its lease must be renewed.
+		r.add(network, toPort(unix.IPPROTO_UDP, dhcpClientPort), wire.Return)
 		r.add(network, ip, wire.RewriteDst(v.Addr))
 	} else {
-		// Nodes send by the segment. Anybody on the internet could write a node's address as source.
+		// Real nodes send their tunnel packets over the segment. One that arrives from the network with a node's source address
+		// is forged.
 		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), setOf("node-addresses", v.ip()).Has(v.ip().Src()), wire.Drop)
 	}
 	r.add(partners, tag, wire.Goto(v.name(sent)))
@@ -82,6 +87,7 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
 	unlessHolder(segment, wire.All(relayed, wire.Goto(partners)))
 	unlessHolder(segment, wire.Goto(v.name(sent)))
+	// From here on, this host is the holder. It counts the relayed packets, and addresses them to its own anchor.
 	r.add(segment, relayed, v.cameByTheCloud(), wire.Count(v.name(received)))
 	if anchored {
 		r.add(network, ip, wire.RewriteDst(v.Anchor))
@@ -90,8 +96,9 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	}
 }
 
-// cameByTheCloud matches the relayed packets that show where the cloud delivers the VIP. Hosts in the cloud's own
-// network, such as a monitoring system, reach every gateway's anchor directly.
+// cameByTheCloud matches the relayed packets that prove that the cloud delivers the VIP to another gateway: those from public
+// addresses. Hosts in the cloud's own network, such as a monitoring system, reach every gateway's anchor directly, so their
+// packets prove nothing. The result is nil, which matches all, unless the VIP is public and has an anchor.
 func (v Routed) cameByTheCloud() wire.Statement {
 	if !v.Anchor.IsValid() || !vip.IsPublic(v.Addr) {
 		return nil
@@ -103,18 +110,21 @@ func (v Routed) cameByTheCloud() wire.Statement {
 	return match
 }
 
-// relayOutbound adds the rules for the packets from cloud VIPs. They have passed the holder's fence.
+// relayOutbound adds the rules for the packets from cloud VIPs. The rules need not check the lease, because the fence (package
+// fence) has already dropped such packets on a host without it. segmentIn is the base chain at the segment's ingress.
 func (l Layout) relayOutbound(r rules, segmentIn string) {
 	egress, own := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
 	segmentOut := r.chain("segment-out", egress.On(l.Device))
 	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
-	// A copy arrives here with the Ethernet header of the uplink.
+	// A copy of an outgoing packet still has the uplink's Ethernet header. Address it to all gateways.
 	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(own), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
 
-	for i, iface := range l.Underlays {
+	for i, iface := range l.Underlays { // the host's interfaces to the cloud's network
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
 		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
+			// vips are all cloud VIPs. copied are the source addresses whose packets leave by iface and are copied to the other
+			// gateways (v.Exit is then this host's way to the partners). otherAnchors are the anchors of other interfaces.
 			var vips, copied, otherAnchors []string
 			for _, v := range l.VIPs {
 				if v.Cloud && v.ip() == ip {
@@ -128,10 +138,14 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 					v.redirectICMP(r, out)
 				}
 			}
-			if len(otherAnchors) > 0 { // the mover has checked only the anchor's interface, and this one may lead to a NAT gateway
+			// Drop packets from an anchor that leave by the wrong interface. Only the anchor's own interface is known to lead
+			// to the cloud's 1:1 mapping, and this one may lead to a NAT gateway. wire.Untagged is about VLAN tags: it skips
+			// the frames of iface's VLANs.
+			if len(otherAnchors) > 0 {
 				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(otherAnchors...), wire.Untagged, wire.Drop)
 			}
-			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
+			// The cloud would drop packets from a VIP to a node, so send them over the segment.
+			if len(vips) > 0 {
 				toNode := wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst()))
 				if slices.Contains(l.Headerless, iface) {
 					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
@@ -140,6 +154,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
 				}
 			}
+			// Copy to the other gateways, if there are any, until the VIP is "settled": the cloud delivers it to this holder.
 			if len(copied) > 0 && !l.Alone {
 				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
 			}
@@ -152,8 +167,8 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 	}
 }
 
-// forwardWithHeader passes a packet without an Ethernet header to the segment. Only a neighbour entry can add that
-// header. The entry for all hosts needs no ARP or NDP, and a rule on the segment then writes the node's MAC.
+// forwardWithHeader passes a packet without an Ethernet header to the segment. Only a neighbour entry can add that header. The
+// entry of the broadcast or all-nodes address needs no ARP or NDP, and a rule on the segment then writes the node's MAC.
 func (l Layout) forwardWithHeader(ip wire.Family) wire.Statement {
 	if ip == wire.IPv6 {
 		return wire.Forward(netip.IPv6LinkLocalAllNodes(), l.Segment)
@@ -177,11 +192,13 @@ func (l Layout) sendCopies(r rules, segmentIn string, v Routed) {
 	if !v.Anchor.IsValid() {
 		r.add(segmentIn, isCopy, ip.Src().Is(wire.Addr(v.Addr)), wire.Goto(chain))
 	} else {
-		// The holder leaves its own anchor in the copy: at the egress hook, older kernels miscalculate checksums.
+		// The copy's source is the holder's anchor, which this host replaces with its own. The holder cannot rewrite it,
+		// because older kernels miscalculate checksums at the egress hook.
 		for _, anchors := range v.AnchorRanges {
 			r.add(segmentIn, isCopy, ip.Src().Within(anchors), wire.Goto(chain))
 			r.add(chain, wire.EtherTypeIs(ip), wire.RewriteQuotedDst(anchors, v.Anchor))
 		}
+		// The holder's DHCP requests also come from its anchor, and must not go out as this host's.
 		r.add(chain, wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.SrcPort.Is(wire.Big16(dhcpClientPort)), wire.Drop)
 		r.add(chain, wire.EtherTypeIs(ip), wire.RewriteSrc(v.Anchor))
 	}

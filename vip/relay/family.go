@@ -20,11 +20,15 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// leavingTimeout outlasts a handover. It ends the relay of a process that was killed during one.
+// leavingTimeout is the timeout of an address in the nftables set of relayed addresses. It is longer than any handover, and
+// ends the relaying if the process is killed during one.
 const leavingTimeout = time.Minute
 
 // familyRelay is one address family's part of a Relay. It manages the nftables table that forwards a VIP's packets to the next
-// holder during a handover. The table exists only while a handover needs it.
+// holder during a handover, which is a planned move of the VIP. The table exists only while a handover needs it.
+//
+// For a moment, no host answers ARP or NDP for the VIP. The forwarded packets then wait in the kernel's queue for unresolved
+// neighbours, whose default size is too small for that. So familyRelay also enlarges that queue on each interface.
 type familyRelay struct {
 	host   *layer2.Host
 	family *layer2.Family
@@ -38,10 +42,10 @@ type familyRelay struct {
 	gateways      []netip.Addr        // the other gateways' addresses, as in gatewaysSet
 	leaving       map[netip.Addr]bool // the addresses that are being relayed, as in leavingSet
 	users         int                 // calls of up without a call of down
-	takeoverTimer *time.Timer         // undoes PrepareTakeover; nil: there is none
+	takeoverTimer *time.Timer         // while this gateway receives a VIP: restores the queues of PrepareTakeover
 	removeNow     context.CancelFunc  // cancels the wait of a postponed removal; nil: there is none
-	removal       sync.WaitGroup
-	savedSizes    map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
+	removal       sync.WaitGroup      // waits for the goroutine of postponeRemoval
+	savedSizes    map[int]uint32      // the original sizes of the enlarged neighbour queues, by interface
 }
 
 func (f *familyRelay) open() error {
@@ -66,7 +70,8 @@ func (f *familyRelay) close() error {
 	return f.nft.Close()
 }
 
-// up installs the table for a handover of addr, and enlarges the neighbour queues. others are the possible successors.
+// up installs the table for a handover of addr, and enlarges the neighbour queues. others are the addresses of the gateways
+// that may become the next holder.
 func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -78,7 +83,8 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	maps.Copy(sizes, f.savedSizes) // those queues are enlarged already
+	// For a queue that is enlarged already, keep its original size instead of the one just read.
+	maps.Copy(sizes, f.savedSizes)
 	gateways := slices.Concat(f.gateways, f.family.Of(others))
 	if _, err := f.nft.Keep(f.buildTable(movingAddrs, gateways, sizes)); err != nil {
 		return fmt.Errorf("install the relay (table %s; needs CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV): %w", f.name, err)
@@ -89,14 +95,15 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	return nil
 }
 
-// movingAddr is a VIP or its inside address, with its interface.
+// movingAddr is an address that moves with the holder, with its interface. It is a VIP, or the separate address (via=) to which
+// nodes send that VIP's tunnel packets.
 type movingAddr struct {
 	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
 // movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
-// or has no address, and fails only if that VIP is the one in needed.
+// or has no address, and fails only if that VIP is needed, the one being handed over.
 func (f *familyRelay) movingAddrs(needed netip.Addr) (all []movingAddr, err error) {
 	ifaces, err := f.host.Interfaces()
 	if err != nil {
@@ -188,8 +195,8 @@ const (
 	longestPostponement = 30 * time.Second
 )
 
-// postponeRemoval removes the table in the background, once no packet is in an NFQUEUE. Removing its hooks earlier would drop
-// the DNS responses that an agent on this host has queued. The caller holds f.mu.
+// postponeRemoval removes the table in the background, once no packet is in an NFQUEUE. The kernel drops all queued packets
+// when a netfilter hook is removed, and an agent on this host queues DNS responses. The caller holds f.mu.
 func (f *familyRelay) postponeRemoval() {
 	ctx, cancel := context.WithTimeout(context.Background(), longestPostponement)
 	f.removeNow = cancel

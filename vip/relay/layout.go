@@ -17,25 +17,27 @@ import (
 // to any gateway. The rules forward them to the holder over the "segment", the VXLAN network between the gateways.
 type Layout struct {
 	VIPs      []Routed
-	Device    string   // of the segment
-	Segment   int      // its index
+	Device    string   // the segment's VXLAN device
+	Segment   int      // the interface index of Device
 	Underlays []string // the interfaces by which packets may arrive
 	// HealthPort is a TCP port at the VIPs that is never relayed, so that only the holder answers there; 0: none.
 	HealthPort uint16
 	TunnelPort uint16
 
-	// The rest is for cloud VIPs.
-	MAC, AllGateways net.HardwareAddr                // on the segment
+	// The rest is for cloud VIPs, which a cloud's API moves between the gateways. For those the nodes join the segment too.
+	MAC, AllGateways net.HardwareAddr                // this host's MAC on the segment, and the gateways' multicast MAC
 	Nodes            map[netip.Addr]net.HardwareAddr // the other hosts on the segment, by each of their addresses
 	Headerless       []string                        // the underlays without Ethernet headers
-	// Alone is true without another gateway. The device then has no entry for AllGateways, and would send a copy to every node.
+	// Alone is true without another gateway. The rules must then send nothing to AllGateways: the device has no FDB entry for
+	// that MAC, and would flood the packet to every node.
 	Alone bool
 }
 
 // Routed is a routed VIP.
 type Routed struct {
 	vip.VIP
-	// Exit is set if the gateways send copies of the holder's packets until the cloud delivers the VIP to the holder.
+	// A cloud needs time to move a VIP to a new holder. If Exit is set, the holder meanwhile copies its outgoing packets to the
+	// other gateways, which send them on, each by its own Exit.
 	Exit *Exit
 }
 
@@ -66,7 +68,8 @@ func setOf(name string, ip wire.Family) wire.Set {
 	return wire.Set{Name: name + "-" + ip.String(), Key: []wire.Type{ip.AddrType()}}
 }
 
-// leavingOf returns the set, of a's family, of the VIPs that are relayed already because this host is about to remove them.
+// leavingOf returns the set, of a's family, of the VIPs that this host still has but is about to give up. Their packets are
+// relayed to the next holder already.
 func leavingOf(a netip.Addr) wire.Set {
 	set := setOf(leavingSet, wire.IP(a.Is6()))
 	set.Expires = true
@@ -131,7 +134,9 @@ func (l Layout) buildTable(tx *wire.Transaction) {
 	}
 }
 
-// dispatch sends the packets of each VIP to its chain of a kind. Other packets cost one lookup.
+// dispatch sends the packets of each VIP to its chain of a kind. Other packets cost one lookup. destination returns the address
+// by which a VIP's packets are recognized. On an underlay that is Routed.Source, because a cloud may have translated the VIP to a
+// private address of this host.
 func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) netip.Addr) {
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 		chains := map[string]string{}
@@ -152,9 +157,12 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 func (l Layout) relayInbound(r rules, v Routed) {
 	ip := wire.EtherTypeIs(v.ip())
 	toHolder := r.chain(v.name(sent), wire.Hook{})
-	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort)) // a partner's packet must keep its tag
+	// Tunnel packets first take a detour that undoes GRO (merged.go), and return in splitChain. The detour overwrites the skb
+	// priority. So a packet that is tagged there as a partner's (cloud.go) must not take it.
+	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort))
 	r.add(toHolder, wire.Forward(v.Addr, l.Segment))
 	r.add(splitChain, fromSplit(v.Addr, l.Segment))
+	// unlessHolder adds rules that apply the statement if this host is giving up the VIP, or does not have it.
 	unlessHolder := func(chain string, then wire.Statement) {
 		r.add(chain, ip, leavingOf(v.Addr).Has(v.ip().Dst()), then)
 		r.add(chain, wire.DstNotLocal, then)
@@ -172,7 +180,7 @@ func (l Layout) relayInbound(r rules, v Routed) {
 
 // dropStandbyHealthChecks drops the health checks for a VIP that this host does not have.
 func (l Layout) dropStandbyHealthChecks(r rules, chain string) {
-	const syn, ack = 0x02, 0x10 // other packets may be replies to a source port of SNAT
+	const syn, ack = 0x02, 0x10 // only a SYN is dropped: other packets may be replies to a connection SNATed to this port
 	if l.HealthPort != 0 {
 		r.add(chain, toPort(unix.IPPROTO_TCP, l.HealthPort), wire.TCPFlags.Masked(wire.Byte(syn|ack)).Is(wire.Byte(syn)), wire.DstNotLocal, wire.Drop)
 	}

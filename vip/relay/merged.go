@@ -11,7 +11,8 @@ import (
 
 // The kernel cannot send a tunnel packet that GRO has merged. So Relay and RoutedRelay, which forward a VIP's packets to its
 // holder, first send tunnel packets on a detour through lo. There a tc program (package grosplit) splits them again. Unmerged
-// packets take the detour too, which keeps a connection's packets in order.
+// packets take the detour too, which keeps a connection's packets in order. A packet on the detour is tagged by the value
+// grosplit.Priority in its meta priority.
 
 const splitChain = "split"
 
@@ -32,7 +33,8 @@ func addSplitChains(tx *wire.Transaction, t wire.Table) {
 	tx.AddRule(t, "loopback", "", isSplit, wire.Goto(splitChain))
 }
 
-// fromSplit forwards the packets for addr to the neighbour with that address on an interface.
+// fromSplit ends the detour. It removes the tag from the packets for addr, and forwards them to the neighbour with that address
+// on the interface with the index.
 func fromSplit(addr netip.Addr, index int) wire.Statement {
 	ip := wire.IP(addr.Is6())
 	return wire.All(wire.EtherTypeIs(ip), ip.Dst().Is(wire.Addr(addr)), untag, wire.Forward(addr, index))

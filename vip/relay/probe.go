@@ -8,17 +8,20 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Probe returns an error if the kernel would refuse the rules of a RoutedRelay for the VIP. It changes nothing.
+// Probe returns an error if the kernel would refuse the rules of a RoutedRelay for the VIP. Those rules pass a routed VIP's
+// packets from any gateway to the holder. Probe changes nothing.
 func Probe(v vip.VIP) error {
 	nft, err := wire.Open()
 	if err != nil {
 		return err
 	}
 	defer nft.Close()
+	// The kernel only checks the rules, so lo, whose index is 1, and a zero MAC stand in for the real interfaces.
 	const lo = 1
 	mac := make(net.HardwareAddr, 6)
 	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", Segment: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
 	if v.Cloud {
+		// A cloud VIP has further rules, which send packets to partners by an Exit. Any address will do as its router.
 		l.VIPs[0].Exit = &Exit{Interface: "lo", Index: lo, Router: v.Addr.Next()}
 	}
 	var tx wire.Transaction

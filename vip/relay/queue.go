@@ -13,11 +13,12 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// During a handover no host answers ARP or NDP for the VIP for a moment. Relayed packets then wait in the kernel's queue for
-// unresolved neighbours (unres_qlen_bytes). This file enlarges that queue by netlink, and restores its size afterwards.
+// During a handover, a planned move of a VIP, the old holder relays the VIP's packets to the next one. For a moment no host
+// answers ARP or NDP for the VIP. The relayed packets then wait in the kernel's queue for unresolved neighbours
+// (unres_qlen_bytes). This file enlarges that queue by netlink, and restores its size afterwards.
 
-// handoverQueueBytes is how many bytes of packets may wait for a VIP's next holder: half a second of 40,000 small
-// packets a second, each counted with its 768 bytes of memory. The kernel's default of 208 KB has room for 277.
+// handoverQueueBytes is how many bytes of packets may wait for a VIP's next holder: half a second of 40,000 small packets a
+// second, each counted with its 768 bytes of memory. The kernel's default of 208 KB has room for 277 such packets.
 const handoverQueueBytes = 16 << 20
 
 // Attributes of include/uapi/linux/neighbour.h.
@@ -56,7 +57,8 @@ func (f *familyRelay) saveQueues(tx *wire.Transaction, sizes map[int]uint32) {
 	}
 }
 
-// enlargeQueues enlarges the queues that have these original sizes.
+// enlargeQueues raises each interface's queue to at least handoverQueueBytes. sizes has the original sizes by interface index,
+// and is kept for restoreQueues.
 func (f *familyRelay) enlargeQueues(sizes map[int]uint32) {
 	f.savedSizes = sizes
 	for index, bytes := range sizes {
@@ -80,6 +82,7 @@ func (f *familyRelay) restoreQueues() error {
 	return errors.Join(errs...)
 }
 
+// recordQueue decodes an element that saveQueues has written, and adds it to originalSizes.
 func recordQueue(before map[int]uint32, e wire.Element) {
 	if len(e.Key) == 4 && len(e.Data) == 4 {
 		before[int(binary.NativeEndian.Uint32([]byte(e.Key)))] = binary.NativeEndian.Uint32([]byte(e.Data))

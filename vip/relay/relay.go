@@ -17,17 +17,18 @@ import (
 // (arp_queue, net/core/neighbour.c). The relay enlarges that queue, so that between two holders packets are delayed and
 // not lost.
 //
-// The relay acts before routing: a packet that is forwarded normally would meet this host's rules, and its sender would
-// get an ICMP redirect. Nothing is translated and nothing leaves with the VIP as source. The relay acts on an
-// address from StartRelaying until StopRelaying.
+// The relay acts before routing: a packet that is forwarded normally would meet this host's rules, and its sender would get an
+// ICMP redirect. The relay uses no conntrack NAT, and sends no packet with the VIP as its source. The relay acts on an address
+// from StartRelaying until StopRelaying.
 //
-// Tunnel packets from the successor's own node would return to it with its own address as source, which no kernel accepts
-// from outside in IPv4 (martian source). Such a packet gets this host's address as source instead.
+// The new holder's own node may still tunnel packets to this host. Relayed unchanged, they would return to that node with its
+// own address as their source, and IPv4 drops such a packet as a martian. So the tunnel packets from other gateways' hosts get
+// this host's address as their source instead.
 //
 // Each address family has its own table, so that a failure in one does not affect the other.
 type Relay struct{ ipv4, ipv6 *familyRelay }
 
-// New returns a Relay for the VIPs that have an interface here. Port is the tunnel's UDP port.
+// New returns a Relay for the VIPs that have an interface here. port is the tunnel's UDP port.
 func New(h *layer2.Host, vips []vip.VIP, port uint16, log *slog.Logger) (*Relay, error) {
 	r := &Relay{
 		ipv4: &familyRelay{host: h, family: layer2.IPv4, name: "sally_relay", vips: vips, port: port, log: log, savedSizes: map[int]uint32{}},
@@ -49,14 +50,15 @@ func (r *Relay) of(addr netip.Addr) *familyRelay {
 // Stop closes the relay's sockets.
 func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()) }
 
-// Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing before
-// StartRelaying. Others are the addresses of all hosts that may be the successor.
+// Up installs the relay for the VIP until Down has been called as often as Up. No packet is relayed before StartRelaying.
+// others are the addresses of all hosts that may become the VIP's next holder.
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
 	return r.of(addr).up(addr, others)
 }
 
-// StartRelaying starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet
-// that arrived before the removal and was routed after it would be lost.
+// StartRelaying starts relaying an address's packets. It does nothing unless Up has installed the relay. Call it just before
+// the address is removed: with the opposite order, a packet that arrived before the removal and was routed after it would be
+// lost.
 func (r *Relay) StartRelaying(addr netip.Addr) error {
 	if r == nil {
 		return nil

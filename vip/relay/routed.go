@@ -18,10 +18,10 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// RoutedRelay is the relay of routed VIPs. The network may deliver their packets to any gateway at any time, so this
-// relay is always up, and stays when the process ends. Whenever this host does not have the VIP, it forwards a packet
-// over the segment, the VXLAN network between the gateways. The kernel finds the holder there by ARP or NDP. The relay does
-// no NAT.
+// RoutedRelay forwards to the holder the packets of routed VIPs, which move by BGP or a cloud's API. The network may deliver
+// their packets to any gateway at any time, so this relay is always up, and stays when the process ends. Whenever this host
+// does not have the VIP, it forwards a packet over the segment, the VXLAN network between the gateways. The kernel finds the
+// holder there by ARP or NDP. The relay does no NAT.
 type RoutedRelay struct {
 	host  *layer2.Host
 	stale atomic.Bool // the table may differ from applied
@@ -30,9 +30,9 @@ type RoutedRelay struct {
 	nft      *nft.TableReconciler
 	applied  Layout
 	compared time.Time // when the table was last compared with the kernel
-	// The elements of the sets that change between two layouts.
-	leaving map[netip.Addr]time.Time // when each expires
-	settled map[netip.Addr]bool      // see Settle
+	// The elements of two nftables sets, which change without a new Layout. syncTable needs them to rebuild the table.
+	leaving map[netip.Addr]time.Time // the addresses of StartRelaying, and when each element expires
+	settled map[netip.Addr]bool      // the source addresses whose packets are no longer copied: see Settle
 }
 
 // RoutedRelayName is the name of a RoutedRelay's table.
@@ -45,7 +45,7 @@ func NewRoutedRelay(h *layer2.Host) (*RoutedRelay, error) {
 	s := &RoutedRelay{host: h, leaving: map[netip.Addr]time.Time{}, settled: map[netip.Addr]bool{}}
 	return s, h.InNamespace(func() (err error) {
 		if s.nft, err = nft.NewTableReconciler(); err == nil {
-			s.nft.Own()
+			s.nft.Own() // keeps other software from changing the table
 		}
 		return err
 	})
@@ -57,7 +57,8 @@ func (s *RoutedRelay) Stop() error { return s.nft.Close() }
 // Remove removes the rules that an earlier process left. It is no error if there are none.
 func (s *RoutedRelay) Remove() error { return s.nft.Remove(routedRelayTable) }
 
-// Pending returns how the kernel differs from the last layout.
+// Pending returns how the kernel differs from the last Layout that was applied, and from the wanted size of the neighbour
+// queue.
 func (s *RoutedRelay) Pending() []netfilter.Pending {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,13 +90,14 @@ func (s *RoutedRelay) Apply(l Layout) error {
 			return err
 		}
 	}
-	// A kernel without IPv6 has no such queue.
+	// Enlarge the segment's neighbour queues, in which relayed packets wait until a new holder answers ARP or NDP. The error
+	// for IPv6 is ignored, because a kernel without IPv6 has no such queue.
 	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
 }
 
-// compareLaterPerNode is the interval, per node, between comparisons of an unchanged layout with the kernel. Each
-// comparison reads every node's set element.
+// Apply compares an unchanged Layout with the kernel at most once in compareIntervalPerNode times the number of nodes. The
+// interval grows with the cluster, because each comparison reads a set element for every node.
 const compareLaterPerNode = 5 * time.Millisecond
 
 // syncTable writes the table for the layout, with the current set elements, unless the kernel has it already.
@@ -118,7 +120,9 @@ func (s *RoutedRelay) syncTable(l Layout) error {
 	return nil
 }
 
-// leavingFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.
+// leavingFor is how long StartRelaying stays in effect. That is long enough for the address to be removed, after which its
+// packets are relayed anyway. It is short, so that the element has usually expired when the VIP returns, and StopRelaying needs
+// no transaction.
 const leavingFor = 2 * time.Second
 
 // StartRelaying starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
@@ -144,8 +148,9 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 	return nil
 }
 
-// Settle stops copying a cloud VIP's outgoing packets to the other gateways if settled is true, and restarts it otherwise.
-// source is the address that this host SNATs to.
+// Settle is for a cloud VIP. Until the cloud delivers the VIP to its holder, the holder copies its outgoing packets to the
+// other gateways, because the cloud accepts them from only one. Settle stops the copying if settled is true, and restarts it
+// otherwise. source is the address that this host SNATs to.
 func (s *RoutedRelay) Settle(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

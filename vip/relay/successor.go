@@ -14,11 +14,13 @@ const takeoverWindow = 500 * time.Millisecond
 
 // PrepareTakeover runs on the gateway that receives a VIP in a handover, before it announces the VIP. It enlarges the kernel's
 // queues for unresolved neighbours (unres_qlen_bytes) for takeoverWindow. The packets that have waited at the old holder arrive
-// all at once, and a standby may not have resolved the router or the pods' nodes yet.
+// all at once, and the new holder may not have resolved the MACs of the router or of the pods' nodes yet. With the usual queue
+// size, the kernel could drop those packets.
 func (r *Relay) PrepareTakeover(v vip.VIP) error { return r.of(v.Addr).prepareTakeover(v) }
 
-// prepareTakeover creates the table only to record the original queue sizes. It adds no chain, because packets are waiting and
-// hooks are slow to change.
+// prepareTakeover saves the original queue sizes in a map in the relay's nftables table, so that a later process can restore
+// them if this one dies. It creates the table only for that map. It adds no chain, because packets are waiting, and changing
+// netfilter's hooks is slow.
 func (f *familyRelay) prepareTakeover(v vip.VIP) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -31,8 +33,8 @@ func (f *familyRelay) prepareTakeover(v vip.VIP) error {
 	if err := errors.Join(findErr, err); err != nil {
 		return err
 	}
-	maps.Copy(sizes, f.savedSizes) // those queues are enlarged already
-	if len(sizes) > len(f.savedSizes) {
+	maps.Copy(sizes, f.savedSizes)      // for a queue that is enlarged already, keep the size from before
+	if len(sizes) > len(f.savedSizes) { // some queue is not enlarged yet
 		var tx wire.Transaction
 		tx.EnsureTable(f.table())
 		tx.AddSet(f.table(), queuesMap)

@@ -59,7 +59,9 @@ func (s *Segment) ensureDevice(mtu int) (netlink.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read device %s: %w", s.name(), err)
 	}
-	if mtu != s.mtu { // the device's MTU may be this program's own former choice
+	// This process now wants another MTU than before. It sets the new one unconditionally, because the device's MTU may be its
+	// own former choice, and not the other program's.
+	if mtu != s.mtu {
 		s.mtu = mtu
 		s.toleratedMTU = 0
 		if err := s.links.LinkSetMTU(link, mtu); err != nil {
@@ -113,8 +115,9 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	if mode, err := sysctl.Int("net/ipv6/conf/" + at.Name + "/addr_gen_mode"); err == nil && mode != nl.IN6_ADDR_GEN_MODE_NONE {
 		wrong("generates link-local IPv6 addresses", func() error { return s.links.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE) })
 	}
-	// Relayed packets come from addresses that are routed elsewhere. This node's own tunnel packets come back to it if it
-	// has become the holder meanwhile.
+	// rp_filter must be loose (2), because the packets that another gateway passes on have sources that are routed by another
+	// interface. accept_local is needed because this node's own tunnel packets come back to it if it has become the holder
+	// meanwhile.
 	filter, _ := sysctl.OfDevice(at.Name, "rp_filter")
 	local, _ := sysctl.OfDevice(at.Name, "accept_local")
 	if filter != 2 || local != 1 {
@@ -127,7 +130,7 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	}
 	if at.Flags&net.FlagUp == 0 {
 		wrong("is down", func() error {
-			s.index = 0 // its addresses and routes went when it was set down
+			s.index = 0 // treat the device as new: it lost its addresses and routes when it was set down
 			return s.links.LinkSetUp(link)
 		})
 	}
@@ -150,14 +153,16 @@ func (s *Segment) toleratesMTU(mtu int) bool {
 	return mtu == s.toleratedMTU
 }
 
-// linkAddr is on every host's device. With its last IPv4 address a device would lose its neighbours, and the packets that
-// wait for them. The address has link scope, so that no CNI or kubelet takes it for one of the node's.
+// linkAddr is on every host's device, so that a VIP is never the device's only IPv4 address. When a device loses its last IPv4
+// address, the kernel flushes its neighbours, and the packets that wait for them. The address has link scope, so that no CNI or
+// kubelet takes it for one of the node's.
 var linkAddr = netip.MustParsePrefix("169.254.83.1/32")
 
 // missingAddresses returns the addresses that the device needs to resolve neighbours, and does not have.
 func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 	want := []netip.Prefix{linkAddr}
 	if slices.ContainsFunc(s.cfg.VIPs, func(v vip.VIP) bool { return v.Addr.Is6() }) {
+		// A link-local address that ends in the device's MAC.
 		local := [16]byte{0xfe, 0x80}
 		copy(local[10:], MACOf(s.cfg.Local))
 		want = append(want, netip.PrefixFrom(netip.AddrFrom16(local), 64))
@@ -191,8 +196,9 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// ensureRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later
-// it removes none, because the host's other program may have another list of VIPs.
+// ensureRoutes routes the cloud VIPs into the device. sources has this node's source address for each family. The first
+// successful call also removes the routes of VIPs that only an earlier run had. Later calls only add (AddOnly), because the
+// host's other program may have another list of VIPs.
 func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
 	for _, v6 := range []bool{false, true} {
 		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)
@@ -225,8 +231,9 @@ func addrOf(ip net.IP) netip.Addr {
 	return a.Unmap()
 }
 
-// removeRenamed finds the device by its MAC, because it may have been renamed before its index was known. If it stays, its
-// port is reported as taken.
+// removeRenamed deletes the segment's device if other software has renamed it. It finds the device by its MAC, because the
+// renaming may have come before this process knew the index. Errors are ignored: if the device stays, its UDP port is reported
+// as in use.
 func (s *Segment) removeRenamed(want *netlink.Vxlan) {
 	links, _ := s.links.LinkList()
 	for _, link := range links {

@@ -13,8 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// This file manages the static forwarding database (FDB) entries of the segment's VXLAN device. They tell the kernel to which
-// hosts it sends a frame for a MAC, and to which it replicates broadcasts.
+// The segment is a VXLAN network that joins the gateways, and for cloud VIPs also the nodes. This file manages the static
+// forwarding database (FDB) entries of its device. They tell the kernel to which hosts it sends a frame for a MAC, and to which
+// it replicates broadcasts.
 
 // MACOf returns the segment MAC of the host whose VXLAN endpoint is addr. Every host can thus address every other without ARP.
 func MACOf(addr netip.Addr) net.HardwareAddr {
@@ -57,7 +58,7 @@ func (s *Segment) wantedEntries(m Members) map[fdbEntry]bool {
 }
 
 // syncEntries adds the missing FDB entries, and removes those of hosts that have left. It keeps those that the other Sallyport
-// process on this host may have added.
+// process on this host may have added: an agent and a gateway share the device.
 func (s *Segment) syncEntries(index int, m Members) error {
 	have, err := s.entries(index)
 	if err != nil {
@@ -110,7 +111,8 @@ func (s *Segment) entries(index int) (static []fdbEntry, err error) {
 	return static, nil
 }
 
-// PreviousMembers returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
+// PreviousMembers returns the members that an earlier gateway process left in the kernel. Those hosts may still be sending
+// packets over the segment.
 func (s *Segment) PreviousMembers() (m Members) {
 	link, err := s.links.LinkByName(s.name())
 	if err != nil {
@@ -119,7 +121,7 @@ func (s *Segment) PreviousMembers() (m Members) {
 	entries, _ := s.entries(link.Attrs().Index)
 	for _, e := range entries {
 		switch {
-		case e.to.Is4() != s.cfg.Local.Is4():
+		case e.to.Is4() != s.cfg.Local.Is4(): // left from an endpoint of the other address family
 		case e.mac == string(AllGateways):
 			m.Gateways = append(m.Gateways, e.to)
 		case e.mac == string(floodMAC):
@@ -129,8 +131,9 @@ func (s *Segment) PreviousMembers() (m Members) {
 	return m
 }
 
-// Resolve has the kernel find a VIP's holder before a packet needs it. A successor that queued packets itself during a
-// handover would lose them, because a host is not its own neighbour.
+// Resolve has the kernel look up a VIP's holder by ARP or NDP before a packet needs it. Otherwise the kernel would queue packets
+// during the lookup. If this gateway became the holder meanwhile, it would lose them, because a host does not answer its own
+// requests.
 func (s *Segment) Resolve(d Device, addr netip.Addr) error {
 	if err := s.links.NeighSet(&netlink.Neigh{LinkIndex: d.Index, IP: addr.AsSlice(), Flags: netlink.NTF_USE}); err != nil {
 		return fmt.Errorf("look for the holder of %s on %s: %w", addr, s.name(), err)

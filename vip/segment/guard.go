@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// The guard is the segment's nftables table. VXLAN has no authentication, so it lets only the members (gateways and nodes) send
-// to the segment's UDP port. On a gateway it also clamps the TCP MSS of the VIPs.
+// The segment is the VXLAN network on which routed and cloud VIPs live, and the guard is its nftables table. VXLAN has no
+// authentication, so the guard lets only the members (gateways and nodes) send to the segment's UDP port. On a gateway it also
+// clamps the TCP MSS of the VIPs.
 
 // Refused is the drop reason for packets to the segment's port that came from no member.
 const Refused = "refused_segment"
@@ -20,8 +21,8 @@ const Refused = "refused_segment"
 // guard has the inputs of the nftables rules that restrict the segment's UDP port to its members.
 type guard struct {
 	Members
-	underlays []string
-	mtu       int
+	underlays []string // the interfaces on which members' packets may arrive
+	mtu       int      // of the segment
 }
 
 // ensureGuard writes the nftables tables for g, unless the kernel has them already.
@@ -41,10 +42,12 @@ func (s *Segment) ensureGuard(g guard) error {
 	return nil
 }
 
+// underlayTable is the table in the address family of the segment's outer packets.
 func (s *Segment) underlayTable() wire.Table {
 	return wire.Table{Family: wire.IP(s.cfg.Local.Is6()), Name: string(s.cfg.Program)}
 }
 
+// tables returns underlayTable, and on a gateway also a table for the other address family if a VIP has it, for limitMSS.
 func (s *Segment) tables() []wire.Table {
 	tables := []wire.Table{s.underlayTable()}
 	for _, v := range s.cfg.VIPs {
@@ -67,11 +70,14 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)
 	toPort := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(s.cfg.Port)))
 	local := wire.Addr(s.cfg.Local)
-	var later int32 // on a host with both programs, the gateway counts what both refuse
+	// On a host that runs both programs, the agent's chains come after the gateway's. The gateway then counts the packets that
+	// both would drop.
+	var later int32
 	if s.cfg.Program == Agent {
 		later = 1
 	}
 
+	// Priority -300 (raw) is before conntrack, which the members' packets bypass.
 	tx.AddChain(t, "prerouting", wire.Filter(unix.NF_INET_PRE_ROUTING, -300))
 	tx.AddRule(t, "prerouting", "", toPort, ip.Dst().Is(local), members.Has(ip.Src()), wire.NoTrack)
 	tx.AddChain(t, "output", wire.Filter(unix.NF_INET_LOCAL_OUT, -300))
@@ -79,11 +85,13 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160+later))
 	tx.AddRule(t, "forward", "a pod's packet would look like this node's after masquerading", toPort, members.Has(ip.Dst()), refuse)
 
+	// This chain gets the packets that arrive at the segment's port.
 	tx.AddChain(t, "at-port", wire.Hook{})
 	tx.AddRule(t, "at-port", "", members.Lacks(ip.Src()), refuse)
 	tx.AddRule(t, "at-port", "other nodes guard only this address", ip.Dst().IsNot(local), refuse)
 	if s.cfg.Program == Gateway {
-		const innerDstMAC = 8 + 8 // behind the headers of UDP and VXLAN
+		// Only gateways may send to the gateways' multicast address.
+		const innerDstMAC = 8 + 8 // after the headers of UDP and VXLAN
 		tx.AddRule(t, "at-port", "", gateways.Lacks(ip.Src()), wire.Transport(innerDstMAC, 6).Is(wire.MAC(AllGateways)), refuse)
 	}
 	for _, name := range g.underlays {
@@ -105,7 +113,7 @@ func (s *Segment) limitMSS(tx *wire.Transaction, t wire.Table, mtu int) {
 	if len(addrs) == 0 {
 		return
 	}
-	mss := mtu - tunnel.Overhead - 40
+	mss := mtu - tunnel.Overhead - 40 // 40, and 60 for IPv6, are the IP and TCP headers
 	if t.Family == wire.IPv6 {
 		mss = mtu - tunnel.OverheadIPv6 - 60
 	}

@@ -10,18 +10,19 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to. On a node with Cilium, the segment's
-// VXLAN device therefore gets a name that Cilium ignores, as the tunnel's device does. The gateway and the agent share the device
-// and restart at different times, so an existing device usually keeps its name.
+// The segment is the VXLAN network for routed VIPs, which move by BGP or by a cloud's API. Cilium gives all pods of a node the
+// smallest MTU of the devices that it attaches to. On a node with Cilium, the segment's VXLAN device therefore gets a name that
+// Cilium ignores, as the tunnel's device does. The gateway and the agent share the device and restart at different times, so an
+// existing device usually keeps its name.
 
 // ChooseName chooses the name of the segment's device, and sets it as the Interface of the routed VIPs.
 func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	name := vip.SegmentDevice
 	switch link, err := Find(); {
-	case needsBGPSpeaker(vips):
+	case needsBGPSpeaker(vips): // keeps the default name
 	case err == nil:
 		name = link.Attrs().Name
-	case strings.HasPrefix(tunnelDevice, tunnel.CiliumIgnoredPrefix):
+	case strings.HasPrefix(tunnelDevice, tunnel.CiliumIgnoredPrefix): // the tunnel device's name shows that the node has Cilium
 		name = vip.HiddenSegmentDevice
 	}
 	for i := range vips {
@@ -31,7 +32,8 @@ func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	}
 }
 
-// needsBGPSpeaker reports whether a BGP speaker announces one of the VIPs. Its configuration names vip.SegmentDevice.
+// needsBGPSpeaker reports whether a BGP speaker announces one of the VIPs. The speaker's configuration refers to the device as
+// vip.SegmentDevice, so the device must have that name.
 func needsBGPSpeaker(vips []vip.VIP) bool {
 	return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed && !v.Cloud })
 }

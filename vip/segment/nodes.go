@@ -7,12 +7,16 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// NodesOf finds the segment's VXLAN endpoints in the cluster state, for the node with the given name and the endpoint local.
-// nodes are the other nodes' endpoints in local's address family, sorted (Members.Nodes). sources are this node's own IPv4 and
-// IPv6 endpoints (Members.Sources). endpoints maps each other node's endpoints, of both families, to the one in nodes.
+// NodesOf finds the VXLAN endpoints of the segment, the overlay network that joins gateways and nodes, in the cluster state.
+// name is this node's name, and local is its endpoint on the segment.
+//
+// nodes are the other nodes' endpoints in local's address family, sorted, for Members.Nodes. sources are this node's own IPv4
+// and IPv6 endpoints, for Members.Sources. endpoints maps another node's IPv4 or IPv6 endpoint to that node's entry in nodes.
 func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, endpoints map[netip.Addr]netip.Addr) {
 	endpoints = map[netip.Addr]netip.Addr{}
 	for _, n := range snap.Nodes {
+		// TunnelAddr searches a Snapshot's nodes, so give it only this one. With the zero Addr it returns the node's first
+		// address of the family.
 		node := cluster.Snapshot{Nodes: []cluster.Node{n}}
 		endpoint := node.TunnelAddr(n.Name, netip.Addr{}, local.Is6())
 		if n.Name == name || endpoint == local || !endpoint.IsValid() {

@@ -17,8 +17,9 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// underlays finds the interfaces by which the segment's VXLAN packets and partners' packets may arrive. An interface stays an
-// underlay for as long as it exists: packets keep arriving by it while its own routes are withdrawn.
+// underlays finds the interfaces by which partners' packets may arrive, and the packets of the segment, the VXLAN network between
+// the gateways. An interface stays an underlay for as long as it exists: packets keep arriving by it while its own routes are
+// withdrawn.
 type underlays struct {
 	links   *netlink.Handle
 	known   map[int]bool // by index
@@ -37,6 +38,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			return nil, 0, err
 		}
 	}
+	// DefaultRouteProbe is an address whose lookup finds the default route.
 	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(cfg.Local.Is6()))
 	for _, v := range cfg.VIPs {
 		if v.Uplink == "" || cfg.Program == Agent {
@@ -45,6 +47,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			u.known[link.Attrs().Index] = true
 		}
 	}
+	// Listing all default routes is costly. Do it at most once in verifyEvery, and only after a change.
 	scan := time.Since(u.scanned) >= verifyEvery && !u.unchanged.Swap(true)
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
 		for _, hop := range uplink.Hops(to, 0) {

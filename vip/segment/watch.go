@@ -25,6 +25,7 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 	})
 	watchers.Go(func() {
 		for range h.Changes(ctx, layer2.Links|layer2.DefaultRoutes) {
+			// Make the next Apply look again for the interfaces that carry the segment's packets.
 			s.underlays.unchanged.Store(false)
 		}
 	})
@@ -34,8 +35,8 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 	})
 }
 
-// Pending returns how the kernel differs from the last Apply: in the tables, and in the device with its addresses and
-// entries.
+// Pending returns how the kernel differs from the last Apply: in the nftables tables, and in the device with its addresses and
+// FDB entries.
 func (s *Segment) Pending() (tables []netfilter.Pending, device []string) {
 	tables = s.nft.Pending()
 	s.mu.Lock()

@@ -27,7 +27,8 @@ func (h Host) exit(vip netip.Addr) exit {
 	return exit{iface, h.Routers[iface]}
 }
 
-// soleConfiguredRouter returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
+// soleConfiguredRouter returns the router that the option gateway= of --vip names for an interface's VIPs, or the zero Addr if
+// they have none or several.
 func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
 	for vip, router := range h.ConfiguredRouters {
 		if iface == "" || h.Interfaces[vip] != iface {
@@ -47,13 +48,16 @@ func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
 func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
 	for vip, iface := range h.PendingInterfaces {
-		// Between the claim and the apply that adds the new interface's routes, only a VIP's own table drops its packets.
+		// The VIP's interface is not usable yet. When it appears, this host may get the VIP before it has added the routes for
+		// that interface. In that time, only a table of its own keeps the VIP's packets from leaving by another interface.
 		if iface != h.Default && len(h.Subnets[iface]) == 0 {
 			return true
 		}
 		exits[h.exit(vip)] = true
 	}
 	for vip := range h.Interfaces {
+		// A VIP without an interface ("") may leave by any. It counts only if there are shared routes, which would apply to it
+		// too.
 		if e := h.exit(vip); e.iface != "" || len(shared) > 0 {
 			exits[e] = true
 		}
@@ -61,11 +65,14 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	if len(exits) > 1 {
 		return true
 	}
+	// All VIPs have one exit. If that is not the host's default route, the shared table is not enough in two cases: the exit
+	// differs only by its router, or the shared table leaves some partners to the host's routes.
 	for e := range exits {
 		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || leavesOutPartners(plan)) {
 			return true
 		}
 	}
+	// The host's own routes may reach a partner by the VIP's interface, but through another router than that of gateway=.
 	for partner, e := range h.configuredExits(plan) {
 		otherRouter := func(router netip.Addr) bool { return router != e.router }
 		if h.OutInterface(partner) == e.iface && !h.inSubnet(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
@@ -76,8 +83,8 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 }
 
 // MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them. That
-// happens when a connection outlives its destination, and when the VIP's interface goes down. A table for each VIP costs every
-// packet of the host some ip rules, so a host with a single uplink does without them.
+// happens when a connection lasts after its destination has been removed from the EgressRoute, and when the VIP's interface goes
+// down. A table for each VIP costs every packet of the host some ip rules, so a host with a single uplink does without them.
 func MayStray(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
 		if iface != "" && (h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
@@ -105,8 +112,8 @@ func (h Host) configuredExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 	}
 }
 
-// leavesOutPartners reports whether the shared table leaves a partner to the host's routes, to keep clear of the cluster's
-// addresses.
+// leavesOutPartners reports whether the shared table leaves a partner to the host's routes. It does so for a CIDR of allowed
+// inbound callers that contains addresses of the cluster, and for a CIDR that one destination excepts and another contains.
 func leavesOutPartners(plan cluster.Plan) bool {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, c := range lists {
@@ -134,10 +141,12 @@ func leavesOutPartners(plan cluster.Plan) bool {
 	return false
 }
 
-// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the rules
-// have allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can outlive its
-// destination.
+// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the nftables
+// rules have allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can last
+// after its destination has been removed. The Strays are the destinations that cannot leave by the VIP's interface.
 func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
+	// A VIP without a router, on another interface than the default route's, borrows the gateway= of that interface's other
+	// VIPs.
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
 		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.soleConfiguredRouter(e.iface), e.router)}
 	}
@@ -148,6 +157,7 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 	if !e.router.IsValid() {
 		return nil, strays
 	}
+	// A Route without an interface is a throw route: it leaves the destination to the host's own routes.
 	for _, s := range strays {
 		t.add(Route{Dst: s.Dst}, s.OutInterface)
 	}
@@ -158,7 +168,8 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 			t.add(Route{Dst: p.Masked(), Interface: e.iface}, e.iface)
 		}
 	}
-	if !configured { // the host's own routes would lead straight into the other VIPs' networks
+	// Send the packets for the other VIPs' subnets to this VIP's router. The host's own routes would lead straight into them.
+	if !configured {
 		for _, other := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 			for _, p := range h.Subnets[other] {
 				if !slices.ContainsFunc(h.Subnets[e.iface], p.Overlaps) {
@@ -167,15 +178,16 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 			}
 		}
 	}
-	// With src_valid_mark, the reverse-path filter looks a steered pod up in this table: see tunnel.Config.reversePathRule.
+	// With src_valid_mark, the reverse-path filter looks the host's own pods up in this table, so they need throw routes: see
+	// tunnel.Config.reversePathRule.
 	for _, pod := range h.Pods {
 		t.add(Route{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
 	}
 	return withoutNeedlessThrows(t.routes), strays
 }
 
-// withoutNeedlessThrows removes the throw routes (those without an interface) that are not an exception from a wider route. In
-// IPv6, the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
+// withoutNeedlessThrows removes the throw routes (those without an interface) that are not an exception from a wider route. They
+// would do harm in IPv6, where the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
 func withoutNeedlessThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {

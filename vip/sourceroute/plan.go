@@ -7,16 +7,20 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// This file plans the shared routing table, which sends packets to the EgressRoutes' destinations out by their VIP's interface.
+// This file plans a gateway's shared routing table, which all VIPs use. Its kernel routes make a packet to an EgressRoute's
+// destination leave by the interface of that EgressRoute's VIP. A Route without an Interface leaves the choice to the host's own
+// routes.
 
 // Host is what is known of the gateway's host in one address family.
 type Host struct {
-	// Interfaces are the interfaces of the VIPs that the host may hold. A routed VIP that may use any has "".
+	// Interfaces are the interfaces of the VIPs that the host may hold. The value is "" for a routed (BGP or cloud) VIP that may
+	// use any interface.
 	Interfaces map[netip.Addr]string
-	// PendingInterfaces are the named interfaces of the VIPs that the host cannot hold yet. When such an interface appears, its
-	// VIP can be claimed before the next apply.
+	// PendingInterfaces are the named interfaces of the VIPs that the host cannot hold yet. When such an interface appears, the
+	// gateway may start to hold its VIP before the tables are planned again.
 	PendingInterfaces map[netip.Addr]string
-	// ConfiguredRouters are the next hops from gateway=, by VIP. They take precedence over the host's own routes.
+	// ConfiguredRouters are the next hops from the option gateway= of --vip, by VIP. They take precedence over the host's own
+	// routes.
 	ConfiguredRouters map[netip.Addr]netip.Addr
 	// Routers by interface: the next hop of the interface's own default route, or the unspecified address if it has none.
 	Routers map[string]netip.Addr
@@ -47,13 +51,15 @@ type Stray struct {
 	Interface    string // of the VIP
 	Dst          netip.Prefix
 	OutInterface string
-	Partly       bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
-	Total        bool // the host has no route to any part of any destination of the EgressRoute
+	// Partly means that the host has routes to a part of Dst and to other destinations of the EgressRoute. The gap may then be
+	// intended.
+	Partly bool
+	Total  bool // the host has no route to any part of any destination of the EgressRoute
 }
 
 // Plan returns the shared table's kernel routes to the EgressRoutes' destinations in one address family. If two EgressRoutes
-// have the same destination, the first by precedence decides. The routes to the callers of callbacks follow. Plan returns no
-// routes if the host's own already use the right interfaces.
+// have the same destination, the first by precedence decides. After these come the routes to the clients of inbound connections:
+// see callerRoutes. Plan returns no routes if the host's own already use the right interfaces.
 func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	t, strays := planDestinations(plan, h)
 	if !slices.ContainsFunc(t.routes, func(w Route) bool { return w.Interface != "" }) {
@@ -69,10 +75,10 @@ func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 type table struct {
 	routes []Route
 	by     map[netip.Prefix]string // the interface that each destination leaves by
-	except []netip.Prefix          // of the destinations
+	except []netip.Prefix          // the CIDRs that the destinations exclude
 }
 
-// add adds a route unless its destination has one. leaves is the interface that its packets use.
+// add adds a route unless its destination has one. outIface is the interface that its packets use.
 func (t *table) add(w Route, outIface string) {
 	if _, taken := t.by[w.Dst]; !taken {
 		t.by[w.Dst] = outIface
@@ -80,7 +86,7 @@ func (t *table) add(w Route, outIface string) {
 	}
 }
 
-// planDestinations plans the routes to the destinations and the callers of the VIPs in h.Interfaces.
+// planDestinations plans the routes to the destinations, and to the inbound clients, of the VIPs in h.Interfaces.
 func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	t = &table{by: map[netip.Prefix]string{}}
 	routes := plan.RoutesByVIP()
@@ -99,7 +105,7 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			if iface != "" {
 				t.except = append(t.except, d.Except...)
 			}
-			outIface, taken := t.by[dst]
+			outIface, taken := t.by[dst] // taken: an earlier EgressRoute has decided this destination
 			for _, sample := range d.Samples() {
 				if !taken && outIface == "" {
 					outIface = h.OutInterface(sample)
@@ -110,11 +116,11 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				unroutable = append(unroutable, dst)
 			case iface == "": // the host's own routes decide
 			case outIface == iface && (taken || !configured):
-				t.add(Route{Dst: dst}, outIface) // a wider range may lead elsewhere
+				t.add(Route{Dst: dst}, outIface) // keeps our route to a wider CIDR from diverting dst
 			case taken || !router.IsValid():
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, OutInterface: outIface})
 				t.add(Route{Dst: dst}, outIface)
-			case h.inSubnet(iface, dst): // a stateful router would see only one direction
+			case h.inSubnet(iface, dst): // not via the router: it would miss the replies, and may be stateful
 				t.add(Route{Dst: dst, Interface: iface}, iface)
 			default:
 				t.add(Route{Dst: dst, Interface: iface, Via: router}, iface)
@@ -125,6 +131,7 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				}
 			}
 		}
+		// The pseudo routes of callerRoutes come after len(routes), and are never Total.
 		total := i < len(routes) && len(unroutable) == len(r.Destinations) &&
 			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
 		for _, dst := range unroutable {
@@ -135,9 +142,9 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	return t, strays
 }
 
-// callerRoutes returns pseudo routes for the pods' replies to the clients of callbacks ("callers") that are not destinations of
-// their route. Ranges with addresses of the cluster are left to the host's routes, because packets for this host's own pods come
-// out of the tunnel too.
+// callerRoutes returns pseudo routes for the pods' replies to the clients of inbound connections (the "callers" of a route's
+// callbacks), unless those clients are destinations of the route already. It leaves out a CIDR that contains a pod or a node.
+// Packets for this host's own pods come out of the tunnel too, and such a route would send them out of the VIP's interface.
 func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, r := range routes {

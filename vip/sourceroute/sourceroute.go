@@ -24,8 +24,8 @@ type Route struct {
 }
 
 // Routes returns the plan for the shared table of an address family: its kernel routes and its ip rule. That table is
-// Sallyport's first routing table, which no fwmark selects. No two routes may have the same destination. The packets
-// from the sources use that table too, and so does the reverse-path filter for packets to them.
+// Sallyport's first routing table, which no fwmark selects. No two routes may have the same destination. sources are VIPs for
+// which the host's own packets use that table too, and so does the reverse-path filter for packets to them.
 func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, routes)
@@ -47,12 +47,13 @@ type VIPTable struct {
 	Prohibit bool
 }
 
-// VIPTableRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
+// VIPTableRoutes is like Routes, for the VIPs' own tables, which vipTables has by VIP. If it is empty, the plan removes all
+// such tables from the kernel.
 func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]VIPTable) tunnel.Plan {
 	if len(own) == 0 {
 		return cfg.Outward(v6, nil)
 	}
-	p := cfg.Outward(v6, vips)
+	p := cfg.Outward(v6, vips) // the ip rules, without routes
 	for _, v := range vips {
 		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Routes)...)
 		if own[v.VIP].Prohibit {
@@ -86,9 +87,10 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 	routers := map[string]netip.Addr{}
 	for _, hop := range hops {
 		link, err := netlink.LinkByIndex(hop.Index)
+		// A route without a router gets the family's unspecified address, which means on-link.
 		router := cmp.Or(hop.Router, defaultPrefix(uplink.DefaultRouteProbe(v6)).Addr())
 		if err != nil || router.Is6() != v6 {
-			continue // the interface has gone, or a Route cannot have this next hop
+			continue // the interface has gone, or the router is of the other family, which a Route cannot express
 		}
 		if name := link.Attrs().Name; !routers[name].IsValid() || routers[name].IsUnspecified() {
 			routers[name] = router

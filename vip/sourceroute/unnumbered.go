@@ -8,15 +8,17 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// An unnumbered interface has no IPv4 address. Even a loose reverse-path filter accepts a packet there only if the route back
-// to its source uses that interface. On all other interfaces, any route will do. So the shared table routes everything but the
-// pods through the unnumbered interface. If there are several, each gets its own destinations.
+// An unnumbered interface has no IPv4 address. Even a loose reverse-path filter accepts a packet there only if the route back to
+// its source uses that interface. On all other interfaces, any route will do. So the routing table that all VIPs share routes
+// everything but the pods through the unnumbered interface. If there are several such interfaces, each gets the destinations of
+// its own VIPs.
 
 // ThroughUnnumbered returns such routes for the shared table. It also returns the VIPs on the interface of that table's default
-// route, whose own packets must use the table too: see Routes. If the host has VIPs on other networks, they need their own
-// tables.
+// route, because packets from those addresses must use the table too (see Routes). VIPs on other networks need their own tables.
 func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
-	var order []netip.Addr // the first VIP gets the default route
+	// The first route to a destination wins, so the first VIP gets the default route. The VIPs of EgressRoutes to 0.0.0.0/0 go
+	// first.
+	var order []netip.Addr
 	for _, r := range plan.Routes {
 		if slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Bits() == 0 }) {
 			order = append(order, r.VIPs...)
@@ -36,6 +38,7 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 	if len(t.routes) == 0 {
 		return nil, nil
 	}
+	// Leave the pods' CIDRs to the host's own routes, by throw routes. Skip a CIDR that also contains a node's address (Peers).
 	for _, pods := range podRanges {
 		if pods.Addr().Is4() && !slices.ContainsFunc(plan.Peers, pods.Contains) {
 			t.add(Route{Dst: pods.Masked()}, "")

@@ -17,25 +17,27 @@ const (
 	// maxAliases is the maximum number of aliases. Each is kept for aliasKeptFor after its last use.
 	maxAliases   = 256
 	aliasKeptFor = 24 * time.Hour
-	// aliasEvictableAfter is how long an alias must be unused before another may evict it. Each new alias rewrites an nftables
-	// chain.
+	// aliasEvictableAfter is how long an alias must be unused before another may evict it. That limits the churn, because each
+	// new alias rewrites an nftables chain.
 	aliasEvictableAfter = time.Hour
 )
 
-// Aliases are DNS names that no route lists, but that pods have queried and whose CNAME chain led to a route's hostname. The
-// node's rules drop their responses while the agent is down, as they do for the hostnames themselves.
+// Aliases are DNS names that no route lists, but that pods have queried and whose CNAME chain led to a route's hostname. While
+// the agent is down, the node's rules drop the DNS responses for the routes' hostnames, so that no pod learns an address that
+// would bypass the VIP. The rules need the aliases to drop those responses too.
 type Aliases struct {
 	grown func() // called when an alias is added
 
 	mu   sync.Mutex
-	used map[string]time.Time
+	used map[string]time.Time // when each alias was last queried
 }
 
-// plainName matches the names whose text is the same as their bytes.
+// plainName matches the names that have no escape sequences, so that their text equals their bytes in a DNS packet.
 var plainName = regexp.MustCompile(`^[a-z0-9_.-]+$`)
 
 func (a *Aliases) add(name string, hosts []fqdnDestination) {
-	// The rules for a hostname also match it with a search domain appended, as CoreDNS's autopath answers it.
+	// A name that is a route's hostname plus a search domain needs no alias, because the rules for the hostname match it
+	// already. CoreDNS's autopath answers such names with a CNAME.
 	if !plainName.MatchString(name) || slices.ContainsFunc(hosts, func(h fqdnDestination) bool { return beginsWith(name, h.Host) }) {
 		return
 	}

@@ -13,10 +13,10 @@ import (
 )
 
 // SVCB and HTTPS records (service bindings, RFC 9460) can give a client addresses too, in their ipv4hint and ipv6hint. This
-// file keeps them from leading a pod to an address that the node does not steer.
+// file keeps them from leading a pod to an address that the node does not steer (send through the VIP).
 
-// bindingSets returns the address hints of a response's SVCB or HTTPS records, one set for each family. A record without
-// hints has an empty set.
+// bindingSets returns the address hints of a response's SVCB or HTTPS records, one set for each family. A set is empty if there
+// are no hints of its family. chain is the queried name, followed by its CNAME targets. kind is the record type.
 func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSet) {
 	var hints []netip.Addr
 	for _, rr := range c.Answer {
@@ -28,7 +28,7 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 	for strings.HasPrefix(host, "_") {
 		_, host, _ = strings.Cut(host, ".")
 	}
-	matches := c.match(chain)
+	matches := c.match(chain) // the routes' FQDN destinations that the name belongs to
 	if len(matches) == 0 && host != chain[0] {
 		matches = c.match([]string{host})
 	}
@@ -47,9 +47,11 @@ func (c *inspection) correctBindings(set *addressSet) {
 		target, hints := bindingOf(rr)
 		elsewhere := target != "" && target != set.matches[0].name && !slices.Contains(chain, target)
 		if elsewhere || slices.ContainsFunc(hints, func(a netip.Addr) bool { return !steered(a) }) {
-			c.unsafe = true
+			c.unsafe = true // the response must not be delivered unchanged
 			return nil
 		}
+		// The node rejects connections in a family in which the route has no VIP, so remove such a hint too. That is only a
+		// convenience, and so not worth breaking a DNSSEC signature.
 		if !signed && slices.ContainsFunc(hints, func(a netip.Addr) bool { return !c.hasVIPForFamily(set.matches, a) }) {
 			return nil
 		}

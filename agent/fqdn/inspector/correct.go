@@ -12,12 +12,13 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
-// This file rewrites a DNS response about a route's hostname, so that the pod gets only addresses that the node's rules steer.
-// The rules have only the addresses that the VIP's holder has found by its own lookup. A connection to any other address would
-// bypass the VIP.
+// This file rewrites a DNS response about a route's hostname, so that the pod gets only addresses that the node's rules steer
+// (send through the VIP). The rules have only the addresses that the VIP's holder has found by its own lookup. A connection to
+// any other address would bypass the VIP.
 
 // steered returns a function that reports whether an address is safe to give to the pod: the rules of all matched hostnames
-// steer it, or block it because the route has no VIP of its family.
+// steer it, or block it because the route has no VIP of its family. Each match is a route's FQDN destination that the response
+// belongs to.
 func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*dnscache.Name, len(matches))
@@ -25,19 +26,21 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 		records[i] = c.names.Steered(m.route.VIP(), m.name)
 	}
 	return func(addr netip.Addr) bool {
-		// An address that one VIP's holder has found for a name is in all routes with that name.
+		// Routes with different VIPs may list the same hostname. If the holder of one of them has found the address, the rules
+		// of all those routes have it.
 		var found []string
 		for i, m := range matches {
 			if records[i].MayOffer(addr, now) {
 				found = append(found, m.name)
 			}
 		}
+		// Every match must have the address, by its hostname or by a CIDR of its route.
 		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(found, m.name) && !m.coveredByCIDR(addr) })
 	}
 }
 
-// hasVIPForFamily reports whether a matched route has a VIP of the address's family. It is always true for a pod that is not in
-// the view yet, which may have no route at all.
+// hasVIPForFamily reports whether a matched route has a VIP of the address's family. It is always true for a pod that the agent
+// does not know yet (!c.known), which may have no route at all.
 func (c *inspection) hasVIPForFamily(matches []match, addr netip.Addr) bool {
 	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
 }
@@ -55,13 +58,16 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		c.fillTruncated(set, replacements)
 		return
 	}
+	// unconfirmed is the last address that was not steered. usable counts the records that are not removed for their family,
+	// and kept counts those that stay or are replaced.
 	var unconfirmed netip.Addr
 	var kept, wanted int
 	signed := c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		addr, _ := lookup.AddressOf(rr)
-		c.unsafe = c.unsafe || !steered(addr)
-		// A validating resolver fails if records are missing. The node rejects connections to such an address instead.
+		c.unsafe = c.unsafe || !steered(addr) // the original response must not be delivered
+		// Remove an address whose family has no VIP, unless it is signed and safe: a validating resolver fails if records are
+		// missing. The node then rejects connections to the address instead.
 		if !c.hasVIPForFamily(set.matches, addr) && !(signed && steered(addr)) {
 			return nil
 		}
@@ -85,25 +91,28 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 	if wanted == 0 {
 		return
 	}
-	// A name that has addresses of the other family is left with none of this one: musl fails a whole lookup if one
-	// family gets SERVFAIL.
+	// If no address is left for the queried name in either family, answer SERVFAIL. If the other family has addresses, leave
+	// the answer empty instead, because musl fails the whole lookup if one family gets SERVFAIL.
 	if kept == 0 && len(steeredAddrs) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
 		c.fail()
 	}
 	if c.known {
+		// Record the outcome for the status.
 		c.Findings.record(first, c.from, outcome{unconfirmed: unconfirmed, withheld: kept == 0, record: record, err: c.failed})
 	}
 }
 
-// hideUnknownTargets cuts a CNAME chain after the route's name if the holder has not seen all of its targets. The pod
-// could ask for such a target by itself, and the response would belong to no route.
+// hideUnknownTargets removes the CNAME chain after the route's hostname if the holder has not seen all of its targets, and
+// gives the final records to that hostname. Otherwise the pod could query such a target directly. That response would belong to
+// no route, and its addresses would bypass the VIP.
 func (c *inspection) hideUnknownTargets(set *addressSet) {
 	m := set.matches[0]
 	record := c.names.Steered(m.route.VIP(), m.name)
 	if record.HasTargets(m.chain[1:]) {
 		return
 	}
-	// The chain stays if the name has no address, like that of a DKIM key, or if the route's cidr covers the address.
+	// The holder has no address for the name. The chain stays if the holder has answered, so that the name really has none,
+	// like that of a DKIM key. It also stays if a cidr of the route covers one of the response's addresses.
 	unresolved := len(record.Current(dnscache.BothFamilies)) == 0
 	if unresolved && (!c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches))) {
 		return

@@ -15,12 +15,13 @@ import (
 )
 
 // This file records the misconfigurations that the inspection of pods' DNS responses reveals, and reports them in the status.
+// The VIP's holder resolves the same names, and must confirm an address before the agent passes it on to a pod.
 
 const (
 	// reportedFor is how long a finding is reported after it was last seen.
 	reportedFor = 5 * time.Minute
-	// disagreeFor is how long a pod's DNS server and the holder's may disagree before that is reported. Caches do so
-	// for the length of a TTL.
+	// disagreeFor is how long a pod's DNS server and the holder's may disagree before that is reported. Two caching servers
+	// normally disagree for the length of a TTL.
 	disagreeFor = time.Minute
 )
 
@@ -47,7 +48,7 @@ type finding struct {
 
 // outcome is what became of the addresses of one response.
 type outcome struct {
-	unconfirmed netip.Addr     // one that was replaced or removed; zero if all were steered
+	unconfirmed netip.Addr     // an address that was withheld from the pod; zero if the holder confirmed all
 	withheld    bool           // the pod got no address
 	record      *dnscache.Name // the holder's addresses for the name; may be nil
 	err         error          // why the holder did not confirm the address
@@ -67,7 +68,8 @@ func (f *Findings) record(m match, from source, o outcome) {
 		return
 	}
 	next := finding{name: m.name, from: from, first: now, last: now, outcome: o}
-	// A name that keeps gaining addresses has other ones in each answer. Its servers do not disagree.
+	// The disagreement continues, and keeps its start time, unless the holder has found new addresses since. A name that keeps
+	// gaining addresses merely has other ones in each answer, and its servers do not disagree.
 	if same && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
 		next.first = before.first
 	}
@@ -113,7 +115,7 @@ func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problem
 	return cluster.SortProblems(problems)
 }
 
-// Notes report the names that pods resolve and that a wildcard misses by its depth.
+// Notes report the names that pods resolve, and that have too many labels for a route's * wildcard.
 func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cluster.Problem) {
 	for key, found := range f.recent(&f.tooDeep, routes) {
 		note := key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
@@ -124,7 +126,7 @@ func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cl
 	return cluster.SortProblems(notes)
 }
 
-// recent drops the findings that are old or whose host is gone, and returns a copy of the others.
+// recent drops the findings that are old or whose route no longer has the hostname, and returns a copy of the others.
 func (f *Findings) recent(all *map[hostKey]finding, routes []cluster.PlannedRoute) map[hostKey]finding {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -17,10 +17,11 @@ type fqdnDestination struct {
 
 // view lists the FQDN destinations of each pod, in the order of their routes' precedence.
 type view struct {
-	all  []fqdnDestination
-	pods map[netip.Addr][]fqdnDestination // all known pods of the node
+	all  []fqdnDestination                // those of all routes
+	pods map[netip.Addr][]fqdnDestination // has an entry for each known pod of the node, even if it has none
 }
 
+// newView builds the view. routes are those from which the plan was built, and known has the addresses of all pods of the node.
 func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *view {
 	byName := make(map[string]*cluster.Route, len(routes))
 	for i := range routes {
@@ -43,6 +44,7 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 		v.pods[addr] = nil
 	}
 	for _, p := range plan.Pods {
+		// A planned pod has at least one route. Pods with only one share that route's slice, and Clip makes append copy it.
 		v.pods[p.Addr] = slices.Clip(ofRoute[p.Routes[0]])
 		for _, r := range p.Routes[1:] {
 			v.pods[p.Addr] = append(v.pods[p.Addr], ofRoute[r]...)
@@ -60,8 +62,9 @@ func (v *view) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
 	return v.all, false
 }
 
-// matchHosts returns each FQDN destination that matches one of the names, with the first such name. Of destinations with the
-// same ports it returns only the first, because its route gets the connections.
+// matchHosts returns each FQDN destination that matches one of the DNS names in candidates, with the first name that it
+// matches. If several matching destinations have the same ports, it returns only the first: that one's route has precedence,
+// and gets the connections.
 func matchHosts(hosts []fqdnDestination, candidates []string) (found []match) {
 	for _, h := range hosts {
 		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostMatches(h.Host, name) })
@@ -80,6 +83,7 @@ func (h fqdnDestination) coveredByCIDR(addr netip.Addr) bool {
 	})
 }
 
+// hasVIPFor reports whether h's route has a VIP in the address family of addr.
 func (h fqdnDestination) hasVIPFor(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.route.VIPs, func(vip netip.Addr) bool { return vip.Is6() == addr.Is6() })
 }

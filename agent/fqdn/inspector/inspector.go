@@ -23,13 +23,14 @@ const (
 	MostHeld, mostHeldForPod = 2048, 256
 )
 
-// Names gives access to the node's copy of the hostnames' addresses.
+// Names gives access to the node's copy of the hostnames' addresses, which the holders resolve. An address is "steered" once
+// the node's rules send the connections to it into the tunnel.
 type Names interface {
-	// Steered returns a name's record with the addresses that are steered by the VIP, or nil.
+	// Steered returns a name's record with the addresses that are steered to the VIP, or nil.
 	Steered(vip netip.Addr, name string) *dnscache.Name
 	// LeadingTo returns the names whose CNAME chain has the target.
 	LeadingTo(target string) []string
-	// Confirm has the VIP's holder look a name up, and returns when the result is steered. Any error other than a
+	// Confirm has the VIP's holder look a name up, and returns when the resulting addresses are steered. Any error other than a
 	// dnscache.LookupError means that the result is unknown.
 	Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error
 }
@@ -40,8 +41,8 @@ type Inspector struct {
 	names    Names
 	view     atomic.Pointer[view]
 	held     *semaphore.Semaphore // limits the responses that wait for a holder
-	Aliases  *Aliases
-	Findings *Findings
+	Aliases  *Aliases             // the DNS names that no route lists, but whose CNAME chain leads to a route's hostname
+	Findings *Findings            // the misconfigurations that responses have revealed
 }
 
 // New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
@@ -83,7 +84,8 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 			return Verdict{Unsafe: true} // the pod will ask again
 		}
 		defer leave()
-		if c.confirm(ctx, claims); ctx.Err() != nil { // the agent stops, and the next one will know more
+		// ctx ends only when the agent stops. The pod will ask again, and the agent's next run then gets the holder's answer.
+		if c.confirm(ctx, claims); ctx.Err() != nil {
 			return Verdict{Unsafe: true}
 		}
 	}
@@ -92,10 +94,12 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 		case dns.TypeA, dns.TypeAAAA:
 			c.rewriteAddresses(set)
 		case dns.TypeHTTPS, dns.TypeSVCB:
+			// Remove the records that would lead the client to another name, or to an address that is not steered.
 			c.correctBindings(set)
 		}
 	}
 	for _, set := range sets {
+		// Cut the CNAME chain after the route's hostname if the holder has not seen all of its targets.
 		c.hideUnknownTargets(set)
 	}
 	if !r.changed {
@@ -122,14 +126,15 @@ type inspection struct {
 type match struct {
 	fqdnDestination
 	name string
-	// chain is the response's CNAME chain from there on. It begins with the name, or with one of its targets.
+	// chain is the part of the response's CNAME chain that belongs to the destination. It begins with name, or, if the response
+	// lacks name, with a CNAME target that name is known to lead to.
 	chain []string
 }
 
 // addressSet is the address records of one name and type, with the FQDN destinations that they belong to.
 type addressSet struct {
-	owner   string
-	kind    uint16
+	owner   string // the records' DNS name
+	kind    uint16 // the record type, such as dns.TypeA
 	addrs   []netip.Addr
 	matches []match
 }
@@ -153,6 +158,7 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 	case c.Rcode != dns.RcodeSuccess:
 	case kind == dns.TypeHTTPS || kind == dns.TypeSVCB:
 		sets = append(sets, c.bindingSets(chain, kind)...)
+	// The loop above has found the address records, so no set without addresses is needed.
 	case len(sets) > 0:
 	case c.Truncated && (kind == dns.TypeA || kind == dns.TypeAAAA):
 		sets = append(sets, &addressSet{owner: chain[len(chain)-1], kind: kind, matches: c.match(chain)})
@@ -177,8 +183,10 @@ func (c *inspection) match(chain []string) []match {
 	}
 	switch {
 	case len(found) == 0 && c.known:
+		// Nothing matches. Record it if the name has too many labels for a * wildcard, but ** would match it.
 		c.Findings.noteTooDeep(c.hosts, chain[0])
 	case len(found) > 0 && found[0].name != chain[0] && chain[0] == c.question():
+		// The pod has asked for a name that no route lists, and that name leads to a route's hostname.
 		c.Aliases.add(chain[0], c.hosts)
 	}
 	return found
@@ -190,18 +198,21 @@ type pendingLookup struct {
 	dnscache.Claim
 }
 
-// unconfirmed returns the lookups to ask of the holders: for addresses or CNAME targets that are new, and as a reminder that a
-// name under a wildcard is still in use.
+// unconfirmed returns the lookups to ask of the holders. A lookup is needed for addresses or CNAME targets that the holder has
+// not confirmed yet. A name that matches a wildcard also needs one from time to time, to tell the holder that pods still use
+// it.
 func (c *inspection) unconfirmed(sets []*addressSet) (claims []pendingLookup) {
 	now := time.Now()
 	for _, set := range sets {
 		for _, m := range set.matches {
 			if len(set.addrs) == 0 && len(m.chain) == 1 && set.kind != dns.TypeA && set.kind != dns.TypeAAAA {
-				continue // it says nothing about the name
+				continue // the set has neither an address nor a CNAME target to confirm
 			}
 			n := c.names.Steered(m.route.VIP(), m.name)
+			// The claim leaves out the addresses that pods may already be given.
 			claim := dnscache.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.MayOffer(a, now) })}
 			if m.chain[0] != m.name {
+				// The pod has asked for a CNAME target of the hostname, not for the hostname itself.
 				claim.Via = m.chain[0]
 			}
 			if !n.Confirms(claim, now) || n.LastQueryIsOld(now) {

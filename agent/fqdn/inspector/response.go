@@ -19,8 +19,8 @@ const (
 // response is a DNS response, as far as it can be read.
 type response struct {
 	dns.Msg
-	size    int // of the original message, in bytes
-	changed bool
+	size    int  // of the original message, in bytes
+	changed bool // edit or fail has modified it
 
 	targetOf, aliasOf map[string]string // the CNAME records: from owner to target, and from target to owner
 }
@@ -33,6 +33,8 @@ func parse(message []byte) *response {
 		return nil
 	}
 	u16 := func(at int) uint16 { return binary.BigEndian.Uint16(message[at:]) }
+	// The header has the number of questions at offset 4, and those of the three sections' records at 6, 8 and 10. A question
+	// ends with 4 bytes of type and class. After its name, a record has 10 bytes of type, class, TTL and length.
 	name, at, err := dns.UnpackDomainName(message, headerSize)
 	if err != nil || u16(4) != 1 || at+4 > len(message) {
 		return nil
@@ -71,8 +73,9 @@ func (r *response) records() iter.Seq[dns.RR] { return slices.Values(slices.Conc
 // chainFromQuestion returns the question's name, and the names that CNAME records lead to from there.
 func (r *response) chainFromQuestion() []string { return follow(r.targetOf, r.question()) }
 
-// chainTo returns the names that lead to the owner of a record, and that owner last. Some resolvers take any address in
-// the answer section for one of the question's name, so the chain of such a record begins with the question.
+// chainTo returns the names that lead by CNAME records to owner, the name of a record, and owner itself last. Some resolvers
+// take any address in the answer section for an address of the question's name, even if no CNAME leads to it. So for such a
+// record the result begins with the question's chain.
 func (r *response) chainTo(owner string) []string {
 	chain := r.chainFromQuestion()
 	if i := slices.Index(chain, owner); i >= 0 {
@@ -86,6 +89,7 @@ func (r *response) chainTo(owner string) []string {
 	return own
 }
 
+// follow returns name and the names that next leads to from there.
 func follow(next map[string]string, name string) []string {
 	chain := []string{name}
 	for name = next[name]; name != "" && len(chain) <= maxChain; name = next[name] {
@@ -134,8 +138,8 @@ func (r *response) fail() {
 	r.Extra = slices.DeleteFunc(r.Extra, func(rr dns.RR) bool { return rr.Header().Rrtype != dns.TypeOPT })
 }
 
-// pack returns the response in no more bytes than it had, or than every resolver accepts. It returns nil if a record
-// cannot be written.
+// pack encodes the response, truncated to its original size or to the 512 bytes that every resolver accepts, whichever is more.
+// It returns nil if a record cannot be written.
 func (r *response) pack() []byte {
 	r.Truncate(r.size)
 	r.Compress = true

@@ -19,6 +19,7 @@ import (
 
 const (
 	// maxQueued packets may wait for a verdict. The kernel drops further ones.
+	// It is twice the number of responses that the inspector may hold back at a time.
 	maxQueued = 2 * inspector.MostHeld
 	// receiveBuffer has room for maxQueued small packets.
 	receiveBuffer = 8 << 20
@@ -40,8 +41,9 @@ type Listener struct {
 // Seen reports whether any packet has arrived.
 func (l *Listener) Seen() bool { return l.seen.Load() }
 
-// Run listens until the context ends. It calls bound once the queue is this process's. An accepted packet loses the
-// queue's fwmark, which tells the rules after the queue that it was inspected.
+// Run listens until the context ends. It calls bound once this process has bound the queue. The verdict clears the fwmark that
+// sent the packet to the queue. The rules after the queue can thereby tell an inspected packet from one that passed because no
+// process listened.
 func (l *Listener) Run(ctx context.Context, bound func()) error {
 	// Without the GSO flag the kernel queues single segments with complete checksums, which a verdict can replace.
 	queue, err := nfqueue.Open(&nfqueue.Config{NfQueue: l.Queue.Number, MaxQueueLen: maxQueued, MaxPacketLen: maxPacket, Copymode: nfqueue.NfQnlCopyPacket})
@@ -56,6 +58,7 @@ func (l *Listener) Run(ctx context.Context, bound func()) error {
 	if err := errors.Join(queue.SetOption(netlink.NoENOBUFS, true), queue.Con.SetReadBuffer(receiveBuffer)); err != nil {
 		return fmt.Errorf("set up NFQUEUE %d: %w", l.Queue.Number, err)
 	}
+	// The library's callbacks return 0 to continue receiving, and 1 to stop.
 	received := func(a nfqueue.Attribute) int {
 		if a.PacketID == nil || a.Payload == nil || a.Mark == nil {
 			return 0
@@ -77,7 +80,8 @@ func (l *Listener) Run(ctx context.Context, bound func()) error {
 		return 0
 	}
 	failed := func(err error) int {
-		// ENOENT answers a verdict on a packet that the kernel has dropped, as it does when a hook or an interface goes.
+		// ENOENT answers a verdict on a packet that the kernel has dropped, as it does when a netfilter hook or an interface is
+		// removed.
 		if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOBUFS) || errors.Is(err, unix.EINTR) {
 			return 0
 		}
@@ -100,8 +104,8 @@ func (l *Listener) Run(ctx context.Context, bound func()) error {
 // deliver passes a verdict to the kernel. A replacement is a whole IP packet.
 type deliver func(accept bool, replacement []byte)
 
-// receive must get the packets in the order of their arrival. It returns a function that inspects the packet and gives its
-// verdict. That function may block.
+// receive returns a function that inspects the packet and gives its verdict. That function may block. receive itself does not,
+// and must get the packets in the order of their arrival, because it follows TCP streams.
 func (l *Listener) receive(raw []byte) func(context.Context, deliver) {
 	p, ok := parsePacket(raw)
 	if !ok { // the pod's kernel would drop it too
@@ -114,6 +118,8 @@ func (l *Listener) receive(raw []byte) func(context.Context, deliver) {
 		return l.streams.of(p).receive(p, inspect)
 	}
 	return func(ctx context.Context, verdict deliver) {
+		// A Late replacement is a SERVFAIL after a timeout. Over UDP it is not sent, because the resolver asks again after a
+		// drop. Unsafe means that the original must not be delivered.
 		if v := inspect(ctx, p.payload()); v.Replacement != nil && !v.Late {
 			verdict(true, p.withPayload(v.Replacement))
 		} else {

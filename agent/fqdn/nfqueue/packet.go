@@ -78,7 +78,7 @@ func (p packet) reset() []byte {
 	return p.withPayload(nil)
 }
 
-// withPayload returns the packet with another payload.
+// withPayload returns a copy of the packet with another payload, and with its lengths and checksums updated.
 func (p packet) withPayload(payload []byte) []byte {
 	raw := slices.Concat(p.raw[:p.payloadAt], payload)
 	if p.src.Addr().Is4() {

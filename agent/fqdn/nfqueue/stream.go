@@ -13,15 +13,17 @@ import (
 	"github.com/sallyport/sallyport/agent/fqdn/inspector"
 )
 
-// This file handles DNS over TCP. It reassembles the server's messages from the queued segments, and rewrites a replaced
-// message in place, so that no sequence number shifts. It resets a connection whose messages it cannot inspect or replace.
+// This file handles DNS over TCP. It reassembles the server's messages from the queued segments, and passes each to the
+// inspector. The inspector may ask to replace a message, and calls it "unsafe" if the pod must not get the original, for
+// example because it has an address that is not steered yet. A replacement is written in place, so that no sequence number
+// shifts. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
 
 const (
 	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream
 	// buffers at most one message.
 	mostStreamsOfPod = 128
 	streamIdle       = 2 * time.Minute
-	// maxPatches replaced messages of a stream are kept for retransmissions.
+	// maxPatches is how many replaced messages of a stream are kept for retransmissions.
 	maxPatches = 32
 	// maxTCPWindow is more than a server can retransmit: the largest TCP window (RFC 7323, 2.3).
 	maxTCPWindow = 1 << 30
@@ -41,16 +43,20 @@ type streamKey struct {
 
 // stream is the server's direction of one connection.
 type stream struct {
-	// The goroutine that receives packets cuts the stream into messages.
-	used     time.Time
+	// These fields belong to the goroutine that receives packets, which cuts the stream into messages.
+	used     time.Time       // when the last segment arrived
 	synSeq   uint32          // sequence number of the SYN, to tell a new connection with the same ports
 	synced   bool            // next is known, and partial begins at a message's length
 	next     uint32          // sequence number of the first byte that has not arrived
 	partial  []byte          // of an incomplete message
 	lastDone <-chan struct{} // closed when the last segment has its verdict
 
-	// The segments then get their verdicts one after the other.
-	first   uint32 // sequence number before which bytes were not inspected, or their replacement is forgotten
+	// The remaining fields belong to the function that receive returns. The call for each segment waits for that of the
+	// previous one.
+	//
+	// first is the lowest sequence number that may still be retransmitted. Earlier bytes were not inspected, or their
+	// replacement is forgotten, so a segment with such bytes resets the connection.
+	first   uint32
 	patches []patch
 	broken  bool // an unsafe message could not be replaced
 }
@@ -105,7 +111,8 @@ func (all *streams) sweep(now time.Time) {
 // receive takes a segment, and returns the work that inspects the messages that it completes. A resolver cannot use a
 // message before its last byte, so the earlier segments pass at once.
 func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspector.Verdict) func(context.Context, deliver) {
-	// The connection may be older than this process, or may have been idle.
+	// The stream may have missed its beginning, if the connection is older than this process, or was idle and forgotten. It
+	// then synchronises at a segment that looks like the start of a response.
 	resyncs := !s.synced && beginsResponse(p.payload())
 	if resyncs {
 		s.next, s.synced = p.dataSeq(), true
@@ -130,6 +137,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 			s.first = p.dataSeq()
 		}
 		switch {
+		// verdict takes whether to accept the packet, and a packet to deliver in its place.
 		case len(p.payload()) == 0:
 			verdict(true, nil)
 		case !synced:
@@ -144,7 +152,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 
 // splitMessages returns the messages that a segment completes.
 func (s *stream) splitMessages(p packet) (messages []message) {
-	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):]
+	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):] // without retransmitted bytes
 	data, at := slices.Concat(s.partial, fresh), 0
 	for at+lengthSize <= len(data) && at+lengthSize+int(be.Uint16(data[at:])) <= len(data) {
 		begins := at + lengthSize
@@ -169,6 +177,7 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 		return p.reset()
 	}
 	var payload []byte
+	// Copy the part of each patch that overlaps this segment. offset is negative if the patch begins before the segment.
 	for _, patch := range s.patches {
 		if offset := int(int32(patch.seq - p.dataSeq())); offset < len(p.payload()) && -offset < len(patch.data) {
 			if payload == nil {
@@ -190,8 +199,8 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 	return p.withPayload(payload)
 }
 
-// beginsResponse reports whether a segment can be the beginning of a DNS response: a length alone, or one before a
-// header with the QR bit and one question.
+// beginsResponse reports whether a segment can be the beginning of a DNS response: a length alone, or one before a header with
+// the QR bit, the opcode QUERY and one question.
 func beginsResponse(payload []byte) bool {
 	return len(payload) == lengthSize || len(payload) >= lengthSize+6 && payload[lengthSize+2]&0xf8 == 0x80 && be.Uint16(payload[lengthSize+4:]) == 1
 }
@@ -199,6 +208,7 @@ func beginsResponse(payload []byte) bool {
 // pad returns the message in exactly size bytes, or nil if it has more. The sequence numbers of a stream must not shift.
 // The filling is a NULL record in the additional section (RFC 1035, 3.3.10), which resolvers skip, or else zeros.
 func pad(message []byte, size int) []byte {
+	// The offset of ARCOUNT in the header, and the size of a record with the root name and no data.
 	const additionalCountAt, emptyRecord = 10, 11
 	if len(message) == 0 || len(message) > size {
 		return nil

@@ -1,5 +1,5 @@
-// Package search reads a node's conntrack entries for the detector of package leaks, and ends the connections that the
-// detector reports.
+// Package search reads a node's conntrack entries for the detector of package leaks, and ends the connections that the detector
+// reports. A leak is a connection of a selected pod that bypasses the VIP.
 package search
 
 import (
@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	// searchEvery is below the 30 seconds for which conntrack keeps an unanswered UDP flow.
+	// searchEvery is the time between two searches. It is below the 30 seconds for which conntrack keeps an unanswered UDP
+	// flow, so that a search sees every such flow.
 	searchEvery = 20 * time.Second
 	// drainEvery is how often the conntrack events are read. At this rate the selected pods can open about 50,000 connections a
 	// second before events are lost.
@@ -43,12 +44,13 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	// UnsettledFile exists while leaks.Detector.MayHaveOlderConnections is true, to tell the next agent so. It may be "".
+	// UnsettledFile is the path of a file that exists while connections may be open that are older than one of their route's
+	// hostnames. It tells the next agent to keep checking for those. It may be "".
 	UnsettledFile string
 	Marks         tunnel.Marks
-	MarkOf        ctmark.Reader
+	MarkOf        ctmark.Reader                     // reads the agent's ct mark of an entry
 	PodOf         func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
-	EventsHidden  func() bool                       // see check.Conflicts.HidesLeaks
+	EventsHidden  func() bool                       // reports whether other software keeps conntrack events from showing leaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catcher // the BPF programs for Cilium; may be nil
@@ -63,13 +65,13 @@ type Searcher struct {
 	log   *slog.Logger
 
 	running   sync.Mutex
-	unsettled marker
-	suspects  *suspects
+	unsettled marker    // see Config.UnsettledFile
+	suspects  *suspects // collects the conntrack entries that may be leaks
 	// RulesWereMissing means that the rules may have been missing, so that the next apply must search.
 	RulesWereMissing atomic.Bool
 }
 
-// New returns a Searcher without a view.
+// New returns a Searcher that knows no cluster state yet.
 func New(cfg Config) *Searcher {
 	unsettled := newMarker(cfg.UnsettledFile)
 	cfg.Interrupted = unsettled.exists
@@ -107,10 +109,13 @@ func (l *Searcher) Search(also sweep.Scope) error {
 		}
 	}()
 	search := l.Begin()
-	if also.Stale == nil && !search.Idle() { // new pods wait for a sweep
+	// These steps are skipped during a sweep (also.Stale is set), because new pods are waiting for the sweep to end. Idle means
+	// that the node has no selected pod.
+	if also.Stale == nil && !search.Idle() {
 		l.suspects.drain(func() *leaks.Search { return search })
 		l.suspects.checkMarks()
 	}
+	// gone has the connections that have begun and ended since the last search.
 	entries, gone, err := l.suspects.read(search, also)
 	if err != nil {
 		return err
@@ -134,13 +139,16 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	}
 	end := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
 	for _, r := range l.NewReports() {
-		l.suspects.incomplete = true // the cause may have taken the ct mark off older connections too
+		// Make the next search dump all entries. Whatever caused this leak may have cleared the ct mark of older connections
+		// too.
+		l.suspects.incomplete = true
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
 	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] })
+	// Open TCP connections get a reset, and the other entries are deleted.
 	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
 	for _, b := range bypassing {
-		if err == nil && end[b.Opened] {
+		if err == nil && end[b.Opened] { // the opening time is such a connection's ID
 			err = l.catch.Divert(b)
 		}
 	}
@@ -159,8 +167,8 @@ func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
 	})
 }
 
-// connectionPastNetfilter converts a connection that has no conntrack entry. Its ID is its opening time in nanoseconds, which
-// exceeds every 32-bit conntrack ID from five seconds after the boot.
+// connectionPastNetfilter converts a connection that has no conntrack entry. Its ID is its opening time in nanoseconds, counted
+// from the boot. After five seconds that exceeds 32 bits, so it cannot collide with a conntrack ID.
 func connectionPastNetfilter(b cilium.Bypassing) leaks.Connection {
 	return leaks.Connection{ID: b.Opened, Pod: b.Pod, Protocol: cluster.TCP, Dialled: b.To, To: b.To}
 }
@@ -173,7 +181,7 @@ func connectionOf(e *conntrack.Entry) leaks.Connection {
 	}
 }
 
-// connectionsOf also finds out which of the connections are open.
+// connectionsOf converts the entries, and finds out which of the connections are open.
 func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 	if len(entries) == 0 {
 		return nil
@@ -183,9 +191,11 @@ func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 		c := connectionOf(&e)
 		var idle time.Duration
 		if err == nil {
+			// Each packet resets the entry's timeout, so the part that has run out is the idle time.
 			idle = timeouts.Normal(e) - e.Timeout
 		}
 		if e.Original.Protocol == unix.IPPROTO_TCP {
+			// An entry with data in flight has a short timeout, which must not be mistaken for a long idle time.
 			c.Open = e.TCPState == conntrack.TCPEstablished && (idle < abandonedAfter || e.Timeout <= unacknowledgedTimeout)
 		} else {
 			c.Open = e.Status&conntrack.Assured != 0 || idle < unansweredFor

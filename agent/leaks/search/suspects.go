@@ -13,25 +13,26 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// A suspect is a conntrack entry without the agent's ct mark that matches a route of its pod, and so may be a leak. Each search
-// needs all of them. The agent learns of new ones from conntrack events, and looks up the known ones by their tuples. It dumps
-// a pod's entries only when the pod's destinations have changed, or when it may have missed a suspect.
+// A suspect is a conntrack entry without the agent's ct mark that matches a route of its pod, and so may be a leak: a connection
+// that bypasses the VIP. Each search for leaks needs all suspects. The agent learns of new ones from conntrack events, and looks
+// up the known ones by their tuples. It dumps a pod's entries only when the pod's destinations have changed, or when it may have
+// missed a suspect.
 
 const (
-	// mostSuspects limits the memory and the look-ups. With more, each search dumps.
+	// mostSuspects limits the memory and the look-ups. With more suspects, each search dumps the entries of all selected pods.
 	mostSuspects = 4096
-	// mostSampled limits the steered connections whose ct mark is checked. Events about changed marks would cost five times
-	// as much as those about new entries.
+	// mostSampled limits the sample of steered connections (those with the agent's ct mark) that checkMarks looks up. The agent
+	// samples because events about changed marks would cost five times as much as those about new entries.
 	mostSampled = 1024
 )
 
 // suspects keeps the suspects between searches. Only subscribe may be called while another method runs.
 type suspects struct {
 	markOf    ctmark.Reader
-	hidden    func() bool // see check.Conflicts.HidesLeaks
+	hidden    func() bool // whether other software's rules may suppress events or clear ct marks
 	observers []func(*conntrack.Entry)
-	index     conntrack.Index
-	hasPods   atomic.Bool // the plan selects a pod
+	index     conntrack.Index // finds a pod's entries without a dump of the whole table
+	hasPods   atomic.Bool     // the plan selects a pod
 
 	mu         sync.Mutex // guards newEntries
 	newEntries conntrack.SourceWatcher
@@ -60,7 +61,7 @@ func (s *suspects) subscribe(plan cluster.Plan) error {
 	return s.newEntries.Follow(leaks.Selected(plan))
 }
 
-// drain processes the pending conntrack events. It calls search only for an entry that needs it.
+// drain processes the pending conntrack events. It calls search only when it must decide whether an unmarked entry is a suspect.
 func (s *suspects) drain(search func() *leaks.Search) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +97,9 @@ func (s *suspects) checkMarks() {
 	s.incomplete = s.incomplete || err != nil
 }
 
-// read returns the search's suspects: those in the table, and those that have come and gone since the last search. It also
-// deletes the entries that also.Stale reports, after it has seen them.
+// read returns the search's suspects: those in the table, and those that have come and gone since the last search. The same pass
+// serves package sweep: it covers the entries that sweepScope selects too, and deletes those for which sweepScope.Stale returns
+// true. It examines each entry before it deletes it.
 func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
@@ -116,6 +118,7 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 	if s.incomplete || conntrack.LookUp(tuples, take) != nil {
 		sources = search.Selected()
 	}
+	// stale visits each dumped entry, and returns true to have it deleted.
 	stale := func(e *conntrack.Entry) bool {
 		if e.Zone != 0 {
 			return false

@@ -12,18 +12,20 @@ import (
 )
 
 const (
-	// DeletionGrace spares the connections of a route that returns at once, as when an editor or Git replaces its file.
+	// DeletionGrace is how long the agent waits before it ends the connections of a deleted route. It spares those of a route
+	// that returns at once, as when an editor or Git replaces its file.
 	DeletionGrace = 5 * time.Second
 	// versionsKept limits the history of one route.
 	versionsKept = 16
 )
 
-// History remembers the EgressRoutes that this node's pods have had, to find the connections of deleted routes. The gateways
-// drop their packets, but send no reset, because a gateway whose view lags cannot tell a deleted route from a new one. The
-// agent has seen the route go.
+// History remembers the EgressRoutes that this node's pods have had, to find the connections of deleted routes. The gateways drop
+// their packets, but send no reset, because a gateway whose view lags cannot tell a deleted route from a new one. The agent has
+// seen the route disappear, so it is the one to end the connections.
 type History struct {
 	routes map[string]*routeHistory // of the routes that this node's pods have had
-	// routesOfPod are the routes that each pod address has had. A connection outlasts its pod's selection.
+	// routesOfPod are the routes that each pod address has had. Former routes count too, because a connection stays open when its
+	// route stops selecting the pod.
 	routesOfPod map[netip.Addr][]string
 	now         time.Time // of the last plan
 }
@@ -31,9 +33,9 @@ type History struct {
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
 type routeHistory struct {
 	versions []routeVersion
-	created  time.Time // a different creation time means that this agent has missed a deletion
+	created  time.Time // of the EgressRoute; a change means a deletion that this agent has missed
 	missing  bool      // the last plan lacks the route
-	deleted  time.Time // when it last left the view, or returned; zero after ForgetExpired
+	deleted  time.Time // when its grace began: the route disappeared or returned; zero after ForgetExpired
 }
 
 // admitted reports whether a version of the route has had the connection's VIP and destination.
@@ -43,7 +45,8 @@ func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
 	})
 }
 
-// Follow records the next plan. It reports whether a DeletionGrace has begun, because a route was deleted or has returned.
+// Follow records the next plan, which has the current routes and the pods that they select. It reports whether a DeletionGrace
+// has begun, because a route was deleted or has returned.
 func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 	if d.routesOfPod == nil {
 		d.routesOfPod = map[netip.Addr][]string{}
@@ -67,7 +70,9 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 		delete(missing, r.Name)
 		replaced := len(h.versions) > 0 && !h.created.Equal(r.Created)
 		h.created = r.Created
-		if h.missing || replaced { // a holder that lags would refuse the answers to earlier prompts
+		// The route has returned, and its grace starts again. After the grace the agent makes idle pods send a packet, from which
+		// the holder recreates their conntrack entries. A holder that has not seen the route return yet would drop that packet.
+		if h.missing || replaced {
 			h.missing = false
 			h.deleted = now
 			begun = true
@@ -105,13 +110,13 @@ func (d *History) isGone(name string) bool {
 	return d.routes[name].missing && d.graceIsOver(name)
 }
 
-// routeCandidates says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
-// agent, so it may know of none.
+// routeCandidates says which of a pod's routes may have matched a connection through a VIP. The history is bounded and begins
+// with the agent, so it may know of none.
 type routeCandidates struct {
-	deleted     bool // a route whose grace is over, also if it has returned
-	mayReturn   bool // a missing route whose grace is not over
-	existing    bool // a route that was not deleted
-	podLostSome bool // the grace of any route of the pod is over
+	deleted     bool // one is a deleted route whose grace is over, even if it has returned since
+	mayReturn   bool // one is a missing route whose grace is not over
+	existing    bool // one is a route that was not deleted
+	podLostSome bool // the grace of some route of the pod is over, whether or not it matches
 }
 
 func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCandidates) {

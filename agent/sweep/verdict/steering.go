@@ -12,23 +12,24 @@ import (
 
 // steering is what a plan does to a new connection.
 type steering struct {
-	matched bool         // by a route of the pod
+	matched bool         // a route of the pod matches the connection
 	chosen  netip.Addr   // the VIP that the node sends it to
-	pool    []netip.Addr // the VIPs at which a holder accepts it
+	pool    []netip.Addr // all VIPs of that route: the holder of any of them accepts the connection
 }
 
-// steeringOf treats the entry as a new connection.
+// steeringOf returns what the plan would do if the entry's connection were opened now.
 func steeringOf(plan cluster.Plan, e *conntrack.Entry) steering {
 	pod, route, matched := plan.RouteFrom(e.Original.Src, cluster.Packet{Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort})
 	return steering{matched: matched, chosen: route.VIPFor(pod), pool: route.VIPs}
 }
 
-// matches reads the reply tuple, which has the real destination behind a Service.
+// matches reports whether the entry's connection goes to the destination. Like steeringOf, it takes the address and port from
+// the reply tuple: if the pod connected to a Service, only that tuple has the real destination after DNAT.
 func matches(d cluster.Destination, e *conntrack.Entry) bool {
 	return d.Matches(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort)
 }
 
-// routeVersion is the part of a route that decides about connections.
+// routeVersion is the part of a route that decides which connections it matches, and which VIPs they may use.
 type routeVersion struct {
 	vips         []netip.Addr
 	destinations []cluster.Destination

@@ -1,5 +1,6 @@
-// Package verdict decides what a change of the plan does to a connection on the pod's node. It uses no clock and no I/O.
-// The table "What an edit does to open connections" in docs/reference/egressroute.md has the same rules for users.
+// Package verdict decides what a change of the plan (the routes and the pods that they select) does to a connection on the pod's
+// node. It uses no clock and no I/O. The table "What an edit does to open connections" in docs/reference/egressroute.md has the
+// same rules for users.
 //
 // A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet
 // that it sees, so an answered connection outlasts most edits. Three kinds of connection would hang, because a holder
@@ -43,13 +44,14 @@ type Change struct {
 	// Owners maps each pod address of the node to its pod. FormerOwners has the pods that have lost an address, and is nil in
 	// the first sweep.
 	Owners, FormerOwners cluster.Owners
-	// PolicyRoutes are those of the current and the former VIPs, by their marks.
+	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes former VIPs, which have left
+	// their routes but still have connections.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
 	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
 	Routes    *History // the routes that the node's pods have had
-	// Permissions are those of After.
+	// Permissions says which namespaces each route of After excludes.
 	Permissions cluster.Permissions
 }
 
@@ -61,6 +63,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	}
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
+	// from says which kinds of the pod's present and former routes may have admitted the connection.
 	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
@@ -73,13 +76,15 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Delete
 	case outbound && c.revoked(e, policyRoute.VIP):
 		return end(e)
-	case !outbound, from.mayReturn:
+	case !outbound, from.mayReturn: // an inbound connection, or its route is missing and may return in a moment
 		return Keep
-	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP:
+	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP: // a new attempt would use another VIP, or none
 		return end(e)
-	case !from.deleted && (from.existing || !from.podLostSome):
+	case !from.deleted && (from.existing || !from.podLostSome): // no deletion of a route can have removed the holder's entry
 		return Keep
 	}
+	// From here on, the holder may have deleted its entry together with a route. pool has the VIPs at which the new plan accepts
+	// the connection.
 	certain := from.deleted && !from.existing
 	switch admitted := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
 	case admitted && !e.Open():
@@ -89,7 +94,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	case admitted, e.Open() && !certain:
 		return Ask
 	}
-	return end(e) // any other flow than TCP can start again
+	return end(e) // no route admits it: reset TCP, and let any other flow start again
 }
 
 // DependsOnHolderEntry reports whether an open TCP connection or another answered flow depends on the holder's entry, because
@@ -103,8 +108,9 @@ func DependsOnHolderEntry(c *Change, e *conntrack.Entry) bool {
 
 func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
 
-// IfLost returns the verdict on a connection for which the holder has no entry. It may be Prompt although the connection has
-// used up its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
+// IfLost returns the verdict on a connection for which the holder has no entry. It may be Prompt although the connection has had
+// its two prompts already. A firewall may take a third equal ACK for a retransmission and shorten its timeout, but without the
+// prompt the connection hangs.
 func IfLost(c *Change, e *conntrack.Entry) Verdict {
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	switch {
@@ -137,7 +143,8 @@ func ofUnsteered(c *Change, e *conntrack.Entry) Verdict {
 	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:
 		return Delete // it would keep the node's IP for as long as the pod keeps trying
 	case c.FormerOwners != nil && c.PodGone(e) && c.After.MatchesAnyRoute(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort):
-		// The entry would let the next pod out unsteered. In the first sweep, a source that is no pod may be the host.
+		// The next pod with this address could reuse the entry, and so bypass the VIP. The first sweep (FormerOwners is nil)
+		// keeps such entries, because it cannot tell a former pod's address from one of the host's.
 		return Delete
 	}
 	return Keep
@@ -153,12 +160,12 @@ func end(e *conntrack.Entry) Verdict {
 
 func answered(e *conntrack.Entry) bool { return e.Status&conntrack.SeenReply != 0 }
 
-// PodGone reports whether a connection's pod is gone. The pod is the source or, for a callback, the end that replies.
-// The other end is never a pod.
+// PodGone reports whether a connection's pod is gone. The pod is the source or, for a callback (an inbound connection), the end
+// that replies. The other end is never a pod.
 func (c *Change) PodGone(e *conntrack.Entry) bool {
 	from := c.Owners.Ended(c.FormerOwners, e.Original.Src)
 	to := c.Owners.Ended(c.FormerOwners, e.Reply.Src)
-	if c.FormerOwners == nil { // neither end is a current pod
+	if c.FormerOwners == nil { // first sweep: the pod is gone if neither end is a current pod
 		return from && to
 	}
 	return from || to

@@ -54,6 +54,7 @@ func (e *Endpoint) Changed() {
 	e.changed = make(chan struct{})
 }
 
+// next returns a channel that the next call of Changed closes.
 func (e *Endpoint) next() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -63,8 +64,8 @@ func (e *Endpoint) next() <-chan struct{} {
 // query is the parameters of a request.
 type query struct {
 	format string
-	names  []string
-	sets   allowlist.Sets
+	names  []string       // of the routes to list; none: all
+	sets   allowlist.Sets // the kernel sets to fill, for the formats nft and ipset
 	wait   time.Duration
 }
 
@@ -148,7 +149,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			continue
 		case <-ctx.Done():
 		}
-		// Check once more: the list's Doubt changes without a call of Changed.
+		// Check once more. The list's field Doubt, which says why it may be out of date, changes without a call of Changed.
 		if body, _, err := e.body(q); err == nil && etag(body) != tag {
 			answer(w, q.format, etag(body), body)
 			return

@@ -21,7 +21,7 @@ import (
 const (
 	// longPollWait is how long a gateway may delay its answer while the list does not change.
 	longPollWait = 20 * time.Second
-	// answerTimeout is how long an answer may take beyond that wait.
+	// answerTimeout is how long an answer may take beyond the wait that the request has asked for.
 	answerTimeout = 5 * time.Second
 	// askEvery is the least time between two requests.
 	askEvery = 100 * time.Millisecond
@@ -31,8 +31,8 @@ const (
 	maxAnswerBytes = 16 << 20
 )
 
-// Gateways gets the list from the gateways of one cluster, over HTTP. It long-polls one gateway, and moves to the next when
-// that one fails or says that its list may be out of date (List.Doubt).
+// Gateways gets the allowlist (the VIPs that an external firewall must allow) from the gateways of one cluster, over HTTP. It
+// long-polls one gateway, and moves to the next when that one fails or says that its list may be out of date (List.Doubt).
 type Gateways struct {
 	urls   []string
 	client *http.Client
@@ -79,8 +79,8 @@ func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, err
 	return g, errors.Join(errs...)
 }
 
-// Fetch gets the list once. It asks one gateway after another until one is sure of its list, and otherwise returns the
-// first doubted list.
+// Fetch gets the list once. It asks one gateway after another until one returns a list without a Doubt. If none does, Fetch
+// returns the first list that it got.
 func (g *Gateways) Fetch(ctx context.Context) (allowlist.List, error) {
 	var doubtful *allowlist.List
 	var errs []error
@@ -120,12 +120,14 @@ func (g *Gateways) Run(ctx context.Context, deliver func(allowlist.List)) error 
 		pause := askEvery
 		switch {
 		case err == nil && doubt == "":
+			// A quick "not modified" means that the server ignores the wait, and so does not support long polling.
 			if list == nil && wait > 0 && time.Since(began) < time.Second {
-				pause = time.Second // the server does not support long polling
+				pause = time.Second
 			}
 			wait, failures = longPollWait, 0
 		default: // the next gateway may have a better answer
 			i, wait = (i+1)%len(g.urls), 0
+			// Back off exponentially after each full round in which no gateway gave a list without a Doubt.
 			if failures++; failures%len(g.urls) == 0 {
 				pause = min(askEvery<<min(failures/len(g.urls), 10), maxBackoff)
 			}
@@ -151,7 +153,8 @@ func (g *Gateways) logChange(u string, err error) {
 	}
 }
 
-// get asks one gateway, and returns its list and ETag. The list is nil if it still matches tag.
+// get asks one gateway, and returns its list and ETag. The list is nil if its ETag is still tag. wait is how long the gateway
+// may wait for a change before it answers.
 func (g *Gateways) get(ctx context.Context, u, tag string, wait time.Duration) (*allowlist.List, string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, wait+answerTimeout, fmt.Errorf("no answer within %v", wait+answerTimeout))
 	defer cancel()

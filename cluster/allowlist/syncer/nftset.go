@@ -29,7 +29,7 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 	if err != nil {
 		return allowlist.Change{}, fmt.Errorf("look at %s: %w", s, err)
 	}
-	c, err := s.Compare(found, want, f.adopt)
+	c, err := s.Compare(found, want, f.adopt) // f.adopt allows changing a set that other software has created
 	if err != nil || !c.Needed {
 		return c, err
 	}
@@ -42,6 +42,7 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 	var elements []wire.Element
 	for _, a := range want {
 		elements = append(elements, wire.Element{Key: wire.Addr(a.Addr), Comment: s.Comment(a)})
+		// An interval set stores one address as a range that ends before the next address.
 		if after := a.Next(); ranges && after.IsValid() {
 			elements = append(elements, wire.Element{Key: wire.Addr(after), IntervalEnd: true})
 		}
@@ -74,12 +75,13 @@ func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Se
 	slices.SortFunc(ends, func(a, b wire.Element) int { return byKey(a, b.Key) })
 	for _, e := range all {
 		a, _ := netip.AddrFromSlice([]byte(e.Key))
+		// A range that ends right after a is a single address.
 		_, single := slices.BinarySearchFunc(ends, wire.Addr(a.Next()), byKey)
 		switch {
 		case e.IntervalEnd:
 		case !a.IsValid():
 			found.NonAddresses = append(found.NonAddresses, "the catch-all element")
-		case !ranges || single || !a.Next().IsValid():
+		case !ranges || single || !a.Next().IsValid(): // the highest address has no end element
 			found.Addresses[a] = e.Comment
 		default:
 			found.NonAddresses = append(found.NonAddresses, "a range from "+a.String())

@@ -18,9 +18,9 @@ type Sets struct {
 	adopt bool
 }
 
-// NewSets returns the Firewall for sets. adopt allows it to take over sets that are not ours.
+// NewSets returns the Firewall for sets. adopt allows it to take over sets that Sallyport did not create.
 func NewSets(sets allowlist.Sets, adopt bool) (*Sets, error) {
-	if _, err := exec.LookPath("ipset"); err != nil && sets.Table == "" {
+	if _, err := exec.LookPath("ipset"); err != nil && sets.Table == "" { // no nftables table: the sets are ipsets
 		return nil, errors.New("ipset is not installed on this host: install the package of that name")
 	}
 	return &Sets{sets, adopt}, nil

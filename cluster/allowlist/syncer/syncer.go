@@ -1,5 +1,5 @@
-// Package syncer keeps a firewall's sets equal to the last trusted allowlist, across restarts and while the cluster is
-// unreachable. It is the command "sallyport allowlist sync".
+// Package syncer keeps a firewall's nftables sets or ipsets equal to the last trusted allowlist (the cluster's VIPs or node
+// addresses), across restarts and while the cluster is unreachable. It is the command "sallyport allowlist sync".
 //
 // A wrong list would lock the cluster out, so the sets stay unchanged in these cases:
 //
@@ -63,7 +63,7 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	trusted *allowlist.List
-	unsaved bool
+	unsaved bool              // trusted is not in File yet
 	logged  map[string]string // the text of the last error, by log message
 }
 
@@ -93,7 +93,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // restore loads the saved list, so that a restart continues with it even if the cluster is unreachable.
 func (k *Keeper) restore() {
-	text, err := safefile.Read(k.cfg.File, savedview.Most)
+	text, err := safefile.Read(k.cfg.File, savedview.Most) // the second argument is a size limit
 	if errors.Is(err, fs.ErrNotExist) {
 		k.log.Info("no saved list: leaving the sets unchanged until a list arrives", "file", k.cfg.File)
 		return

@@ -21,7 +21,7 @@ var setChanges = []uint16{unix.NFT_MSG_DELTABLE, unix.NFT_MSG_DELSET, unix.NFT_M
 // Watch calls changed soon after any nftables set on this host changes, until the context ends. ipset announces no
 // changes, so for ipset Watch only waits.
 func (f *Sets) Watch(ctx context.Context, changed func()) error {
-	if f.sets.Table == "" {
+	if f.sets.Table == "" { // the sets are ipsets
 		<-ctx.Done()
 		return nil
 	}

@@ -25,12 +25,12 @@ func resolverDir(netns string) string {
 	return filepath.Join("/etc/netns", filepath.Base(netns))
 }
 
-// useResolverOf gives the calling thread a mount namespace of its own, with the resolver files of the network namespace.
-// The host's files would lack a container's pinned names, and often name a DNS server on the host's loopback.
+// useResolverOf gives the calling thread a mount namespace of its own, with the resolver files of the network namespace. The
+// host's files would lack the entries of a container's /etc/hosts, and often name a DNS server on the host's loopback.
 func useResolverOf(netns string) error {
 	for _, name := range []string{"hosts", "resolv.conf"} {
 		path := filepath.Join(resolverDir(netns), name)
-		// A container's symbolic link would be followed in the host's root.
+		// Use only regular files: a container's symbolic link would be followed in the host's root.
 		if info, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
 			continue
 		}

@@ -24,7 +24,7 @@ const (
 // page shows. If the page has several candidates, they all go into p.Listed.
 func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 	var localAddr netip.Addr
-	// After a redirect, the last connection is the one whose source the answer has.
+	// After a redirect, the page describes the last connection, so each connection overwrites these addresses.
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 		localAddr, p.Address = addrPort(got.Conn.LocalAddr()).Addr(), addrPort(got.Conn.RemoteAddr())
 	}})
@@ -45,7 +45,8 @@ func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 	if err != nil {
 		return err
 	}
-	// Pages also repeat the Host header, and list the server's own addresses.
+	// Pages also repeat the Host header, and list the server's own addresses. So drop the server's address and all that are not
+	// global unicast, but always keep this host's own.
 	sources := slices.DeleteFunc(addressesIn(string(body)), func(a netip.Addr) bool { return a != localAddr && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
 	if len(sources) == 1 {
 		p.Seen = sources[0]
@@ -57,8 +58,8 @@ func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 
 var words = regexp.MustCompile(`[\w.:]+`)
 
-// addressesIn returns the distinct addresses that are whole words of a text. A word may have a label before the address,
-// and a port after it.
+// addressesIn returns the distinct addresses that are whole words of a text. A word may have a label before the address and a
+// port after it, as in "ip:192.0.2.10:4321".
 func addressesIn(text string) (all []netip.Addr) {
 	for _, word := range words.FindAllString(text, -1) {
 		word = strings.TrimRight(word, ".")

@@ -22,11 +22,12 @@ import (
 type Config struct {
 	To      cluster.Packet
 	Host    string // a hostname that takes the place of To.Dst
-	EchoURL string // of a server that answers with its client's address; "": To is asked
+	EchoURL string // of a server that answers with its client's address; "": connect to To instead
 	Timeout time.Duration
 }
 
-// greetingTimeout is how long a TCP destination has to send the address that it sees. Only a reflector sends one.
+// greetingTimeout is how long a TCP destination has to send the address that it sees. Only a `sallyport reflect` server sends
+// one.
 const greetingTimeout = 2 * time.Second
 
 // Run connects from the network namespace of the calling process.
@@ -38,7 +39,7 @@ func Run(ctx context.Context, c Config) trace.Probe {
 		p.Error = err.Error()
 	}
 	if c.Host == "" && c.EchoURL == "" {
-		p.Address = netip.AddrPort{} // the caller has chosen it
+		p.Address = netip.AddrPort{} // no name was resolved, so the caller knows the address
 	}
 	return p
 }

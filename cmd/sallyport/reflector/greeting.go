@@ -18,7 +18,8 @@ func ParseSource(line string) netip.AddrPort {
 	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
-// rejectWindow is the time within which a close counts as the server rejecting the client. Idle connections last longer.
+// rejectWindow is the time within which a close counts as the server rejecting the client. A later close is taken for the
+// server's idle timeout.
 const rejectWindow = 2 * time.Second
 
 // ReadSource reads the source address that a Server sends on a new TCP connection, and sends nothing. For any other kind of
@@ -26,13 +27,14 @@ const rejectWindow = 2 * time.Second
 // the source.
 func ReadSource(conn net.Conn, wait time.Duration) (netip.Addr, error) {
 	start := time.Now()
-	_ = conn.SetReadDeadline(start.Add(wait)) // the read fails too
+	_ = conn.SetReadDeadline(start.Add(wait)) // if this fails, so does the read
 	from := bufio.NewReader(conn)
 	line, err := from.ReadSlice('\n')
 	said := string(line)
 	if seen := ParseSource(said); seen.IsValid() {
 		return seen.Addr(), nil
 	}
+	// This is another kind of server. Read on, to see whether it closes the connection within rejectWindow.
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = conn.SetReadDeadline(start.Add(min(wait, rejectWindow)))
 		_, err = io.Copy(io.Discard, from)

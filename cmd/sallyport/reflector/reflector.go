@@ -46,7 +46,9 @@ func Listen(addr string, log *slog.Logger) (*Server, error) {
 		s.tcp.Close()
 		return nil, fmt.Errorf("--listen %s: %w: give an address of this host and a free port", addr, err)
 	}
-	// A reply must come from the address that was asked. One of the two options fails on a socket of one family.
+	// A UDP reply must come from the address that the request went to, so have the kernel report each datagram's destination.
+	// The dns package's session functions in serveUDP use it. Errors are ignored: on a socket of one family, one of the calls
+	// fails.
 	_ = ipv4.NewPacketConn(s.udp).SetControlMessage(ipv4.FlagDst, true)
 	_ = ipv6.NewPacketConn(s.udp).SetControlMessage(ipv6.FlagDst, true)
 	return s, nil
@@ -67,6 +69,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
+// answer logs a client's address, and returns the line to send to that client.
 func (s *Server) answer(network string, to netip.AddrPort) []byte {
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	s.log.Info("seen", "source", to.String(), "network", network)
@@ -83,12 +86,13 @@ func (s *Server) serveTCP(ctx context.Context) error {
 		}
 		if err != nil {
 			s.log.Warn("cannot accept a connection", "error", err)
-			time.Sleep(100 * time.Millisecond) // without descriptors it would fail again at once
+			time.Sleep(100 * time.Millisecond) // if file descriptors have run out, Accept would fail again at once
 			continue
 		}
 		to, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 		_, _ = conn.Write(s.answer("tcp", to)) // the line fits any send buffer: it does not block
+		// The client may ask to keep the connection open. Beyond maxOpenConns, it only gets its address.
 		if !open.TryGo(func() error { serveKeepOpen(ctx, conn); return nil }) {
 			conn.Close()
 		}

@@ -52,6 +52,7 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	if err != nil {
 		return Member{}, err
 	}
+	// A gateway outside the cluster has no pod to connect to.
 	outside := slices.ContainsFunc(members, func(m Member) bool { return m.Outside })
 	named := slices.ContainsFunc(members, func(m Member) bool { return m.Outside && m.Node == d.Gateway })
 	members = slices.DeleteFunc(members, func(m Member) bool { return m.Outside || m.Program != "gateway" })
@@ -61,6 +62,7 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	var names []string
 	members = slices.DeleteFunc(members, func(m Member) bool {
 		names = append(names, m.Pod)
+		// Drop the gateways that have a Problem. Then keep the one that d.Gateway names or, without a name, the ready ones.
 		return m.Problem != "" || d.Gateway == "" && !m.Ready || d.Gateway != "" && d.Gateway != m.Pod && d.Gateway != m.Node
 	})
 	if len(members) == 0 && d.Gateway != "" {
@@ -70,7 +72,7 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 		return Member{}, fmt.Errorf("no gateway is ready of %s: kubectl sallyport status shows why, and --gateway NAME opens the page of a gateway that is not ready", strings.Join(names, ", "))
 	}
 	if len(members) > 1 {
-		Config{Timeout: d.Config.Timeout, AtOnce: len(members)}.askAll(ctx, members, d.Forwarder)
+		Config{Timeout: d.Config.Timeout, AtOnce: len(members)}.askAll(ctx, members, d.Forwarder) // sets each member's Status
 		slices.SortStableFunc(members, func(a, b Member) int { return b.heldInUse() - a.heldInUse() })
 	}
 	i := slices.IndexFunc(members, func(m Member) bool { return !d.failed[m.Pod] })
@@ -84,13 +86,14 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	return members[i], nil
 }
 
-// heldInUse counts the VIPs that the gateway holds for routes. Only a holder has their traffic's counters and problems.
+// heldInUse counts the VIPs that the gateway holds for routes. It returns -1 if the gateway did not answer. Pick prefers
+// holders, because only they have the counters and problems of the VIPs' traffic.
 func (m Member) heldInUse() (n int) {
 	if m.Status == nil {
 		return -1
 	}
 	for _, v := range m.Status.VIPs {
-		if v.Held && !v.Free {
+		if v.Held && !v.Free { // Free: no route uses the VIP
 			n++
 		}
 	}
@@ -110,9 +113,9 @@ func (d *Dashboard) markFailed(m Member) {
 	d.current, d.failed[m.Pod] = nil, true
 }
 
-// Serve proxies requests for the page until the context ends. It forwards no other path: any program on this host can
-// connect here, and the gateway would take it for a program on its own host. Serve returns when all its requests have
-// ended.
+// Serve proxies requests for the page until the context ends. It forwards no other path: any program on this host can connect
+// here, and the gateway would trust it like a program on the gateway's own host, because the request arrives on the pod's
+// loopback. Serve returns when all its requests have ended.
 func (d *Dashboard) Serve(ctx context.Context, listener net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -149,9 +152,9 @@ func (d *Dashboard) forward(w http.ResponseWriter, r *http.Request) {
 			}
 		},
 		Transport: roundTrip(func(r *http.Request) (*http.Response, error) { return d.ask(r, m) }),
-		ErrorLog:  log.New(io.Discard, "", 0), // it would only log disconnected readers and stopped gateways
+		ErrorLog:  log.New(io.Discard, "", 0), // it would only log disconnected browsers and stopped gateways
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if r.Context().Err() == nil { // the reader is still there
+			if r.Context().Err() == nil { // the browser is still there, so the gateway is at fault
 				d.markFailed(m)
 			}
 			http.Error(w, err.Error(), http.StatusBadGateway)

@@ -36,9 +36,10 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
 	c.askAll(ctx, gateways, forwarder)
 	helmRelease := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
+	// unsteered returns a problem for each route that selects pods on nodes without an agent.
 	r := examine(ctx, c, targets, helmRelease.unsteered()...)
 	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
-		// The agents' probes of the VIPs fail too, and would blame the network.
+		// All gateways are known to be down. So the agents' MTU probes of the VIPs fail too, and would blame the network.
 		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })
 	}
 	r.Findings = slices.Insert(r.Findings, 0, helmRelease.findings()...)
@@ -62,7 +63,7 @@ func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 
 // doctorTarget is an agent or gateway whose /doctor is requested, with the result.
 type doctorTarget struct {
-	program, where string
+	program, where string   // the kind of process, and its node or address
 	at             endpoint // zero in a cluster
 	get            func(ctx context.Context) ([]byte, error)
 
@@ -91,14 +92,16 @@ func examine(ctx context.Context, c Config, targets []*doctorTarget, problems ..
 		}
 	}
 	if len(hosts) > 0 {
+		// Examine takes problems only from hosts, so the first host carries the cluster-wide ones.
 		hosts[0].Problems = append(hosts[0].Problems, problems...)
 	}
 	return doctor.Examine(hosts, silent)
 }
 
-// isAgentOfOutsideHost reports whether the target is the default address of an agent on a host that needs none.
+// isAgentOfOutsideHost reports whether the target is the default address of an agent on a host that needs none, because its
+// gateway runs outside the cluster.
 func (p *doctorTarget) isAgentOfOutsideHost(all []*doctorTarget) bool {
-	gateway := endpoint{p.at.host, defaultAddrs[1]}
+	gateway := endpoint{p.at.host, defaultAddrs[1]} // defaultAddrs has the agent's address, and then the gateway's
 	return p.at.addr == defaultAddrs[0] && slices.ContainsFunc(all, func(t *doctorTarget) bool { return t.at == gateway && t.host.Outside })
 }
 
@@ -112,7 +115,7 @@ func (p *doctorTarget) ask(ctx context.Context, timeout time.Duration) {
 			err = errors.New("it did not return a Sallyport response")
 		}
 	}
-	// The program read its clock at some time between request and response.
+	// The target read its clock at some time between request and response. Assume the middle.
 	took := time.Since(began)
 	p.host.ClockAhead, p.host.ClockUncertainty = p.host.Now.Sub(began.Add(took/2)), took/2
 	p.err = err

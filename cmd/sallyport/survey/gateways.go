@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Gateways are the gateways of a cluster that have returned their status. The commands handover and alone choose among them
-// the one that gets their request.
+// Gateways are the gateways of a cluster that have returned their status. The commands "sallyport handover" and "sallyport
+// alone" each send their request to one of them.
 type Gateways []Member
 
 // AskGateways fetches the status of all gateways. It returns an error unless at least one responds.
@@ -24,7 +24,7 @@ func AskGateways(ctx context.Context, c Config, cluster Installation, forwarder 
 		return nil, err
 	}
 	members = slices.DeleteFunc(members, func(m Member) bool { return m.Program != "gateway" })
-	c.AtOnce = len(members)
+	c.AtOnce = len(members) // query all gateways in parallel
 	c.askAll(ctx, members, forwarder)
 	var answered Gateways
 	var silent []string
@@ -62,9 +62,11 @@ func (gs Gateways) Holder(vip netip.Addr) (Member, error) {
 	return Member{}, fmt.Errorf("none of the gateways that answer (%s) holds %s: kubectl sallyport status shows the VIPs and their holders", gs.names(), vip)
 }
 
-// Survivor returns the gateway that may hold the VIPs without a quorum (sallyport alone). name is that of its pod or node,
-// and may be "" if only one gateway responds. The API server can reach gateways that cannot reach each other, so this finds
-// partitions that no gateway can see.
+// Survivor returns the gateway that "sallyport alone" may tell to hold the VIPs without a quorum. name is that of its pod or
+// node, and may be "" if only one gateway responds.
+//
+// Survivor returns an error if a quorum of gateways responds, or if several respond and one of them knows a holder. Gateways
+// that are only cut off from each other may each take the others for dead, but all still respond through the API server.
 func (gs Gateways) Survivor(name string) (Member, error) {
 	for _, g := range gs {
 		for _, v := range g.Status.VIPs {

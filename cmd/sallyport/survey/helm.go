@@ -15,8 +15,8 @@ import (
 // This file reads Helm's own records of the release, to diagnose an upgrade or uninstall that has not finished, and an
 // installation without pods.
 //
-// Helm refuses to upgrade a release whose last command has not finished. A rollback to that same revision is accepted. It
-// creates the objects that are missing, and restarts nothing.
+// Helm refuses to upgrade a release whose last command has not finished. Helm does accept a rollback to that unfinished
+// revision. The rollback creates the objects that are missing, and restarts nothing.
 
 const (
 	instanceLabel = "app.kubernetes.io/instance"
@@ -30,10 +30,12 @@ type revision struct {
 	status  string
 }
 
-// lastRevision returns the zero revision if Helm has no record, or if this account may not read it.
+// lastRevision returns the release's newest revision. It returns the zero revision if Helm has no record, or if this account
+// may not read it.
 func (r release) lastRevision() (last revision) {
 	name := "sallyport"
-	for _, role := range r.ClusterRoles { // an uninstall deletes the workloads first
+	// Find the release's name. The agents' DaemonSet is the best source, but an uninstall deletes it before the ClusterRoles.
+	for _, role := range r.ClusterRoles {
 		if role.Annotations["meta.helm.sh/release-namespace"] == r.namespace {
 			name = role.Labels[instanceLabel]
 		}
@@ -115,7 +117,7 @@ func (r release) whyHooksWait() string {
 	return ""
 }
 
-// whyNoPods explains why an installation has no pod, and what to do. asked is the namespace that was searched.
+// whyNoPods explains why an installation has no pod, and what to do. searched is the namespace in which no pod was found.
 func (r release) whyNoPods(asked string) string {
 	var causes []string
 	for _, f := range r.causes() {
@@ -123,6 +125,8 @@ func (r release) whyNoPods(asked string) string {
 	}
 	agents, _ := r.workload("agent")
 	gateways, _ := r.workload("gateway")
+	// removed means that the workloads are certainly gone: Complete says that all lists could be read. orphaned means that the
+	// agents' ClusterRole is left, which helm uninstall would have deleted.
 	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
 	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
@@ -136,7 +140,7 @@ func (r release) whyNoPods(asked string) string {
 		return "namespace " + r.namespace + " or its workloads were deleted without helm uninstall, so the nodes may still drop the routes' traffic, and block pods: " +
 			"install again in that namespace, with the same release name and values. After that, helm uninstall removes everything"
 	case asked == r.namespace:
-		asked = "NAMESPACE"
+		asked = "NAMESPACE" // a placeholder in the advice below
 	}
 	return "Sallyport is not installed, unless it has other labels (--selector). Its CRD remains from a release in namespace " + r.namespace +
 		". Before you install in another namespace, run: kubectl annotate --overwrite crd egressroutes.sallyport.dev meta.helm.sh/release-namespace=" + asked

@@ -65,9 +65,9 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 
 // adviceWithoutPods explains why the namespace has no gateway or agent, and what to do.
 func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
-	crdNamespace, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
+	crdNamespace, _ := cluster.ReleaseNamespace(ctx) // it is recorded in the CRD, which outlives its release
 	if namespace != "" && namespace != crdNamespace {
-		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // this release does not own the CRD
+		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // a second release, which does not own the CRD
 			return r.explainNoPods(namespace)
 		}
 	}

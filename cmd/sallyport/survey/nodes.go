@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// waitingNodes returns a finding for each node that gets no new pods. The chart's admission policy keeps a node tainted
-// until its agent has installed the rules, and has copied the node's boot ID into the annotation kube.BootIDKey.
+// waitingNodes returns a finding for each node that gets no new pods (r.Waiting). The chart's admission policy keeps a node
+// tainted until its agent has installed the rules, and has copied the node's boot ID into the annotation kube.BootIDKey.
 func (r release) waitingNodes() (found []doctor.Finding) {
 	agents := map[string]Member{}
 	for _, m := range r.membersOf("agent") {

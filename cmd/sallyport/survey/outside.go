@@ -26,7 +26,8 @@ const (
 	nextAgentAfter = time.Second
 )
 
-// outsideMembers returns the outside gateways that any agent lists.
+// outsideMembers returns the outside gateways that any agent lists. Member.via gets the agents that can forward a request to the
+// gateway: first the ready ones, and then the unready ones that have no known Problem.
 func outsideMembers(pods []corev1.Pod) (members []Member) {
 	agents := map[string][]Member{}
 	for i := range pods {
@@ -48,7 +49,7 @@ func outsideGatewaysOf(p *corev1.Pod) cluster.Outside {
 	for _, c := range p.Spec.Containers {
 		for _, variable := range c.Env {
 			if variable.Name == outsideVariable {
-				hosts, _ := cluster.ParseOutside(strings.Split(variable.Value, ",")) // the agent fails with that error
+				hosts, _ := cluster.ParseOutside(strings.Split(variable.Value, ",")) // an agent reports an invalid value itself
 				return hosts
 			}
 		}
@@ -56,7 +57,8 @@ func outsideGatewaysOf(p *corev1.Pod) cluster.Outside {
 	return nil
 }
 
-// getThroughAgents returns the first answer, or else the first error.
+// getThroughAgents sends a GET to the outside gateway m through the agents in m.via. It returns the first answer, or else the
+// first error.
 func (m Member) getThroughAgents(ctx context.Context, forwarder Forwarder, path string) ([]byte, error) {
 	if len(m.via) == 0 {
 		return nil, errors.New("no agent is running that could forward the request: run the command on the gateway's host")

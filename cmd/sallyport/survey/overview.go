@@ -21,15 +21,15 @@ import (
 type Overview struct {
 	VIPs     []VIP             `json:"vips"`
 	Routes   []Route           `json:"routes"`
-	Pods     []status.Pod      `json:"pods"`    // as the agents steer them
+	Pods     []status.Pod      `json:"pods"`    // the selected pods, as the agents report them
 	Dropped  map[string]uint64 `json:"dropped"` // packets by reason, of all hosts
 	Gateways []Member          `json:"gateways"`
 	Agents   []Member          `json:"agents"`
 	Names    []dnscache.Entry  `json:"names,omitempty"` // the routes' hostnames, from their VIPs' holders
-	Problems []cluster.Problem `json:"problems"`        // each once
+	Problems []cluster.Problem `json:"problems"`        // without duplicates
 	Notes    []cluster.Problem `json:"notes,omitempty"`
 
-	// These counts include the gateways and agents that have no pod.
+	// These are how many gateways and agents the Helm release should have, including those whose pod is missing.
 	ExpectedGateways int `json:"expectedGateways"`
 	ExpectedAgents   int `json:"expectedAgents"`
 }
@@ -38,17 +38,19 @@ type Overview struct {
 type VIP struct {
 	VIP      netip.Addr `json:"vip"`
 	Holder   string     `json:"holder"` // gateway, "" for nobody
-	Node     string     `json:"node"`
+	Node     string     `json:"node"`   // the holder's node; "" unless the holder itself has answered
 	Since    time.Time  `json:"since,omitzero"`
 	Term     uint64     `json:"term"`
-	Voters   []string   `json:"voters"`
+	Voters   []string   `json:"voters"` // the gateways that the reporting gateway has recently heard, itself included
 	Replicas int        `json:"replicas"`
 	Routes   []string   `json:"routes,omitempty"` // that use the VIP
-	Free     bool       `json:"free,omitempty"`
-	Note     string     `json:"note,omitempty"`
+	Free     bool       `json:"free,omitempty"`   // no route uses the VIP
+	Note     string     `json:"note,omitempty"`   // what is wrong, such as why the VIP has no holder
 
+	// Nodes says which nodes may hold the VIP, or are preferred. It is nil unless --vip has the option node= or prefer=.
 	Nodes *status.Nodes `json:"nodes,omitempty"`
 
+	// Block is a CIDR of further egress IPs that moves with the VIP, and BlockUsed is how many of them routes use.
 	Block     netip.Prefix `json:"block,omitzero"`
 	BlockUsed int          `json:"blockUsed,omitempty"`
 }
@@ -85,7 +87,9 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 			o.Dropped[reason] += n.Packets
 		}
 		for _, p := range m.Status.Problems {
-			if m.Ready || !anyReady || p.Reason != cluster.UnknownVIP { // the gateway that stops a rollout may lack a VIP that works
+			// In a rollout, a gateway with a wrong --vip list stays unready, and reports the VIPs that it lacks as unknown. The
+			// ready gateways may still hold those VIPs, so skip that problem.
+			if m.Ready || !anyReady || p.Reason != cluster.UnknownVIP {
 				o.Problems = append(o.Problems, p)
 			}
 		}
@@ -100,6 +104,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
 	})
 	o.VIPs, o.Names = mergeVIPs(o.Gateways), mergeDNSEntries(o.Gateways)
+	// The routes' statuses may be stale unless some gateway is in contact with the API server.
 	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
 	partners := partnersOf(o.Gateways)
 	for i := range routes {
@@ -159,7 +164,7 @@ func mergeVIPs(gateways []Member) []VIP {
 			seen.Nodes = v.Nodes
 			seen.Block = v.Block
 			seen.BlockUsed = v.BlockUsed
-			if v.ExcludedByNode {
+			if v.ExcludedByNode { // node= keeps this gateway from the VIP, which is no fault
 				seen.Note = ""
 			}
 			if v.Held {
@@ -167,6 +172,9 @@ func mergeVIPs(gateways []Member) []VIP {
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
 			before, have := best[v.Addr]
+			// The holder's record, which has a Node, always wins. Among the others, more voters win. In a tie for a VIP that
+			// selects its nodes, a record without a Note is replaced: it may be from an excluded gateway, and a later one may
+			// say why a matching gateway is ineligible.
 			if !have || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
 				best[v.Addr] = seen
 			}
@@ -228,7 +236,7 @@ func summarizeRoute(r *v1alpha1.EgressRoute) Route {
 		switch c.Type {
 		case v1alpha1.Accepted:
 			out.Accepted = string(c.Status)
-		case v1alpha1.Programmed:
+		case v1alpha1.Programmed: // the condition Ready always has the same status
 			out.Ready = string(c.Status)
 		default:
 			continue

@@ -19,7 +19,7 @@ import (
 // gateway can report those.
 const InstallationCheck = "installation"
 
-// WholeInstallation is the doctor.Finding.Object of those findings. They are listed first, because they cause others.
+// WholeInstallation is the doctor.Finding.Object of those findings. They are listed first, because they cause other findings.
 var WholeInstallation = cluster.Object{Name: "Sallyport"}
 
 // release is the state of a Helm release: its workloads, events and pods. Its methods diagnose why gateways or agents are
@@ -35,7 +35,8 @@ type release struct {
 func (c Config) release(ctx context.Context, api Installation, namespace string, members []Member) release {
 	r := release{Release: api.Release(ctx, namespace, c.Selector), namespace: namespace, members: members}
 	if r.lastRevision().status == uninstalling {
-		r.hooks, _ = api.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (uninstall,cleanup)") // only for details
+		// The error is ignored, because these pods only add detail to a finding.
+		r.hooks, _ = api.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (uninstall,cleanup)")
 	}
 	return r
 }
@@ -84,7 +85,8 @@ func (r release) noAgent() []doctor.Finding {
 }
 
 // unsteered returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet lacks
-// some of its pods: such a node may still have its rules, and only the gateways' probes can tell.
+// some of its pods. A node whose agent is only missing for now may still have its rules, and only the gateways, which probe the
+// nodes, can tell.
 func (r release) unsteered() []cluster.Problem {
 	if len(r.missingPods("agent")) > 0 {
 		return nil
@@ -107,7 +109,8 @@ func (r release) workload(component string) (_ *metav1.ObjectMeta, pods int) {
 	return nil, 0
 }
 
-// expected returns how many gateways or agents there should be.
+// expected returns how many gateways or agents there should be. That is the largest of three numbers: how many exist, how many
+// the workload asks for plus the gateways outside the cluster, and the size of the election's group as the gateways report it.
 func (r release) expected(program string) int {
 	members := r.membersOf(program)
 	_, wanted := r.workload(program)

@@ -53,6 +53,8 @@ var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
 
 // undoAdvice returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.
 func (r release) undoAdvice(set *appsv1.StatefulSet) string {
+	// votersSince is the Helm revision that last changed the voters, or 0. working is the last successful revision before the
+	// current one, or 0.
 	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
 	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
 	switch working := r.lastWorkingRevision(); {
@@ -66,8 +68,9 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	return ""
 }
 
-// scaledDown returns the command that restores a StatefulSet with fewer replicas than its gateways have voters, or "".
-// Helm 4 refuses to take that field back from kubectl.
+// scaledDown returns "" unless the StatefulSet has been scaled below the number of voters that its gateways expect. It then
+// returns the kubectl command that scales it up again. A helm upgrade would not do: Helm 4 refuses to overwrite a field that
+// kubectl has set.
 func (r release) scaledDown() string {
 	set := r.gateways()
 	if set == nil || set.Spec.Replicas == nil {

@@ -20,11 +20,12 @@ type Executor interface {
 	Exec(ctx context.Context, namespace, pod, container string, command []string, stdout, stderr io.Writer) error
 }
 
-// Shell runs sallyport on another host. It is for data that only root may read, which therefore has no HTTP path.
+// Shell runs sallyport on another host. It is for data that only root may read, such as the audit log, which the HTTP API
+// therefore does not serve.
 type Shell struct {
 	Host    string
 	Program string // of a pod: "gateway" or "agent"
-	// Args are those of the pod's own program.
+	// Args are the arguments with which the pod's gateway or agent was started.
 	Args []string
 	Exec func(ctx context.Context, command []string, stdout, stderr io.Writer) error
 }
@@ -42,7 +43,7 @@ func (s Shell) Run(ctx context.Context, args []string, stdout io.Writer) error {
 	return err
 }
 
-// SSHShell returns the Shell of a value that begins with SSH.
+// SSHShell returns a Shell that uses ssh. host has the form ssh://[USER@]HOST[:PORT].
 func SSHShell(host string) Shell {
 	return Shell{Host: host, Exec: func(ctx context.Context, command []string, stdout, stderr io.Writer) error {
 		args := []string{"-o", "BatchMode=yes", host}

@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// SSH is the prefix of a value ssh://[USER@]HOST[:PORT]. The programs on that host are reached through ssh, because by
-// default they listen only on its loopback.
+// SSH is the prefix of an --http value of the form ssh://[USER@]HOST[:PORT]. The agent and the gateway on that host are reached
+// through ssh, because by default they listen only on its loopback.
 const SSH = "ssh://"
 
 // defaultAddrs are the default HTTP addresses of an agent and a gateway, in that order.
 var defaultAddrs = []string{"127.0.0.1:9872", "127.0.0.1:9871"}
 
-// endpoint says how to reach a program's HTTP server.
+// endpoint says how to reach the HTTP server of an agent or gateway.
 type endpoint struct {
 	host string // the ssh destination; "": connect directly
-	addr string // as seen from there
+	addr string // the server's address, as seen from that host
 }
 
 func (e endpoint) String() string { return strings.TrimSpace(e.host + " " + e.addr) }
@@ -41,7 +41,8 @@ func endpoints(values []string) (all []endpoint) {
 	return all
 }
 
-// Ask gets a path from one program: the one at an address or, for a value that begins with SSH, that host's gateway.
+// Ask gets a path from the agent or gateway that one value of --http names. For a value that begins with SSH, it asks that
+// host's gateway.
 func Ask(ctx context.Context, value, path string) ([]byte, error) {
 	named := endpoints([]string{value})
 	return named[len(named)-1].get(ctx, path)
@@ -51,7 +52,7 @@ func (e endpoint) get(ctx context.Context, path string) ([]byte, error) {
 	if e.host == "" {
 		return get(ctx, http.DefaultClient, e.addr, path)
 	}
-	ours, theirs := net.Pipe()
+	ours, theirs := net.Pipe() // the HTTP client uses ours, and theirs is connected to ssh
 	defer ours.Close()
 	// BatchMode keeps ssh from prompting for a password: several run at a time.
 	cmd := exec.CommandContext(ctx, "ssh", "-o", "BatchMode=yes", "-W", e.addr, e.host)

@@ -35,9 +35,9 @@ type Forwarder interface {
 
 // Config of a survey.
 type Config struct {
-	Namespace string // of the release; "": the one that the CRD names
+	Namespace string // of the Helm release; "": the one that is recorded on the CRD
 	Selector  string // labels of the pods of an installation
-	// Timeout for each pod; AtOnce is how many are asked at the same time.
+	// Timeout applies to each pod. AtOnce is how many pods are asked at the same time.
 	Timeout time.Duration
 	AtOnce  int
 }
@@ -55,11 +55,13 @@ type Member struct {
 	Outside bool `json:"outside,omitempty"`
 
 	via  []Member // the agents through which an outside gateway is asked
-	port int
-	err  error
-	// nodeLost is true if the control plane has marked the pod as not ready, while its kubelet last said otherwise.
+	port int      // the pod's HTTP port
+	err  error    // why the request for its status failed
+	// nodeLost is true if the control plane has marked the pod as not ready, while its kubelet last said otherwise. That
+	// happens when a node stops reporting.
 	nodeLost bool
-	// unmounted is true for a pod without a sandbox, which the kubelet creates after it has mounted the volumes.
+	// unmounted is true if the pod may be waiting for its volumes: it has no sandbox yet, and the kubelet creates the sandbox
+	// only after it has mounted them.
 	unmounted bool
 	uid       types.UID
 	created   time.Time
@@ -83,6 +85,7 @@ func FetchOverview(ctx context.Context, c Config, cluster Cluster, forwarder For
 		return Overview{}, err
 	}
 	c.askAll(ctx, members, forwarder)
+	// Fail if port forwarding was forbidden and no member has answered.
 	if refused := slices.IndexFunc(members, func(m Member) bool { return apierrors.IsForbidden(m.err) }); refused >= 0 &&
 		!slices.ContainsFunc(members, func(m Member) bool { return m.Status != nil }) {
 		m := members[refused]
@@ -158,7 +161,8 @@ func (m Member) get(ctx context.Context, forwarder Forwarder, path string) ([]by
 	}
 	body, err := forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
 	switch {
-	case err != nil && strings.Contains(err.Error(), fmt.Sprintf(":%d: connect: connection refused", m.port)): // the runtime's text has 400 characters
+	// The container runtime's error for this case has 400 characters, so a short one replaces it.
+	case err != nil && strings.Contains(err.Error(), fmt.Sprintf(":%d: connect: connection refused", m.port)):
 		return nil, fmt.Errorf("port %d refuses connections: the process is starting or has ended", m.port)
 	case err == nil || !m.nodeLost || apierrors.IsForbidden(err):
 		return body, err
@@ -170,6 +174,7 @@ func (m Member) get(ctx context.Context, forwarder Forwarder, path string) ([]by
 	return nil, errors.New("its node is not ready")
 }
 
+// ask fetches the member's status, and sets Ready and Problem. If the member is not ready, /readyz may tell why.
 func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwarder) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()

@@ -39,11 +39,12 @@ func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, cu
 	if given == "" {
 		return trace.PodName(name, current)
 	}
-	if pod, _ := cluster.Pod(ctx, given, name); pod != nil { // the trace meets an error again
+	// The namespace has this pod, so it is the pod's. An error can be ignored, because Trace makes the same request again.
+	if pod, _ := cluster.Pod(ctx, given, name); pod != nil {
 		c.Namespace = ""
 		return trace.Question{Namespace: given, Pod: name}, nil
 	}
-	if _, err := c.pods(ctx, cluster); err == nil {
+	if _, err := c.pods(ctx, cluster); err == nil { // the namespace has Sallyport's pods, so it is the release's
 		return trace.PodName(name, corev1.NamespaceDefault)
 	}
 	q, err := trace.PodName(name, given)
@@ -53,7 +54,8 @@ func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, cu
 	return q, err
 }
 
-// traceTarget is an agent or gateway whose /trace is requested. Which of the two it is may only show in its response.
+// traceTarget is an agent or gateway whose /trace is requested. With --http, program is "", and only the response shows which
+// of the two it is.
 type traceTarget struct {
 	program, where string
 	get            func(ctx context.Context, path string) ([]byte, error)
@@ -65,6 +67,7 @@ type traceTarget struct {
 // Trace collects the facts about a traced packet, running outside the cluster. It queries all gateways and, if a pod sends
 // the packet, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
+	// api is the sending pod as the API server has it. It stays nil for an inbound connection, whose client is q.From.
 	var api *trace.Pod
 	if !q.From.IsValid() {
 		pod, err := cluster.Pod(ctx, q.Namespace, q.Pod)
@@ -143,6 +146,7 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 	if facts.Agent == nil {
 		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Why: "none of " + strings.Join(addrs, ", ") + " is an agent that answers"})
 	} else if on := facts.Agent.View.Node; facts.Agent.View.Found && on != facts.Agent.Node {
+		// The pod is on another node than the agent that has answered.
 		facts.Agent = nil
 		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: on, Why: "its address is not among " + strings.Join(addrs, ", ")})
 	}
@@ -187,6 +191,8 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	ask(ctx, timeout, server.TracePath(q, vip), targets)
 	for _, t := range targets {
 		if a := t.answer.Agent; a != nil && a.View.Node == a.Node && a.Endpoint.IsValid() {
+			// The agent of the pod's own node says that the destination is a Service, which the node DNATs to a.Endpoint.
+			// Routes match after DNAT, so ask again for the endpoint.
 			facts.Dialled, q.Packet.Dst, q.Packet.Port = q.Packet, a.Endpoint.Addr(), a.Endpoint.Port()
 			facts.Question = q
 			ask(ctx, timeout, server.TracePath(q, netip.Addr{}), targets)
@@ -195,11 +201,13 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	}
 	for _, t := range targets {
 		a := t.answer.Agent
+		// Prefer an agent that knows the pod, and among those the agent of the pod's own node.
 		if a != nil && (facts.Agent == nil || a.View.Found && (!facts.Agent.View.Found || a.View.Node == a.Node)) {
 			facts.Agent = a
 		}
 	}
-	if facts.Agent != nil && len(facts.Agent.Callers) > 0 { // only gateways know all Services
+	if facts.Agent != nil && len(facts.Agent.Callers) > 0 {
+		// The pod connects to a VIP. Only gateways know all Services, so ask them as for an inbound connection from the pod.
 		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool { return t.answer.Gateway == nil })
 		ask(ctx, timeout, server.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
 	}

@@ -5,8 +5,9 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// unsteered returns a problem for each route that selects pods on nodes without an agent. Nothing steers those pods'
-// traffic, so it uses the node's IP. The gateways probe such nodes too, but a firewall may drop their probes.
+// unsteered returns a problem for each route that selects pods on nodes without an agent. Nothing steers those pods' traffic,
+// so it uses the node's IP. The gateways look for such nodes too, by probing them, but miss them if a firewall drops the
+// probes.
 func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 	hasAgent := map[string]bool{}
 	for _, a := range agents {
@@ -16,7 +17,8 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 		if g.Status == nil {
 			continue
 		}
-		// cluster.Unsteered words the problems. It needs a plan with those pods and their routes.
+		// cluster.Unsteered writes the problems' messages. It takes a plan, so build one with the pods on nodes without an
+		// agent, and their routes.
 		var plan cluster.Plan
 		routes, agentless := map[string]int{}, map[string]bool{}
 		for _, p := range status.Distinct(g.Status.Pods) {
@@ -24,7 +26,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 				continue
 			}
 			agentless[p.Node] = true
-			pod := cluster.PlannedPod{Node: p.Node} // without an address it counts for either family
+			pod := cluster.PlannedPod{Node: p.Node}
 			for _, name := range p.Routes {
 				if _, known := routes[name]; !known {
 					routes[name] = len(plan.Routes)
@@ -34,6 +36,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 			}
 			plan.Pods = append(plan.Pods, pod)
 		}
+		// false selects IPv4, but the plan's pods have no address, and so count for either family.
 		found = append(found, cluster.Unsteered(plan, false, agentless)...)
 	}
 	return found

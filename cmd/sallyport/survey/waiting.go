@@ -15,7 +15,8 @@ func whyWaiting(p *corev1.Pod) string {
 		return whyUnscheduled(p)
 	}
 	runs := func(c corev1.ContainerStatus) bool { return c.State.Running != nil }
-	if !slices.ContainsFunc(p.Status.ContainerStatuses, runs) { // a gateway answers without its sidecar
+	// A stopped container counts only if none runs, because a gateway still answers while its sidecar is down.
+	if !slices.ContainsFunc(p.Status.ContainerStatuses, runs) {
 		for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 			if why := whyStopped(p, c); why != "" {
 				return why

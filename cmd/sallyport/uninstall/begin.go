@@ -17,8 +17,9 @@ const gateLabel = "sallyport.dev/uninstall"
 // errNotHook means that the release's hooks were applied as ordinary objects.
 var errNotHook = errors.New("nothing is uninstalled")
 
-// checkIsHook returns errNotHook if this Job was not started by an uninstall. The ConfigMap is a post-delete hook: if
-// it exists already, somebody has applied the whole output of `helm template`.
+// checkIsHook returns errNotHook if this Job was not started by an uninstall. It looks for the chart's ConfigMap that is named
+// like the cleanup DaemonSet. That ConfigMap is a post-delete hook, so Helm creates it only after this Job. If it exists
+// already, somebody has applied the whole output of `helm template`.
 func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	err := u.core.Get().Namespace(u.cfg.Namespace).Resource("configmaps").Name(u.cfg.Cleanup).Do(ctx).Error()
 	switch {

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// unbindPolicies turns the release's admission policies off. Helm deletes them last, so they would keep nodes tainted that
-// will never get an agent.
+// unbindPolicies turns the Helm release's admission policies off. They keep a node's not-ready taint until its agent has set the
+// annotation kube.BootIDKey. Helm deletes them last, so they would keep nodes tainted that will never get an agent.
 func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	for _, name := range u.cfg.PolicyBindings {
 		err := u.core.Delete().AbsPath("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings", name).Do(ctx).Error()
@@ -23,8 +23,8 @@ func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	return nil
 }
 
-// freeNodes removes the startup taint and the agents' annotation from all nodes, so that those whose agent never became ready
-// get pods.
+// freeNodes removes the startup taint and the agents' annotation from all nodes, so that pods can be scheduled to the nodes whose
+// agent never became ready.
 func (u *Uninstall) freeNodes(ctx context.Context) error {
 	if u.cfg.StartupTaint == "" && !u.cfg.ReleaseNodes {
 		return nil
@@ -44,8 +44,8 @@ func (u *Uninstall) freeNodes(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// releaseNode removes the annotation kube.BootIDKey. If the node still waits without one, it first sets the annotation, to
-// trigger an update.
+// releaseNode removes the annotation kube.BootIDKey. If the node has no such annotation but is still tainted, releaseNode sets
+// the annotation first and then removes it, only to change the Node.
 func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node) error {
 	if _, annotated := n.Annotations[kube.BootIDKey]; !annotated {
 		if !kube.WaitsForAgent(n) {

@@ -15,8 +15,8 @@ import (
 
 const routesPath = "/apis/" + v1alpha1.Group + "/v1alpha1/" + v1alpha1.Plural
 
-// unbindOutside revokes the RBAC permissions of the gateways outside the cluster. They keep running, and would make the
-// routes Ready again.
+// unbindOutside revokes the RBAC permissions of the gateways outside the cluster. Those gateways survive the uninstall, and
+// would otherwise make the routes Ready again.
 func (u *Uninstall) unbindOutside(ctx context.Context) error {
 	if u.cfg.OutsideBinding == "" {
 		return nil
@@ -28,8 +28,8 @@ func (u *Uninstall) unbindOutside(ctx context.Context) error {
 	return nil
 }
 
-// markRoutes sets the status of every EgressRoute to Uninstalled. That includes routes with an unknown VIP, because the
-// gateways have written a status for those too.
+// markRoutes sets the status of every EgressRoute to Uninstalled. That includes routes whose VIP the gateways did not have,
+// because the gateways have written a status for those too.
 func (u *Uninstall) markRoutes(ctx context.Context) error {
 	text, err := u.core.Get().AbsPath(routesPath).Do(ctx).Raw()
 	if apierrors.IsNotFound(err) { // the CRD is gone
@@ -51,7 +51,8 @@ func (u *Uninstall) markRoutes(ctx context.Context) error {
 	return nil
 }
 
-// markRoute sets one route's Programmed and Ready to False. It keeps the conditions that other controllers have added.
+// markRoute sets one route's conditions Programmed and Ready to False, and removes Accepted and Dropping. It keeps the
+// conditions that other controllers have added.
 func (u *Uninstall) markRoute(ctx context.Context, r *v1alpha1.EgressRoute) error {
 	conditions := &r.Status.Conditions
 	meta.RemoveStatusCondition(conditions, v1alpha1.Accepted)

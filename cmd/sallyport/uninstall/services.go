@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
-// clearServiceStatus removes the VIPs from the status of all Services of our class. If another release serves some of
-// them, its gateways write the status again.
+// clearServiceStatus removes the VIPs from the status of all Services with Sallyport's loadBalancerClass. If another Helm
+// release of Sallyport serves some of those Services, its gateways write the status again.
 func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 	var services corev1.ServiceList
 	err := u.core.Get().Resource("services").Param("fieldSelector", "spec.type=LoadBalancer").Do(ctx).Into(&services)
@@ -25,6 +25,7 @@ func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 		if class := s.Spec.LoadBalancerClass; class == nil || *class != v1alpha1.LoadBalancerClass || len(s.Status.LoadBalancer.Ingress) == 0 {
 			continue
 		}
+		// With the UID, the patch fails if another Service has taken the name since the list was read.
 		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": s.UID}, "status": map[string]any{"loadBalancer": map[string]any{"ingress": nil}}})
 		if err != nil {
 			return err

@@ -1,6 +1,6 @@
-// Package uninstall removes the gateways and agents from a cluster before their Helm release is deleted. It deletes
-// both workloads, and waits until the pods of a cleanup DaemonSet are ready on every reachable node. Such a pod becomes
-// ready once it has cleaned its node.
+// Package uninstall removes the gateways and agents from a cluster before their Helm release is deleted. It deletes the
+// gateways' StatefulSet and the agents' DaemonSet, and waits until the pods of a cleanup DaemonSet are ready on every reachable
+// node. Such a pod becomes ready once it has cleaned its node.
 package uninstall
 
 import (
@@ -30,11 +30,12 @@ type Config struct {
 	Cleanup   string // DaemonSet of the cleaning pods; it must exist already
 	// PolicyBindings names the admission policy bindings to delete first.
 	PolicyBindings []string
-	// OutsideBinding names the outside gateways' ClusterRoleBinding; "": none.
+	// OutsideBinding names the ClusterRoleBinding of the gateways that run outside the cluster; "": none.
 	OutsideBinding string
 	// StartupTaint is the key of a taint to remove from all nodes; "": none.
 	StartupTaint string
-	// ReleaseNodes removes the annotation kube.BootIDKey, and frees the nodes that wait for it.
+	// ReleaseNodes removes the annotation kube.BootIDKey, by which an agent signals that its rules are in place, from all
+	// nodes. It also frees the nodes that are still tainted because they wait for that signal.
 	ReleaseNodes bool
 	// Timeout is how long the nodes may take to become clean.
 	Timeout time.Duration
@@ -54,7 +55,7 @@ type Uninstall struct {
 	log  *slog.Logger
 }
 
-// New starts nothing.
+// New creates the API clients. Nothing is deleted until Run.
 func New(api *rest.Config, cfg Config, log *slog.Logger) (*Uninstall, error) {
 	scheme := runtime.NewScheme()
 	if err := errors.Join(appsv1.AddToScheme(scheme), corev1.AddToScheme(scheme)); err != nil {
@@ -92,10 +93,12 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	var lastErr error
 	for {
 		done, err := u.step(ctx, &state, time.Since(begin) >= u.cfg.AbsentAfter)
-		if done { // no gateway is left to write a status again
+		// Set the routes' status to Uninstalled, now that no gateway is left to overwrite it.
+		if done {
 			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx))
 			done = err == nil
-		} else if state.clean != nil { // the gateways are deleted, and a node may never become clean
+		} else if state.clean != nil {
+			// step has deleted the gateways. Mark the routes now too, because the cleanup of some node may never finish.
 			err = errors.Join(err, u.markRoutes(ctx))
 		}
 		for _, node := range slices.Sorted(maps.Keys(state.clean)) {
@@ -125,9 +128,10 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	}
 }
 
-// step deletes the workloads once the cleanup has nodes, updates p, and reports whether all nodes are done. With skipAbsent it
-// no longer waits for nodes that are not ready.
+// step makes one attempt, updates p, and reports whether all nodes are done. It deletes the gateways and agents only once the
+// cleanup DaemonSet matches at least one node. With skipAbsent it no longer waits for nodes that are not ready.
 func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (done bool, err error) {
+	// Refuse to run unless Helm has started this Job for an uninstall.
 	if err := u.checkIsHook(ctx); err != nil {
 		return false, err
 	}
@@ -138,6 +142,7 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 	if begun, err := u.startCleanupPods(ctx, &set); !begun {
 		return false, err
 	}
+	// Wait until the DaemonSet's controller has seen the latest spec, or the status would be out of date.
 	if set.Status.ObservedGeneration < set.Generation || set.Status.ObservedGeneration == 0 {
 		return false, nil
 	}
@@ -201,9 +206,9 @@ func (u *Uninstall) dropAbsent(ctx context.Context, p *progress) error {
 
 // progress is the state of the cleaning on each node.
 type progress struct {
-	clean   map[string]bool
+	clean   map[string]bool   // nil until the gateways and agents are deleted
 	waiting map[string]string // node → why
-	absent  []string
+	absent  []string          // the nodes that are skipped, because they are deleted or not ready
 }
 
 func (p *progress) count(pods []corev1.Pod) {

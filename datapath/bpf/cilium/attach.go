@@ -14,11 +14,14 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf/tc"
 )
 
-// filters attaches the programs as tc filters, before Linux 6.6. Cilium's filters have the first priority, 1, and the handle 1.
+// filters attaches the programs as tc filters, before Linux 6.6. Cilium's filters have the first priority, 1, so ours need it
+// too: within one priority the filter added last runs first. Reserved keeps a placeholder at Cilium's handle, 1, so that a
+// filter that Cilium adds later replaces it and stays after ours.
 var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 
-// hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. Cilium attaches at the
-// tail of tcx, and tcx runs before tc filters. loadCopy loads a second copy of a program.
+// hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. With tcx ours run first
+// in either case: Cilium attaches at the tail of tcx, or as tc filters, which run after tcx. dir is the agent's directory in the
+// BPF file system. loadCopy loads a second copy of a program.
 func hooksOf(dir string, loadCopy func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
 	const loopback = 1 // its index in every network namespace
 	tcx := tcxHooks{filepath.Join(dir, "links"), loadCopy}
@@ -57,8 +60,8 @@ func (tcxHooks) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
 	return ids, nil
 }
 
-// Put implements tc.Hooks. If a pinned link from an earlier call or process is still first, it only replaces that link's
-// program.
+// Put implements tc.Hooks. If a pinned link from an earlier call or process still runs before other software's programs, Put
+// only replaces that link's program. Otherwise it attaches a new link at the head.
 func (h tcxHooks) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
 	oldLink, err := link.LoadPinnedLink(pin, nil)
@@ -91,8 +94,8 @@ func (h tcxHooks) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	if err := os.Rename(next, pin); err != nil || !hasOldLink {
 		return err
 	}
-	_ = oldLink.Detach() // fails if the link's device is gone
-	return l.Update(p.Program)
+	_ = oldLink.Detach()       // fails if the link's device is gone
+	return l.Update(p.Program) // the original is free again, and replaces the copy
 }
 
 func (h tcxHooks) Prune(want tc.Plan) error {

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
-// A TCP connection that began before a route matched it stays on Cilium's BPF path, and has no conntrack entry. The programs
-// record such connections in the map sally_older. This file lets the agent list them, and send one through netfilter.
+// A TCP connection that began before a route matched it stays on Cilium's BPF path, and has no conntrack entry. Sallyport's BPF
+// programs record such connections in the map sally_older. This file lets the agent list them, and send one through netfilter.
 
 // byTunnel is BY_TUNNEL of maps.h. As a connection's value in the map sally_paths, it sends the packets to netfilter.
 const byTunnel uint64 = 0
@@ -35,10 +35,11 @@ func (c *Catcher) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error
 		return nil, nil
 	}
 	if err := bpf.Each(kernel.SallyOlder, func(f flow, opened uint64) {
+		// Bits 32 to 47 of PortsAndProtocol are the peer's port, in network byte order.
 		var port [2]byte
 		binary.NativeEndian.PutUint16(port[:], uint16(f.PortsAndProtocol>>32))
 		b := Bypassing{Pod: f.Pod.addr(), To: netip.AddrPortFrom(f.Peer.addr(), binary.BigEndian.Uint16(port[:])), Opened: opened, key: f}
-		if opened != 0 && keep(b) {
+		if opened != 0 && keep(b) { // 0 means that the pod has accepted the connection, and not opened it
 			all = append(all, b)
 		}
 	}); err != nil {

@@ -33,7 +33,8 @@ import (
 // oldestKernel is the oldest Linux on which the programs are tested.
 const oldestKernel = "5.10"
 
-// checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
+// checkEvery is how often Run checks that the programs still come first at each device, before Cilium's. The kernel sends no
+// event when a tcx program is attached.
 const checkEvery = 2 * time.Second
 
 // Catcher loads, attaches and configures one node's BPF programs. Cilium forwards pods' packets past netfilter, so the programs
@@ -46,13 +47,13 @@ type Catcher struct {
 	log        *slog.Logger
 
 	mu            sync.Mutex
-	kernel        *catchObjects // nil before the first Apply
-	hooks         tc.Hooks
-	tables        *tables        // nil: the maps must be read again
+	kernel        *catchObjects  // nil before the first Apply
+	hooks         tc.Hooks       // attaches programs to devices
+	tables        *tables        // a copy of the BPF maps' contents; nil: they must be read again
 	caught        *steer.Caught  // the packets to redirect, as of the last Apply
 	owners        cluster.Owners // the pod that has each address
-	host          devices
-	devicesSynced bool // the last sync of the devices has succeeded
+	host          devices        // the node's devices and addresses, as last listed
+	devicesSynced bool           // the last sync of the devices has succeeded
 }
 
 // New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
@@ -76,6 +77,8 @@ func (c *Catcher) Apply(caught *steer.Caught, owners cluster.Owners) error {
 	if err := c.load(); err != nil {
 		return err
 	}
+	// Writing the maps is enough, unless the attached programs may have to change: the last sync failed, DNS inspection was
+	// turned on or off, or the tunnel device did not exist at the last listing.
 	needsSync := !c.devicesSynced || inspectsDNS(caught) != inspectsDNS(c.caught) || !c.host.hasTunnel
 	c.caught, c.owners = caught, owners
 	if needsSync {
@@ -220,6 +223,8 @@ func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, failed func(
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		// There is nothing to sync before the first Apply. List the devices again if they have changed or the last sync failed.
+		// Call failed only for the first failure in a row.
 		if was := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !was) != nil && was {
 			failed()
 		}
@@ -259,7 +264,8 @@ func (c *Catcher) PodInterfaces() map[netip.Addr]int {
 	defer c.mu.Unlock()
 	byPod := map[netip.Addr]int{}
 	if c.kernel != nil {
-		entries, _ := read[address, uint32](c.kernel.SallyHomes) // for a pod without an entry, the API server decides
+		// An error only leaves pods out. The agent then relies on the API server to learn when such a pod is gone.
+		entries, _ := read[address, uint32](c.kernel.SallyHomes)
 		for pod, index := range entries {
 			byPod[pod.addr()] = int(index)
 		}

@@ -28,8 +28,12 @@ type devices struct {
 	hasTunnel bool
 }
 
-// readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that leads out
-// of the node. The programs for DNS are attached only if withDNS is true, which means that a route has FQDN destinations.
+// readDevices decides which of Sallyport's BPF programs belong on which device. sally_catch redirects the pods' packets that
+// Cilium would forward past netfilter. sally_direct sees the packets that arrive without the tunnel, and sally_tunnelled and
+// sally_steered those that arrive and leave through it.
+//
+// Every device that is not known to lead to a pod counts as one that leads out of the node. The programs for DNS are attached
+// only if withDNS is true, which means that a route has FQDN destinations.
 func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, error) {
 	links, err := listwatch.RetryDump(netlink.LinkList)
 	addrs, addrErr := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
@@ -37,7 +41,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 		return devices{}, fmt.Errorf("list the devices: %w", err)
 	}
 	d := devices{sites: tc.Plan{}}
-	addressed, kinds := map[int]bool{}, map[int]string{}
+	addressed, kinds := map[int]bool{}, map[int]string{} // by interface index: whether it has a global address, and its type
 	for _, a := range addrs {
 		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
 			d.addrs, addressed[a.LinkIndex] = append(d.addrs, addr.Unmap()), true
@@ -66,6 +70,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
+		// These get no program. The inlets are Sallyport's own veth devices, to which the programs redirect packets.
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
 		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // it carries no packets
 		case name == tunnel.CiliumHost:
@@ -73,9 +78,9 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 		case name == "cilium_vxlan", name == "cilium_geneve":
 			dns(in, p.SallyDnsTun)
 			dns(out, p.SallyDnsOut)
-		case kind == "netkit" && !hasAddr:
+		case kind == "netkit" && !hasAddr: // leads to a pod
 			dns(out, p.SallyDnsNk)
-		case kind == "veth" && !hasAddr:
+		case kind == "veth" && !hasAddr: // usually leads to a pod
 			dns(in, p.SallyDnsPod)
 			dns(out, p.SallyDnsBack)
 			if attrs.MasterIndex == 0 && !strings.HasPrefix(name, ciliumPodPrefix) { // another CNI's pod, or an unnumbered uplink
@@ -87,7 +92,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 			put(out, "sally_catch", p.SallyCatch)
 			put(in, "sally_direct", p.SallyDirect)
 			dns(in, p.SallyDnsWire)
-		default:
+		default: // a device without Ethernet headers
 			d.uplinks = append(d.uplinks, name)
 			put(out, "sally_catch", p.SallyCatchL3)
 			put(in, "sally_direct", p.SallyDirectL3)

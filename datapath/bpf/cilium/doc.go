@@ -11,18 +11,19 @@
 //	                                      │ if one of our rules would act on the packet
 //	                                      └→ cnisallyin → netfilter → tunnel → gateway
 //
-// A packet that netfilter does not steer returns to the NIC, and passes. The BPF maps are made from the same
-// classifiers as the nftables sets. A pod's packets to the UDP ports of the tunnel and of the gateways' segment also go
-// to netfilter, which drops those for nodes and VIPs.
+// cnisallyin is a device of Sallyport's by which a packet enters netfilter. A packet that netfilter does not send into the tunnel
+// ("steer") returns to the NIC, and passes. The BPF maps are made from the same lists of pods and destinations
+// (netfilter.Classifier) as the nftables sets. A pod's packets also go to netfilter if they are for the UDP port of the tunnel,
+// or of the VXLAN network between the gateways. Netfilter drops them if their destination is a node or a VIP.
 //
 // Three simpler designs fail. The nftables egress hook does not see redirected packets. Cilium chooses the NIC itself
 // on many nodes, so ip rules can only make it drop a packet. A program at the pod's interface would run before Cilium's
 // policy.
 //
-// Netfilter knows nothing of the connections that bypass it. The programs therefore record the inbound connections, and
-// the older TCP connections that must not be steered. If such a record is evicted, the packets go to netfilter. Cilium
-// also has no kernel route for each pod, so the programs record the interface that a pod's packets come from. The agent
-// needs that interface to notice that the pod is gone.
+// Netfilter knows nothing of the connections that bypass it. The programs therefore record the inbound connections, and the TCP
+// connections that began before a route matched them, which must not be steered. If such a record is evicted, the packets go to
+// netfilter. Cilium also has no kernel route for each pod, so the programs record the interface that a pod's packets come from.
+// The agent needs that interface to notice that the pod is gone.
 //
 // # DNS responses
 //
@@ -41,13 +42,14 @@
 //
 // # Running first
 //
-// Before Linux 6.6 the programs are tc filters, among which the one added last runs first. A placeholder has Cilium's
-// handle, so that Cilium's first filter replaces it and runs after ours. If other software, such as Beyla, attaches a
-// program before ours, the agent takes the first place back within two seconds. Steering continues meanwhile, unless
-// that program ends the chain.
+// Before Linux 6.6 the programs are tc filters, among which the one added last runs first. A filter that replaces another keeps
+// that one's place. So the agent first adds a placeholder filter with the handle that Cilium uses. When Cilium attaches its
+// filter later, it replaces the placeholder, and runs after ours. If other software, such as Beyla, attaches a program before
+// ours, the agent takes the first place back within two seconds. Steering continues meanwhile, unless that program ends the
+// chain.
 //
 // # Fwmarks
 //
-// No fwmark bits are always free beside Cilium. But each of Cilium's marks has a value in 0xf00, so under the mask
-// 0xf1f a mark is Sallyport's only if those four bits are zero.
+// Cilium may use any bit of the fwmark. But each of its marks has at least one of the bits 0xf00 set. So Sallyport matches under
+// the mask 0xf1f: its own value is in the bits 0x1f, and the bits 0xf00 must be zero.
 package cilium

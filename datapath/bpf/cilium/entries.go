@@ -7,17 +7,21 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The keys and values of the BPF maps, with the layouts of maps.h. To decide whether a packet must go to netfilter, the programs
-// look up its source to get a class, then class and destination to get a set of ports, and then that set and the port.
-// In the keys of the LPM tries, Bits is the prefix length, which includes a Class or a Set.
+// The keys and values of the BPF maps, with the layouts of maps.h. A class is a list of destinations, which all pods with the
+// same routes share. The BPF programs decide in three lookups whether a packet must go to netfilter:
+//  1. The source address gives a class (type source).
+//  2. The class and the destination address give a set of ports (type target).
+//  3. That set must have the packet's protocol and port (type port).
+//
+// In the keys of the LPM tries, Bits is the prefix length. It includes the 32 bits of a Class or a Set.
 type (
 	// address is an IPv6 address, or an IPv4-mapped one.
 	address [16]byte
 	// source is the value for a pod's address or a pod CIDR.
 	source struct {
-		Owner        uint64 // tells a pod from the next one with its address
+		Owner        uint64 // identifies the pod, to tell it from the next pod with the same address
 		Class        uint32 // 0: netfilter needs to see no destination
-		NoPod, Named bool   // the address is no pod's; the pod's DNS responses are inspected
+		NoPod, Named bool   // NoPod: the address belongs to no pod. Named: the agent inspects the pod's DNS responses
 		_            uint16
 	}
 	// addrRange is the key for a pod CIDR.
@@ -44,8 +48,8 @@ type (
 
 func (a address) addr() netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// slot returns the address's index in the array sally_served, which records whether the tunnel has had a packet for a pod.
-// Addresses with the same last 12 bits share a slot.
+// slot returns the address's index in the array sally_served, which records whether a packet for the pod has ever come out of
+// the tunnel. Addresses with the same last 12 bits share a slot.
 func (a address) slot() uint32 { return uint32(a[14]&0xf)<<8 | uint32(a[15]) }
 
 // bitsOf returns the length of a prefix after IPv4 is mapped into IPv6.
@@ -54,9 +58,9 @@ func bitsOf(p netip.Prefix) uint32 { return uint32(128 - p.Addr().BitLen() + p.B
 // class has the BPF map entries for one list of destinations, which all pods with the same routes share.
 type class struct {
 	number  uint32
-	from    []nf.Target
-	targets map[target]uint32
-	ports   map[port]uint32
+	from    []nf.Target       // the destinations that targets and ports were computed from
+	targets map[target]uint32 // the value is the number of a set of ports
+	ports   map[port]uint32   // the value is always 1
 }
 
 // newClass returns the entries for the union of the targets. numberOf gives each different set of ports a number. nf.Flatten

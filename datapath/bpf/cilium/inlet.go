@@ -13,8 +13,11 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// inlets has the interface indexes of the two inlets, in the layout of struct inlets in the C code. An inlet is one end of a
-// veth pair. The programs redirect a packet to its ingress, so that the packet passes netfilter.
+// Cilium forwards pods' packets past netfilter, so they would miss the agent's rules. Sallyport's BPF programs redirect such a
+// packet to the ingress of an "inlet", from where it passes netfilter. The two inlets are the ends of one veth pair. One takes
+// DNS responses, and the other takes all other packets.
+//
+// inlets has their interface indexes, in the layout of struct inlets in the C code.
 type inlets struct{ Packets, Responses uint32 }
 
 // inletMAC is the inlets' MAC address. hand_in in the C code writes it as a packet's destination.
@@ -22,7 +25,8 @@ var inletMAC = net.HardwareAddr{2, 0x53, 0x41, 0x4c, 0, 1}
 
 func isMissing(err error) bool { return errors.As(err, &netlink.LinkNotFoundError{}) }
 
-// ensureInlets creates and configures the inlets as needed. Their alias is dir, which tells Remove where the pins are.
+// ensureInlets creates and configures the inlets as needed. It sets their interface alias to dir, the directory in which the
+// BPF objects are pinned, so that Remove can find them.
 func ensureInlets(dir string) (inlets, error) {
 	if _, err := netlink.LinkByName(steer.Inlet); isMissing(err) {
 		attrs := netlink.NewLinkAttrs()
@@ -38,8 +42,9 @@ func ensureInlets(dir string) (inlets, error) {
 	return inlets{packets, responses}, errors.Join(err, responsesErr)
 }
 
-// ensureInlet returns the device's index. Packets come in from addresses that are routed elsewhere, so its rp_filter is
-// loose. Even a loose filter needs an address on the device, and one in 127.0.0.0/8 affects nothing else.
+// ensureInlet configures one inlet, and returns its index. Packets come in from addresses that are routed elsewhere, so its
+// rp_filter is loose. Even a loose filter needs an address on the device, so it gets 127.83.0.number, which affects nothing
+// else.
 func ensureInlet(name, alias string, number byte) (uint32, error) {
 	l, err := netlink.LinkByName(name)
 	if err != nil {

@@ -66,20 +66,21 @@ func (m *mirror[K, V]) deleteUnwanted(want map[K]V) error {
 	return nil
 }
 
-// tables writes the BPF maps that tell the programs which packets to redirect to netfilter, as a steer.Caught describes them. A
-// pod or a pod CIDR maps to a class, which is a numbered list of destinations. A destination maps to a numbered set of ports.
-// entries.go has the keys and values.
+// tables writes the BPF maps that tell Sallyport's BPF programs which packets to redirect to netfilter, which Cilium would
+// bypass. A steer.Caught describes those packets. A pod or a pod CIDR maps to a class, which is a numbered list of destinations.
+// A destination maps to a numbered set of ports. entries.go has the keys and values.
 type tables struct {
 	kernel  *catchMaps
 	pods    mirror[address, source]
-	ranges  mirror[addrRange, source]
-	targets mirror[target, uint32]
+	ranges  mirror[addrRange, source] // pod CIDRs
+	targets mirror[target, uint32]    // the classes' destinations, each with its set of ports, or 0 for all ports
 	ports   mirror[port, uint32]
 
 	classes map[string]class  // as of the last write, by name
 	except  []netip.Prefix    // Caught.Except of the last write
-	sets    map[string]uint32 // the number of each set of ports
-	// lastNumber is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
+	sets    map[string]uint32 // the number that identifies each set of ports
+	// lastNumber is the highest number of a class or a set. Numbers only count up, also from an earlier agent's entries, so an
+	// old entry never refers to a new class or set.
 	lastNumber uint32
 }
 
@@ -105,6 +106,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	if changed {
 		targets, ports = map[target]uint32{}, map[port]uint32{}
 		for _, p := range c.Except {
+			// The exceptions of all classes are stored under class 0. The key's prefix length includes the 32 bits of the class.
 			targets[target{Bits: 32 + bitsOf(p), At: p.Addr().As16()}] = 0
 		}
 		for _, class := range classes {
@@ -124,6 +126,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	for a, s := range c.Pods {
 		owner := fnv.New64a()
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
+		// Owner tells a pod from the next one with its address. Its low bit is set, because 0 marks an address without a pod.
 		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.InspectDNS}
 	}
 	for p, s := range c.Ranges {
@@ -186,17 +189,20 @@ func (t *tables) forgetRemovedPods(next map[address]source) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	shared := map[uint32]bool{} // the slots of sally_served that a remaining pod uses too
+	// The array sally_served records whether the tunnel has had a packet for a pod. Several addresses hash to one slot, so a
+	// slot is cleared only if no remaining pod uses it.
+	shared := map[uint32]bool{}
 	for a := range next {
 		shared[a.slot()] = shared[a.slot()] || !gone[a] && !next[a].NoPod
 	}
 	var errs []error
 	for a := range gone {
-		_ = t.kernel.SallyHomes.Delete(a) // a pod that has sent nothing has none
+		_ = t.kernel.SallyHomes.Delete(a) // the pod's interface; a pod that has sent nothing has no entry
 		if !shared[a.slot()] {
 			errs = append(errs, t.kernel.SallyServed.Put(a.slot(), uint32(0)))
 		}
 	}
+	// These are the maps that have an entry for each connection.
 	for _, m := range []*ebpf.Map{t.kernel.SallyPaths, t.kernel.SallyOlder, t.kernel.SallyCalled} {
 		errs = append(errs, deleteFlows(m, gone))
 	}

@@ -14,8 +14,10 @@ import (
 //go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types
 //go:generate bpf2go split split.c -- -mcpu=v2 -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu
 
-// A tunnel packet that is sent to the interface Device with Priority as its skb priority arrives at that interface's ingress,
-// split into segments with the same priority. Without the programs, only packets that GRO has not merged arrive.
+// To have a tunnel packet segmented, send it out of Device with Priority as its skb priority. Its segments then arrive at
+// Device's ingress, with the same priority. This needs two BPF programs. SallyDisguise, at the egress, makes the packet look
+// like plain TCP, which the kernel can segment. SallyRestore, at the ingress, restores the tunnel's headers. Without the
+// programs, only packets that GRO has not merged arrive.
 const (
 	Device      = "lo"
 	DeviceIndex = 1
@@ -44,6 +46,7 @@ func (f *Filters) Apply() error {
 	if f.kernel.SallyRestore == nil {
 		var loaded splitPrograms
 		if err := loadSplitObjects(&loaded, nil); err != nil {
+			// The last two arguments are the Linux version and the build option that the programs need.
 			return bpf.Explain(fmt.Errorf("load the tc filters %s: %w", filterName, err), "5.8", "CONFIG_BPF_SYSCALL")
 		}
 		f.kernel = loaded
@@ -75,6 +78,7 @@ func Remove() error {
 	if empty() {
 		return nil
 	}
+	// Prune(nil) keeps none of the filters that have Sallyport's prefix.
 	if err := hooks.Prune(nil); err != nil || !empty() {
 		return err
 	}

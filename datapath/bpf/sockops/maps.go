@@ -8,8 +8,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The program shortens a connection's timeouts only if two BPF maps match it. The first maps a pod's address to its class,
-// which pods with the same routes share. The second maps class and destination to port ranges.
+// The BPF program in retry.c shortens a TCP connection's retransmission timeouts only if two BPF maps match it. The first maps
+// a pod's address to its class, which pods with the same routes share. The second maps class and destination to port ranges.
 
 // portRanges is how many ranges of ports a destination has room for.
 const portRanges = 8
@@ -19,7 +19,7 @@ const exceptions = 0x7fffffff
 
 // key is struct destination of retry.c, a longest-prefix match.
 type key struct {
-	Bits  uint32
+	Bits  uint32 // prefix length, over Class and Addr
 	Class uint32
 	Addr  [16]byte
 }
@@ -53,7 +53,7 @@ func keyOf(d steer.Destination) key {
 	if d.Prefix.Addr().Is4() {
 		bits += 96 // IPv4 is mapped into IPv6
 	}
-	return key{Bits: uint32(32 + bits), Class: uint32(d.Class), Addr: d.Prefix.Addr().As16()}
+	return key{Bits: uint32(32 + bits), Class: uint32(d.Class), Addr: d.Prefix.Addr().As16()} // the 32 bits of Class always count
 }
 
 // valueOf converts sorted port ranges. If there are too many, the last range grows to cover the rest, gaps included.

@@ -19,14 +19,16 @@ import (
 type Filters struct {
 	Prefix   string // of the programs' names
 	Priority uint16 // filters with another priority are ignored
-	// Reserved is a handle whose filter other software replaces; 0: none. A placeholder with that handle keeps the order
-	// even if that software comes to a device while this process is down.
+	// Reserved is the handle of a filter that other software, such as Cilium, will add or replace; 0: none. Put first adds a
+	// placeholder with that handle. The other filter then takes the placeholder's place, after ours, even if it arrives while
+	// this process is down.
 	Reserved uint32
 }
 
 // BuildOptions are those that the kernel needs for Filters.
 const BuildOptions = "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"
 
+// firstHandle is where the search for a free handle for our filters begins.
 const firstHandle = 0x5300
 
 func (h Filters) placeholder() string { return h.Prefix + "place" }
@@ -36,8 +38,9 @@ func (s Site) Qdisc() netlink.Qdisc {
 	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: s.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
 }
 
-// addQdisc accepts a clsact that exists. The qdisc ingress has the same handle, and the kernel would put the filters of
-// both directions at its only hook (ingress_tcf_block, net/sched/sch_ingress.c).
+// addQdisc adds a clsact qdisc, unless the device has one. It fails if the device has the older qdisc "ingress" instead. That has
+// the same handle, and the kernel would put the filters of both directions at its only hook (ingress_tcf_block,
+// net/sched/sch_ingress.c).
 func (s Site) addQdisc() error {
 	if err := netlink.QdiscAdd(s.Qdisc()); !errors.Is(err, unix.EEXIST) {
 		return err
@@ -63,6 +66,7 @@ func (s Site) Filters() ([]netlink.Filter, error) {
 	})
 }
 
+// at returns the BPF filters with h.Priority at a site, which is a device's ingress or egress.
 func (h Filters) at(s Site) (found []*netlink.BpfFilter, _ error) {
 	all, err := s.Filters()
 	for _, f := range all {
@@ -82,7 +86,7 @@ func (h Filters) List(s Site) (ids []ebpf.ProgramID, _ error) {
 	return ids, err
 }
 
-// Put implements Hooks.
+// Put implements Hooks. It adds the program as a new filter, which runs first, and then deletes older filters of that name.
 func (h Filters) Put(s Site, p Program, _ func() bool) error {
 	if err := s.addQdisc(); err != nil {
 		return err
@@ -120,7 +124,7 @@ func (h Filters) add(s Site, handle uint32, p Program) error {
 	if !errors.Is(err, unix.EINVAL) {
 		return err
 	}
-	others, _ := s.Filters() // without the list, err stands
+	others, _ := s.Filters() // only to explain err
 	for _, f := range others {
 		if at := f.Attrs(); at.Priority == h.Priority && (f.Type() != "bpf" || at.Protocol != unix.ETH_P_ALL) {
 			return fmt.Errorf("a %s filter of other software has the tc priority %d: give that filter another priority", f.Type(), h.Priority)
@@ -139,7 +143,8 @@ func (h Filters) addPlaceholder(s Site) error {
 	return h.add(s, h.Reserved, Program{h.placeholder(), nothing})
 }
 
-// Prune implements Hooks.
+// Prune implements Hooks. It deletes our filters that want does not list. A placeholder stays while its site has a wanted
+// program.
 func (h Filters) Prune(want Plan) error {
 	devices, err := listwatch.RetryDump(netlink.LinkList)
 	errs := []error{err}

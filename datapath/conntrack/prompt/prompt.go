@@ -26,9 +26,9 @@ const (
 	mostPerSecond = 10_000
 )
 
-// batchEvery returns the time between two batches for a value of tcp_challenge_ack_limit. A pod's answer is a challenge
-// ACK (RFC 5961, section 7). Before Linux 6.0, all pods of a host share that limit, 1,000 by default, and the kernel may
-// allow only half of it in a second (tcp_send_challenge_ack, net/ipv4/tcp_input.c).
+// batchEvery returns the time between two batches for a value of tcp_challenge_ack_limit. A pod's answer is a challenge ACK (RFC
+// 5961, section 7). The sysctl limits those per second. Before Linux 6.0, all pods of a host share that limit, 1,000 by default,
+// and the kernel may allow only half of it in a second (tcp_send_challenge_ack, net/ipv4/tcp_input.c).
 func batchEvery(limit int) time.Duration {
 	perSecond := min(max(limit/2, batchSize), mostPerSecond)
 	return batchSize * time.Second / time.Duration(perSecond)
@@ -67,7 +67,8 @@ func Send(ctx context.Context, connections []conntrack.Entry) (sent int, err err
 	return sent, nil
 }
 
-// resolveWithin is how long a pod has to answer ARP or a neighbour solicitation. Its kernel does that, on this host.
+// resolveWithin is how long a pod has to answer ARP or a neighbour solicitation. It is short, because the answer comes from this
+// host's own kernel.
 const resolveWithin = 50 * time.Millisecond
 
 // locate returns the interfaces and the MACs of the connections' pods. The kernel evicts the neighbour entry of an idle
@@ -122,8 +123,8 @@ func addressOf(neighbours []netlink.Neigh, link int, pod netip.Addr) *unix.Socka
 	return nil
 }
 
-// segment returns an IP packet against the direction of the tuple, with a SYN-ACK. Its sequence number is random, so that
-// the next prompt makes up for one that has hit the window.
+// segment returns an IP packet with a SYN-ACK, from the tuple's destination to its source. The pod's receive window is unknown,
+// so the sequence number is random. If it falls inside the window by chance, that of the next prompt most likely does not.
 func segment(t conntrack.Tuple) []byte {
 	const size, flagsSYNACK, hops = 20, 0x12, 64
 	ends := slices.Concat(t.Dst.AsSlice(), t.Src.AsSlice())
@@ -133,7 +134,7 @@ func segment(t conntrack.Tuple) []byte {
 	binary.BigEndian.PutUint32(tcp[4:], rand.Uint32())
 	tcp[12] = size / 4 << 4
 	tcp[13] = flagsSYNACK
-	// The pseudo-headers of both families have this sum.
+	// The IPv4 and the IPv6 pseudo-header differ only in order and zero padding, so this one gives the checksum for both.
 	binary.BigEndian.PutUint16(tcp[16:], checksum.Of(slices.Concat(ends, []byte{0, unix.IPPROTO_TCP, 0, size}, tcp)))
 	if t.Src.Is6() {
 		return slices.Concat([]byte{0x60, 0, 0, 0, 0, size, unix.IPPROTO_TCP, hops}, ends, tcp)

@@ -1,8 +1,8 @@
 // Package nodeprobe lets a gateway test the state of a node's rules from the network, without any process on the node. It sends
 // an ICMP echo request inside a tunnel packet. The agent's rules, which outlive the agent, drop an ordinary probe, so silence
-// means that the node steers its pods. A node with only a gateway replies. On a node with neither, the tunnel's UDP port is
-// closed. The agent's rules do answer some special probes, and that shows which features they have. In all functions, from is
-// this host's address and node is the address of the node under test.
+// means that the node sends its selected pods' traffic to the VIPs (steers it). A node with only a gateway replies. On a node
+// with neither, the tunnel's UDP port is closed. The agent's rules do answer some special probes, and that shows which features
+// they have. In all functions, from is this host's address and node is the address of the node under test.
 package nodeprobe
 
 import (
@@ -60,9 +60,9 @@ func AnswersVIP(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Ad
 	return probe(ctx, cfg, from, vip, node)
 }
 
-// LacksBlock reports whether the node's agent knows none of the blocks of egress IPs with these IDs. The agent's rules answer a
-// tunnelled ping whose sequence number is the ID of a known block. The result is true if the node replies to no such ping, but
-// does reply to a plain one.
+// LacksBlock reports whether the node's agent knows none of the blocks (CIDRs of egress IPs that move with a VIP) with these IDs.
+// The agent's rules answer a tunnelled ping whose sequence number is the ID of a known block. The result is true if the node
+// replies to no such ping, but does reply to a plain one.
 func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node netip.Addr) (bool, error) {
 	if heard, err := numberedProbe(ctx, cfg, from, from, node, ids...); heard || err != nil {
 		return false, err
@@ -136,6 +136,7 @@ func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
 		if err != nil {
 			return false
 		}
+		// Type 0 is ICMPv4's echo reply.
 		if n >= 8 && (buf[0] == 0 || node.Is6() && buf[0] == echoReply) && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == node.String() {
 			return true
 		}
@@ -150,6 +151,7 @@ const (
 // packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
 func packet(vni uint32, from, to netip.Addr, id, sequence uint16, data ...byte) []byte {
 	text := echo.Request{From: from, To: to, ID: id, Sequence: sequence, Data: data}.Marshal()
+	// The header has the flags I and P. Its next protocol is 1 for IPv4, and 2 for IPv6.
 	gpe := []byte{0x0c, 0, 0, 1, byte(vni >> 16), byte(vni >> 8), byte(vni), 0}
 	if to.Is6() {
 		gpe[3] = 2

@@ -17,16 +17,17 @@ import (
 	"github.com/sallyport/sallyport/internal/echo"
 )
 
-// A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so it
-// needs no port of its own. A ticket, the secret with which an agent proves its address to the holder (package holderapi),
-// travels in the same way, as the data of a ping with another ID.
+// A notice, which the new holder sends, tells a node's agent that a VIP has failed over. It is an empty ping from the VIP
+// inside a tunnel packet, so it needs no port of its own. A ticket, the secret with which an agent proves its address to the
+// holder (package holderapi), travels in the same way, as the data of a ping with another ID.
 const (
-	NoticeID   = 0x5a11
-	ticketID   = 0x5a12
-	noticeSize = 8
+	NoticeID   = 0x5a11 // the ICMP echo identifier of a notice
+	ticketID   = 0x5a12 // the ICMP echo identifier of a ticket
+	noticeSize = 8      // an ICMP echo header without data
 )
 
-// Notify sends a notice to the node, which may be lost. inside is the VIP's tunnel address, and from is this host's.
+// Notify sends one notice to the node. The packet may be lost. inside is the address that nodes tunnel the VIP's packets to:
+// the VIP itself, or a second address that moves with it. from is this host's own tunnel endpoint.
 func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
 	return send(cfg, inside, from, node, NoticeID, nil)
 }
@@ -40,7 +41,8 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 	var conn net.Conn
 	var err error
 	notice := packet(cfg.VNI, inside, node, id, 0, data...)
-	if from == node { // a host takes its own tunnel packet for a forged one
+	// The agent is on this host. The host would drop a tunnel packet from itself as forged, so send a plain ping.
+	if from == node {
 		notice = echo.Request{From: inside, To: node, ID: id, Data: data}.Marshal()
 		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
@@ -53,8 +55,8 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 	return errors.Join(err, conn.Close())
 }
 
-// Notices calls onNotice with the source of each notice of one address family, and onTicket with each ticket, until ctx ends.
-// Anybody who can ping the host can forge both.
+// Notices receives the notices and tickets of one address family until ctx ends. It calls onNotice or onTicket for each, with
+// the ping's source address as inside (see Notify). Anybody who can ping the host can forge both.
 func Notices(ctx context.Context, v6 bool, onNotice func(inside netip.Addr), onTicket func(inside netip.Addr, ticket []byte)) error {
 	pings, err := net.ListenIP(icmpNetwork(v6), nil)
 	if errors.Is(err, unix.EAFNOSUPPORT) {

@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Bypassing plans ip rules and kernel routes that block the packets from the sources to the destinations which Cilium forwards
-// in BPF, past netfilter. It makes their route lookups fail. The packets that Cilium hands to netfilter have a fwmark and are
-// not affected, nor are the host's own and those of a gateway.
+// Bypassing plans ip rules and kernel routes that block packets from the sources to the destinations, if Cilium forwards those
+// packets in BPF, past netfilter. It makes their route lookups fail. The packets that Cilium hands to netfilter have a fwmark
+// and are not affected, nor are the host's own and those of a gateway.
 func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
 	p := tunnel.OneTable(v6, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
@@ -34,12 +34,15 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 	}
 	// Three rule priorities: the exempt packets jump to after, past the rules that look up the blocking table.
 	exempt, blocked, after := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
-	// The kernel ignores a rule that skips to a priority without a rule. No packet matches this one.
+	// The kernel ignores a rule that skips to a priority without a rule. So this placeholder, which no packet matches, occupies
+	// the priority after.
 	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(nobody, nobody.BitLen()), InDevice: cfg.Device})
 	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: cfg.Device})
-	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: tunnel.CiliumHost}) // the rp_filter of packets to pods
+	// The rp_filter check of a packet to a pod looks up the reverse direction, and must not be blocked.
+	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: tunnel.CiliumHost})
 	uplinks := map[int]bool{}
-	for _, a := range addrs { // the sources may be the pods' CIDRs of the whole cluster, and may cover its nodes
+	// Exempt the host's own addresses. The sources may be the pods' CIDRs of the whole cluster, and may cover its nodes.
+	for _, a := range addrs {
 		if own, _ := netip.AddrFromSlice(a.IP); own.Unmap().IsGlobalUnicast() {
 			addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
 			uplinks[a.LinkIndex] = true
@@ -49,18 +52,21 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 		uplinks[hop.Index] = true
 	}
 	for _, from := range sources {
-		addRule(&p, tunnel.Rule{Priority: blocked, Src: from, Mask: ^uint32(0)}) // only the fwmark 0
+		addRule(&p, tunnel.Rule{Priority: blocked, Src: from, Mask: ^uint32(0)}) // matches only packets whose whole fwmark is 0
 	}
+	// Each destination gets these routes. IPv6 needs only the prohibit route.
 	drops := []tunnel.Route{{Type: tunnel.Prohibit}}
 	for _, l := range links {
 		switch at := l.Attrs(); {
 		case v6 || at.Flags&net.FlagUp == 0:
 		case at.Name == cfg.Device:
-			// The tunnel drops a packet that names no tunnel end. A prohibit route would fail the rp_filter of replies.
+			// A prohibit route would make rp_filter drop the replies that arrive through the tunnel. A route into the tunnel
+			// device blocks as well, because the device drops a packet whose route names no remote end.
 			drops[0] = tunnel.Route{Type: tunnel.Unicast, Device: at.Name}
 		case uplinks[at.Index] && at.Flags&net.FlagLoopback == 0 && at.Name != tunnel.CiliumHost:
-			// On a node with one NIC, Cilium names that device and leaves the lookup to bpf_redirect_neigh. If such a lookup
-			// finds no route by the device, IPv4 takes the destination for a neighbour. The helper drops this type of route.
+			// On a node with one NIC, Cilium passes that device to bpf_redirect_neigh, which does the route lookup. If a lookup
+			// for a given device finds no route through it, IPv4 assumes that the destination is on-link, and sends the packet.
+			// So each uplink needs a route, and bpf_redirect_neigh drops a packet whose route has the type multicast.
 			drops = append(drops, tunnel.Route{Type: tunnel.Multicast, Device: at.Name, Metric: at.Index})
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Plan makes the host reject the packets of one address family that go from one of the sources to one of the
-// destinations. Packets that an earlier table still steers are not affected. Without sources and destinations, the plan
-// removes the block.
+// Plan makes the host reject the packets of one address family that go from one of the sources to one of the destinations. Its ip
+// rules come after those that match an fwmark, so packets that are still marked for the tunnel are not affected. Without sources
+// and destinations, the plan removes the block.
 func Plan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.ProhibitTable())
 	addRoutes(&p, destinations, tunnel.Route{Type: tunnel.Prohibit})
@@ -36,7 +36,8 @@ func addRule(p *tunnel.Plan, r tunnel.Rule) {
 	r.IPv6 = p.IPv6
 	r.Table = p.FirstTable
 	if r.Src.Bits() == 0 {
-		// The kernel takes a rule without a source for a duplicate of any rule with one, so add two halves.
+		// The kernel would reject a rule for all sources (/0) as a duplicate of any rule that has a source. So add one rule for
+		// each half of the address space (/1).
 		upper := r.Src.Addr().AsSlice()
 		upper[0] = 0x80
 		half, _ := netip.AddrFromSlice(upper)

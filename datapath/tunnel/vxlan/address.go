@@ -10,7 +10,8 @@ import (
 )
 
 // deviceAddr is the tunnel device's address. On a device without one, even the loose reverse-path filter drops packets
-// (net/ipv4/fib_frontend.c, __fib_validate_source). No software takes an address of 127.0.0.0/8 for the node's.
+// (net/ipv4/fib_frontend.c, __fib_validate_source). The address is in 127.0.0.0/8, so that no software mistakes it for the
+// node's IP.
 var deviceAddr = netip.MustParseAddr("127.83.0.3")
 
 // addressChanges returns the requests that give the device its address, and remove any other. The new address is added
@@ -33,12 +34,12 @@ func addressChanges(addrs []address, dev link) (reqs []request) {
 	return reqs
 }
 
-// endAlias is the prefix of the device's alias (IFLA_IFALIAS). A host's agent and gateway record the local IPv4 tunnel address
-// there, so that each can read the other's.
+// endAlias is the prefix of the device's alias (IFLA_IFALIAS). A host's agent and gateway record the host's own IPv4 end of the
+// tunnel (the source of outer packets) there, so that each can read the other's.
 const endAlias = "tunnel end "
 
 // recordEnd returns the request that writes the local tunnel address into the device's alias. If the alias has an address that
-// this host still has, it stays: the other process on this host may use that one.
+// this host still has, recordEnd returns no request: the host's other process, agent or gateway, may use that address.
 func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 	if slices.ContainsFunc(addrs, func(ad address) bool { return ad.index != dev.index && dev.alias == endAlias+ad.addr.String() }) {
 		return nil

@@ -27,7 +27,7 @@ func attributes(b []byte) iter.Seq2[uint16, []byte] {
 // body returns the payload of a message: its fixed header and its attributes.
 func body(fixed nl.NetlinkRequestData, attrs ...*nl.RtAttr) []byte {
 	b := fixed.Serialize()
-	b = b[:len(b):len(b)] // it aliases the header
+	b = b[:len(b):len(b)] // b points into fixed, so make append copy it
 	for _, a := range attrs {
 		b = append(b, a.Serialize()...)
 	}

@@ -19,18 +19,22 @@ const (
 	netconfaAll        = -1
 )
 
-// minMTU is IPv6's minimum (RFC 8200, section 5). IPv6 needs it inside the tunnel. For IPv4 it is enough outside, as on a VPN.
+// minMTU is IPv6's minimum MTU (RFC 8200, section 5). An IPv6 tunnel must leave that much for the inner packets. An IPv4 tunnel
+// only needs an underlay with this MTU, which is what some VPNs have.
 const minMTU = 1280
 
-// Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the
-// host, so Check does not change them. all.rp_filter=1 does not harm the device, whose own 2 overrides it; RPFilterDrops
-// reports what a strict filter drops on other interfaces.
+// Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the host, so
+// Check does not change them. Strict reverse-path filtering (all.rp_filter=1) is not reported, because the tunnel device's own
+// loose setting overrides it. RPFilterDrops reports what a strict filter drops on other interfaces.
 //
-// Check finds the underlay through the device, so before the first Apply it checks only host-wide settings.
+// Check finds the underlay, the interface that carries the tunnel's packets, through the address recorded on the tunnel device.
+// So before the first Apply it checks only host-wide settings.
 func (a *Applier) Check() []cluster.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
+	// A Harm tells the election whose traffic a problem breaks, so that another gateway can take those VIPs. report adds a
+	// problem without one, and reportOutage a problem that stops all IPv4 forwarding (OfFamily's argument is true for IPv6).
 	with := func(harm cluster.Harm) reporter {
 		return func(object cluster.Object, format string, args ...any) {
 			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
@@ -40,7 +44,8 @@ func (a *Applier) Check() []cluster.Problem {
 	reportOutage := with(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
 		a.checkIPv6(report, with(cluster.Forwarding.OfFamily(true)))
-		if a.mirrors[unix.AF_INET].last == 0 { // no VIP is of IPv4
+		// No IPv4 routing table is in use, which means that there is no IPv4 VIP.
+		if a.mirrors[unix.AF_INET].last == 0 {
 			return problems
 		}
 	}
@@ -50,7 +55,8 @@ func (a *Applier) Check() []cluster.Problem {
 		return problems
 	}
 	dev, err := a.conn.link(a.cfg.Device, 0)
-	if !forwards && err == nil && dev.forwarding != 0 { // the kernel goes by the setting of the input interface
+	// The kernel goes by the forwarding setting of the input interface, so the tunnel still works in this case.
+	if !forwards && err == nil && dev.forwarding != 0 {
 		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
 		forwards = true
 	}
@@ -100,6 +106,7 @@ func (a *Applier) checkIPv6(report, reportOutage reporter) {
 	}
 	underlay, err := a.recentUnderlay(a.localIPv6)
 	outerMTU := underlay.familyMTU(true)
+	// An endpoint on lo says nothing about the network's MTU. underlayOf then takes the smallest MTU of the other interfaces.
 	if underlay.loopback {
 		_, underlay, outerMTU, err = a.underlayOf(a.localIPv6)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Cleanup removes every rule, route and device of ours from the network namespace
-// it is called in, whatever version or configuration made them.
+// Cleanup removes all of Sallyport's ip rules, routes and tunnel devices from the network namespace it is called in, whatever
+// version or configuration made them.
 func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	c, err := dial()
 	if err != nil {
@@ -31,7 +31,7 @@ func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	}))
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		errs = append(errs, c.removeAll(ctx, func() (reqs []request, err error) {
-			routes, err := c.routes(family, 0, tunnel.Protocol, 0)
+			routes, err := c.routes(family, 0, tunnel.Protocol, 0) // Sallyport's routes, in all tables
 			for i := range routes {
 				reqs = append(reqs, deleteRoute(&routes[i]))
 			}
@@ -52,8 +52,7 @@ func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	return errors.Join(errs...)
 }
 
-// Rules lists the ip rules of ours in the network namespace it is called in, whatever version
-// or configuration made them.
+// Rules lists Sallyport's ip rules in the network namespace it is called in, whatever version or configuration made them.
 func Rules() (all []tunnel.Rule, err error) {
 	c, err := dial()
 	if err != nil {
@@ -67,8 +66,8 @@ func Rules() (all []tunnel.Rule, err error) {
 	return all, err
 }
 
-// removeAll sends the removals that list returns until there are none. One round may not be enough, because a removal
-// can hit another listed object instead of its own.
+// removeAll sends the removals that list returns until there are none. One round may not be enough, because the kernel removes
+// the first rule or route that matches a request, which may be another of the listed ones.
 func (c *conn) removeAll(ctx context.Context, list func() ([]request, error)) error {
 	for range maxRounds {
 		reqs, err := list()

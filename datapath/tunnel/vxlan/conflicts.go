@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Conflicts reports other software on this host that uses Sallyport's tunnel port, routing tables, ip rule priority or
-// mark bits. Both may still work by luck, so a conflict is only reported.
+// Conflicts reports other software on this host that uses Sallyport's tunnel port, routing tables, ip rule priority or mark bits.
+// Sallyport and that software may still work by luck, so a conflict is only reported.
 func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -30,6 +30,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 			found(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
 		}
 	}
+	// This map has the address families in use, each with the words for its tables in a message.
 	kind := map[uint8]string{unix.AF_INET: "routing table"}
 	if a.localIPv6.IsValid() {
 		kind[unix.AF_INET6] = "IPv6 routing table"
@@ -38,10 +39,14 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
+	// From TableBase on, each value of our fwmark bits has one routing table. The highest value is for the gateways' replies to
+	// pods. These tables are always Sallyport's.
 	down, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
+	// Further tables and priorities count only while one of our ip rules uses them: TableBase itself for routing by source
+	// address, the "outward" tables for each VIP's routes to partners, and the tables after replyTable for inbound connections.
 	outward := a.cfg.Outward(false, nil)
-	for _, r := range rules { // callbacks and package sourceroute use further tables and priorities
+	for _, r := range rules {
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
 		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.ReplySlot()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
@@ -51,7 +56,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		if r.protocol == tunnel.Protocol || kind[familyOf(r.IPv6)] == "" {
 			continue
 		}
-		r.Src = netip.Prefix{} // the released name of the problem has no source
+		r.Src = netip.Prefix{} // earlier releases name the rule without its source, so the problem's name stays the same
 		object := cluster.Object{Name: ruleString(r.Rule)}
 		if first <= r.Table && r.Table <= last {
 			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", first, last)
@@ -65,6 +70,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		}
 	}
 	for _, family := range slices.Sorted(maps.Keys(kind)) {
+		// List the routes of all tables and protocols.
 		routes, err := a.conn.routes(family, 0, 0, 0)
 		if err != nil {
 			return nil, err

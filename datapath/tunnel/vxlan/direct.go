@@ -17,9 +17,9 @@ type routeOnlyPlan struct {
 	needsRepair bool // the kernel may lack a part of it
 }
 
-// ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel
-// end. Routes through an interface that is missing or down are left out. The plan stays in effect until the next one
-// for its tables: Watch, Repair and Pending cover it.
+// ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel end.
+// Routes through an interface that is missing or down are left out. The Applier keeps the plan until ApplyRoutes gets another
+// one for the same tables, so that Watch, Repair and Pending can check it too.
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -32,7 +32,8 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	return errors.Join(refused, a.applyRouteOnly(ctx, p))
 }
 
-// Repair applies again those plans of ApplyRoutes, in one address family, of which Watch has found a route or rule missing.
+// Repair applies again the route-only plans of one address family that need it: their last apply has failed, or Watch has found
+// a route or rule missing.
 func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +54,8 @@ func (a *Applier) applyRouteOnly(ctx context.Context, p *routeOnlyPlan) error {
 	return err
 }
 
-// resolve looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down.
+// resolve looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down, and a
+// localEnd that has only the interfaces' indexes.
 func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
 	at := localEnd{devices: map[string]int{}}
 	names := []string{plan.SharedTableDevice}
@@ -77,9 +79,11 @@ func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
 	return plan, at, nil
 }
 
-// lister returns the function that asks the kernel for the routes that a plan is compared with.
+// lister returns the function that asks the kernel for the routes that a plan is compared with. In a table that belongs to
+// other software (SharedTableDevice), those are only the routes with Sallyport's protocol number through that device. In
+// Sallyport's own tables they are all routes.
 func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
-	protocol := uint8(0)
+	protocol := uint8(0) // any protocol
 	if plan.SharedTableDevice != "" {
 		protocol = tunnel.Protocol
 	}
@@ -93,7 +97,7 @@ func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
 
 // missingRequests returns the requests that would add the plan's missing ip rules and routes.
 func (a *Applier) missingRequests(plan tunnel.Plan, at localEnd) (rules, routes []request, err error) {
-	plan.Shortcut = nil // packets arrive without it
+	plan.Shortcut = nil // these ip rules only save time, so their absence is no fault
 	rules, _, errRules := a.diffRules(plan)
 	routes, _, err = diffRoutes(plan, at, a.lister(plan, at))
 	return rules, routes, errors.Join(errRules, err)

@@ -11,8 +11,8 @@ import (
 type localEnd struct {
 	vni uint32
 	oif int // the index of the tunnel device
-	// local is the outer source. Left to itself, the kernel would choose the VIP if that is the remote and this host
-	// holds it, and the VIP is no node's address.
+	// local is the outer source. It is set explicitly, because for a packet to a VIP that this host holds, the kernel would
+	// choose that VIP as the source. The source must be a node's address.
 	local netip.Addr
 	mtu   int // the MTU of the routes; 0 means the device's
 	// devices has the indexes of the interfaces that routes name; 0 if one is missing or down.
@@ -37,6 +37,8 @@ func (a *Applier) localEnd(plan tunnel.Plan, oif int) (localEnd, error) {
 	if err != nil {
 		return at, err
 	}
+	// The kernel does not fragment IPv6 tunnel packets. So the routes' MTU leaves room for the tunnel's headers, and for further
+	// headers on the way (Headroom).
 	if outerMTU = max(outerMTU-tunnel.OverheadIPv6-plan.Headroom, minMTU); at.mtu == 0 || outerMTU < at.mtu {
 		at.mtu = outerMTU
 	}
@@ -53,14 +55,14 @@ func (a *Applier) localEnd(plan tunnel.Plan, oif int) (localEnd, error) {
 	return at, err
 }
 
-// mtuSource returns the tunnel end whose interface decides the device's MTU. Both address families and both programs of
-// a host share the device, so they must agree: the IPv4 end wins if one was applied and this host still has it.
+// mtuSource returns the tunnel end whose interface decides the device's MTU. Both address families, and a host's agent and
+// gateway, share the device, so they must agree: the IPv4 end wins if one was applied and this host still has it.
 func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
 	if local.Is4() {
 		return local
 	}
 	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
-		if four := recordedEnd(dev); four.IsValid() {
+		if four := recordedEnd(dev); four.IsValid() { // from the device's alias
 			if _, _, _, err := a.underlayOf(four); err == nil {
 				return four
 			}

@@ -34,9 +34,9 @@ type link struct {
 	// forwarding and rpFilter are the interface's own sysctls of IPv4; -1 when the
 	// kernel does not say.
 	forwarding, rpFilter int
-	// addrGenMode is how IPv6 makes link-local addresses; -1 without IPv6.
+	// addrGenMode is the sysctl addr_gen_mode, which says how IPv6 makes link-local addresses; -1 without IPv6.
 	addrGenMode int
-	// mtuIPv6 may be less than mtu, as a router's advertisement says; 0 without IPv6.
+	// mtuIPv6 is the MTU for IPv6, which a router advertisement can set below mtu. It is 0 without IPv6.
 	mtuIPv6 int
 }
 
@@ -189,15 +189,16 @@ func deleteLink(l link) request {
 	}
 }
 
-// address of an interface.
+// address is an IP address with its prefix length, on the interface with the index.
 type address struct {
 	addr  netip.Addr
 	bits  int
 	index int
 }
 
-// addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6.
-// An index other than 0 makes the kernel list only that interface's. With IPVS, the host has an address for each Service.
+// addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6. An index other
+// than 0 makes the kernel list only that interface's. That matters with kube-proxy's IPVS mode, which gives the host an address
+// for each Service.
 func (c *conn) addresses(family uint8, index int) ([]address, error) {
 	list, err := listwatch.RetryDump(func() (list []address, _ error) {
 		err := c.Addresses(family, index, func(a netlink.Address) {
@@ -214,7 +215,8 @@ func (c *conn) addresses(family uint8, index int) ([]address, error) {
 	return list, nil
 }
 
-// changeAddress adds (RTM_NEWADDR) or deletes (RTM_DELADDR).
+// changeAddress returns the request that adds (RTM_NEWADDR) or deletes (RTM_DELADDR) an IPv4 address. what describes it in an
+// error.
 func changeAddress(typ uint16, a address, what string) request {
 	msg := nl.NewIfAddrmsg(unix.AF_INET)
 	msg.Prefixlen, msg.Index = uint8(a.bits), uint32(a.index)

@@ -20,7 +20,7 @@ type mirror struct {
 	family           uint8
 	subscribed       bool
 
-	first, last int // 0 where no tables are ours
+	first, last int // the range of routing tables that have covers; 0 while suspended
 	// have is sorted as by sortedRoutes. It is nil if the routes must be read again.
 	have    []*kernelRoute
 	expires time.Time // when the routes are read again in any case
@@ -68,8 +68,8 @@ func (m *mirror) suspend() error {
 	return m.subscribe(false)
 }
 
-// current returns the routes as they are now. The result is read-only, and valid until the next call. sizeHint is the
-// expected number of routes.
+// current returns the routes of the tables first to last, as they are now. The result is read-only, and valid until the next
+// call. sizeHint is the expected number of routes.
 func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 	if !m.subscribed {
 		if err := m.subscribe(true); err != nil {
@@ -84,7 +84,7 @@ func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 		return m.have, nil
 	}
 	m.first, m.last, m.expires = first, last, time.Now().Add(mirrorMaxAge)
-	have, err := m.requests.sortedRoutes(m.family, first, last, 0, sizeHint)
+	have, err := m.requests.sortedRoutes(m.family, first, last, 0, sizeHint) // 0: of any protocol
 	if err != nil {
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 	return have, nil
 }
 
-// readEvents processes all queued events. Events from before a read of the tables may arrive after it. That is
-// harmless, because the last event of each route restores what was read.
+// readEvents processes all queued events. Events from before a read of the tables may arrive after it. That is harmless,
+// because the events come in order: after the last one for a route, the copy has that route as it was read.
 func (m *mirror) readEvents() {
 	take := func(h netlink.Header, b []byte) error {
 		m.takeEvent(h, b)
@@ -141,7 +141,9 @@ func (m *mirror) takeRoute(e *kernelRoute, h netlink.Header) {
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
 	case several || !e.noTOS || is && !m.have[at].noTOS:
-		m.have = nil // only the kernel knows the order of routes with one key
+		// There are or may be several routes with this key: one with a TOS can exist beside one without. Only the kernel knows
+		// their order, so read the routes again.
+		m.have = nil
 	case h.Type == unix.RTM_DELROUTE && is:
 		m.have = slices.Delete(m.have, at, at+1)
 	case h.Type == unix.RTM_DELROUTE:

@@ -8,6 +8,7 @@ import (
 // ErrNoIPv6 means that this host cannot have a tunnel in IPv6, whatever the plan is.
 var ErrNoIPv6 = errors.New("no IPv6 here")
 
+// withoutIPv6 is an error that matches ErrNoIPv6, but has its own text.
 type withoutIPv6 struct{ text string }
 
 func noIPv6(format string, args ...any) error { return withoutIPv6{fmt.Sprintf(format, args...)} }

@@ -17,8 +17,8 @@ const strictFilter = 1
 // Strictness says whether an interface has strict reverse-path filtering, and why.
 type Strictness int
 
-// The causes. On an interface without an IPv4 address, the loose filter acts as the strict one (__fib_validate_source,
-// net/ipv4/fib_frontend.c).
+// The values of Strictness. On an interface without an IPv4 address, the loose filter acts as the strict one
+// (__fib_validate_source, net/ipv4/fib_frontend.c).
 const (
 	NotStrict Strictness = iota
 	StrictBySysctl
@@ -42,7 +42,8 @@ func (a *Applier) RPFilterDrops(iface string, from, to netip.Addr, mark uint32) 
 // LacksRouteBack reports whether the tunnel device's loose filter would drop an IPv4 packet, because this host has no
 // route to its source.
 func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
-	if _, err := a.Lookup(from, 0); err == nil { // rejectsSource alone would also be true of a blackhole route to the destination
+	// Look for a route to the source first. rejectsSource alone would also be true if the destination had a blackhole route.
+	if _, err := a.Lookup(from, 0); err == nil {
 		return false
 	}
 	a.mu.Lock()
@@ -67,6 +68,8 @@ func (a *Applier) StrictnessOf(iface string) Strictness {
 	return strict
 }
 
+// reverseFilter returns the interface's index and Strictness. The kernel uses the higher of conf.all.rp_filter and the
+// interface's own value.
 func (a *Applier) reverseFilter(iface string) (index int, strict Strictness, err error) {
 	in, err := a.conn.link(iface, 0)
 	if err != nil {

@@ -79,7 +79,7 @@ type kernelRoute struct {
 	// checksum is set if the outer UDP header gets a checksum. Over IPv6 the far end drops packets without one (RFC
 	// 8200, section 8.1).
 	checksum bool
-	// noTOS is false for a route with a TOS, which can exist beside ours with the same key.
+	// noTOS is false for a route with a TOS. Such a route can exist beside Sallyport's, with the same key.
 	noTOS bool
 	// foreignAttrs is set if the route has an attribute that ours never have.
 	foreignAttrs bool
@@ -99,7 +99,7 @@ func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]
 	list := make([]kernelRoute, 0, sizeHint)
 	err := c.dump(unix.RTM_GETROUTE, body(msg, attrs...), func() { list = list[:0] }, func(b []byte) {
 		// A kernel without IPv6 answers with the routes of every family it has.
-		if len(b) < unix.SizeofRtMsg || b[0] != family {
+		if len(b) < unix.SizeofRtMsg || b[0] != family { // b[0] is rtm_family
 			return
 		}
 		e := decodeRoute(b)
@@ -185,7 +185,7 @@ func (e *kernelRoute) decodeEncap(b []byte) {
 			e.checksum = bytes.Equal(data, withChecksum)
 			e.foreignAttrs = e.foreignAttrs || !e.checksum && len(bytes.Trim(data, "\x00")) > 0
 		case lwtunnelIPTTL, lwtunnelIPTOS, lwtunnelIPOpts:
-			// 0 leaves the TTL to the host.
+			// Sallyport's routes have zero in all of these. A TTL of 0 leaves the choice to the host.
 			e.foreignAttrs = e.foreignAttrs || len(bytes.Trim(data, "\x00")) > 0
 		}
 	}
@@ -199,12 +199,13 @@ func encapOf(remote netip.Addr) int {
 	return unix.LWTUNNEL_ENCAP_IP
 }
 
-// is reports whether the kernel's route is the wanted one.
+// is reports whether the kernel's route equals the wanted route r, which has the same key. at is this host's end of the tunnel.
 func (e *kernelRoute) is(r tunnel.Route, at localEnd) bool {
 	switch {
 	case e.foreignAttrs || !e.noTOS || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
 		return false
-	case !r.Remote.IsValid(): // IPv6 gives a route without an interface the interface lo
+	case !r.Remote.IsValid(): // not a route into the tunnel
+		// The interface is compared only if r names one, because IPv6 gives lo to a route without an interface.
 		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
 	}
 	over6 := r.Remote.Is6()
@@ -289,7 +290,8 @@ func putRoute(r tunnel.Route, at localEnd, replace bool) request {
 func deleteRoute(e *kernelRoute) request {
 	return request{
 		typ: unix.RTM_DELROUTE, body: e.message, harmless: []unix.Errno{unix.ESRCH, unix.ENOENT},
-		// IPv6 does not compare where the tunnel leads to (net/ipv6/route.c, ip6_route_del).
+		// ambiguous means that the kernel may delete another route with the same key, so the result must be checked. For
+		// example, IPv6 does not compare the tunnel's remote address (net/ipv6/route.c, ip6_route_del).
 		ambiguous: e.foreignAttrs || e.dst.Addr().Is6() || (e.kind == unix.RTN_UNICAST && !e.remote.IsValid()),
 		what:      func() string { return "remove " + e.String() },
 	}

@@ -30,7 +30,8 @@ type request struct {
 	what  func() string // for the error: "add route …"
 	// harmless are the errors that mean that the work was already done.
 	harmless []unix.Errno
-	// ambiguous marks a removal that may hit another object than the one listed.
+	// ambiguous marks the removal of a route or rule that the request cannot identify exactly, so that the kernel may remove a
+	// similar one instead. applyTables then compares the kernel with the plan again.
 	ambiguous bool
 }
 
@@ -78,7 +79,7 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 		}
 		for last := false; !last; {
 			err := c.Receive(func(h netlink.Header, body []byte) error {
-				if h.Type != unix.NLMSG_ERROR || h.Seq-first >= uint32(len(part)) {
+				if h.Type != unix.NLMSG_ERROR || h.Seq-first >= uint32(len(part)) { // not an answer to this batch
 					return nil
 				}
 				r := part[h.Seq-first]

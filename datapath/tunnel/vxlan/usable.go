@@ -16,7 +16,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 		plan.Routes = slices.SortedStableFunc(slices.Values(plan.Routes), byKey)
 	}
 	var errs []error
-	var last key
+	var last key // of the last accepted route; the routes are sorted, so a duplicate comes right after it
 	refused := func(r tunnel.Route) (err error) {
 		switch {
 		case r.Dst.Addr().Is6() != plan.IPv6 || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && r.Src.Is6() != plan.IPv6:
@@ -32,6 +32,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 		}
 		return err
 	}
+	// A plan may have many routes, and usually all are valid. So kept is filled only from the first refused route on.
 	var kept []tunnel.Route
 	for i, r := range plan.Routes {
 		err := refused(r)

@@ -18,8 +18,9 @@ import (
 // Watch follows the kernel's events until ctx is done.
 //
 // It calls reapply when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
-// then large packets are lost. It also calls reapply for a new ip rule that forbids tunnel.Plan.Shortcut, and when an
-// interface that has lost its routes can have them again.
+// then large packets are lost. It also calls reapply when other software adds an ip rule that unmarked packets would skip by
+// tunnel.Plan.Shortcut, our rule that jumps over Sallyport's other rules. And it calls reapply when an interface that has lost
+// its routes can have them again.
 //
 // It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
 // every ip rule when it restarts.
@@ -31,7 +32,7 @@ func (a *Applier) Watch(ctx context.Context, reapply func(), repair func(what st
 func (w *watch) follower() listwatch.Follower {
 	return listwatch.Follower{
 		Open: w.open, OnMessage: w.onEvent,
-		OnOverflow: func() { // a lost event may have been about ours
+		OnOverflow: func() { // a lost event may have been about our routes or rules
 			w.applier.mu.Lock()
 			w.applier.markForRepair(func(tunnel.Plan) bool { return true })
 			w.applier.mu.Unlock()
@@ -79,7 +80,7 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
 			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
 		}
-	case unix.RTM_NEWNETCONF:
+	case unix.RTM_NEWNETCONF: // a sysctl of an interface, such as rp_filter; the attributes follow a 4-byte header
 		for typ, data := range attributes(m.Data[min(4, len(m.Data)):]) {
 			if typ == netconfaIfindex && w.device.up && int(asU32(data)) == w.device.index {
 				w.checkDevice()
@@ -114,18 +115,21 @@ func (w *watch) link(l link, gone bool) {
 	wasUp := w.device.up
 	w.device = l
 	w.device.up = l.up && !gone && l.name == name
-	// An MTU that suits some interface may be the choice of the host's other program, with another tunnel end.
+	// Check the device if it has gone down, has been put into a bridge or the like, or has an MTU that fits no interface of the
+	// host. An MTU that fits some other underlay is tolerated: a host's agent and gateway share the device, and the other of the
+	// two may use another underlay.
 	if wasUp && (!w.device.up || l.master != 0 || !w.mtus.has(l.mtu+tunnel.Overhead)) {
 		w.checkDevice()
 	}
 }
 
-// checkDevice asks the kernel about the device. An event may arrive late, and describe the state before our own Apply.
+// checkDevice calls repair if the tunnel device differs from what was applied. It asks the kernel, because an event may arrive
+// late and describe the state before our own Apply.
 func (w *watch) checkDevice() {
 	a := w.applier
 	a.mu.Lock()
 	var faults []string
-	if a.local.IsValid() {
+	if a.local.IsValid() { // there has been an Apply
 		_, faults = a.deviceFaults(a.local)
 	}
 	a.mu.Unlock()
@@ -142,10 +146,13 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	}
 	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
 	defer a.mu.Unlock()
-	have := a.mirrors[m.Data[0]]
+	have := a.mirrors[m.Data[0]] // our copy of the kernel's routes, for the event's address family
 	if m.Header.Pid == a.conn.Port() || have == nil {
 		return ""
 	}
+	// hits reports whether we manage a routing table: either have covers it (have.last is 0 if it covers none), or another
+	// applied plan does, which is then marked for repair. ours says whether the event's object has our protocol number. In a
+	// table that belongs to other software (SharedTableDevice), only such objects count.
 	hits := func(table int, ours bool) bool {
 		return (have.last != 0 && have.first <= table && table <= have.last) || a.markForRepair(func(p tunnel.Plan) bool {
 			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.SharedTableDevice == "")
@@ -153,7 +160,7 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	}
 	switch m.Header.Type {
 	case unix.RTM_DELADDR:
-		dev, err := a.conn.link("", int(asU32(m.Data[4:])))
+		dev, err := a.conn.link("", int(asU32(m.Data[4:]))) // by ifaddrmsg.ifa_index
 		switch {
 		case err != nil:
 		case a.lostRoutesThrough(dev.name):

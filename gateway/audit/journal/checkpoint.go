@@ -12,8 +12,8 @@ import (
 )
 
 // A checkpoint is the path of a file of one line, which says up to when the journal (the audit log) was complete, and whether
-// its writer has stopped. It is overwritten in place, so it needs no room on a full disk. It tells the next run of a crash, and
-// tells a search that a log without new lines is still current.
+// its writer has stopped. It is overwritten in place, so it needs no room on a full disk. From it, the gateway's next run learns
+// whether this one has crashed, and a search learns that a log without new lines is still current.
 type checkpoint string
 
 const (
@@ -23,12 +23,13 @@ const (
 	checkpointLayout = "2006-01-02T15:04:05.000Z"
 )
 
-// checkpointOf returns the checkpoint of the journal at path. It is hidden, so that no pattern for the logs matches it.
+// checkpointOf returns the checkpoint of the journal at path. It is a dot file, so that no glob for the logs matches it.
 func checkpointOf(path string) checkpoint {
 	return checkpoint(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".checkpoint"))
 }
 
-// read returns a zero time if the checkpoint is missing or damaged. A journal without a checkpoint has had no run.
+// read returns a zero time if the checkpoint is missing or damaged. A missing one counts as a clean end, because the journal has
+// then had no run.
 func (c checkpoint) read() (complete time.Time, cleanEnd bool) {
 	f, err := safefile.Open(string(c))
 	if err != nil {
@@ -36,7 +37,7 @@ func (c checkpoint) read() (complete time.Time, cleanEnd bool) {
 	}
 	defer f.Close()
 	text := make([]byte, len(checkpointLayout+" "+running))
-	n, _ := f.Read(text) // too short a text is damaged
+	n, _ := f.Read(text) // a short or failed read counts as a damaged checkpoint below
 	at, state, _ := strings.Cut(string(text[:n]), " ")
 	complete, _ = time.Parse(checkpointLayout, at)
 	return complete, state == stopped
@@ -51,11 +52,12 @@ func (c checkpoint) write(now time.Time, state string, flags int) {
 	}
 }
 
-// Begin starts a run. Unless the last run has ended with everything written, the next line reports a loss.
+// Begin starts a run of the journal's writer. Unless the last run has ended with everything written, the next line that the
+// journal writes reports a loss.
 func (j *Journal) Begin(now time.Time) {
 	j.setBusySince(now)
 	defer j.setBusySince(time.Time{})
-	j.prefaceDue = true
+	j.prefaceDue = true // see Journal.Preface
 	if _, cleanEnd := j.checkpoint.read(); !cleanEnd {
 		j.crashed = true
 		return
@@ -65,7 +67,7 @@ func (j *Journal) Begin(now time.Time) {
 }
 
 // Checkpoint writes to the checkpoint that the journal has all records up to now. It does nothing while records are buffered, or
-// a loss is not on record yet.
+// while records were lost and the journal has no line about that yet.
 func (j *Journal) Checkpoint(now time.Time) {
 	if j.complete() {
 		j.setBusySince(now)
@@ -76,7 +78,7 @@ func (j *Journal) Checkpoint(now time.Time) {
 
 func (j *Journal) complete() bool { return len(j.buf) == 0 && j.unreported == 0 && !j.crashed }
 
-// End flushes the buffer, syncs the file and closes it.
+// End flushes the buffer, syncs the file and closes it. If nothing is missing, it marks the checkpoint as stopped.
 func (j *Journal) End(now time.Time) {
 	j.Flush(now)
 	if (j.file == nil || j.file.Sync() == nil) && j.complete() {

@@ -28,7 +28,8 @@ type Config struct {
 	For time.Duration
 	// Gateway is the name of the gateway that writes.
 	Gateway string
-	// Dir has the checkpoint if Path is Stdout. That of a file lies beside it.
+	// Dir is the directory of the checkpoint if Path is Stdout. Otherwise the checkpoint lies beside Path. The checkpoint is a
+	// small file that says up to when the log was complete, and so tells the next run of a crash.
 	Dir string
 }
 
@@ -123,9 +124,12 @@ func (j *Journal) Add(r *audit.Record, now time.Time) {
 func (j *Journal) Flush(now time.Time) {
 	j.setBusySince(now)
 	defer j.setBusySince(time.Time{})
+	// Return early if there is nothing to write or report, and no daily rotation is due: this day has had its rotation, or there
+	// is no file yet.
 	if j.complete() && !j.prefaceDue && (j.day == day(now) || j.day == "" && !j.exists()) {
 		return
 	}
+	// These count the lines written: the journal's own records, and those from buf.
 	var own, kept int
 	err := j.prepare(int64(len(j.buf)), now)
 	if err == nil {
@@ -136,7 +140,7 @@ func (j *Journal) Flush(now time.Time) {
 	}
 	if err != nil {
 		j.Close()
-		j.prefaceDue = true // a holder record may be among the lost lines
+		j.prefaceDue = true // the lost lines may include a record of who holds a VIP, which the preface repeats
 	}
 	lost := uint64(j.n - kept)
 	j.unreported += lost

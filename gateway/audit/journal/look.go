@@ -28,18 +28,22 @@ type Looked struct {
 	Damaged int `json:"damaged"`
 }
 
-// Reading is the result of reading journals, apart from the connections: which files were read, and how complete they are.
+// Reading is the result of reading journals (audit logs), apart from the connections: which files were read, and how complete
+// they are.
 type Reading struct {
 	History audit.History `json:"history"`
 	Looked  []Looked      `json:"looked"`
 }
 
-// ReadJournal reads a journal: the file at path, and the rotated files beside it. It passes each start and end record to each,
-// with its line. Their texts are valid only during that call. It reads all that it can, and the error names the rest.
+// ReadJournal reads a journal: the file at path, and the rotated files beside it. It calls each for every start and end record,
+// with its line. The line and the record's strings are valid only during that call. ReadJournal reads all files that it can, and
+// the error names the others.
 func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) error {
-	complete, _ := checkpointOf(path).read() // first, because the files only grow
-	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
-	// It may be a pipe, such as a shell makes for <(COMMAND).
+	// The checkpoint file says up to when the journal is complete. Read it first: the files only grow, so they then have at
+	// least the records that it promises.
+	complete, _ := checkpointOf(path).read()
+	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed. The
+	// current file may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the audit log: %w", err)
@@ -92,7 +96,7 @@ type scanner struct {
 	history *audit.History
 	each    func(*audit.Record, string)
 	gateway string // of the last record
-	damaged bool   // a record after the last one is damaged
+	damaged bool   // a damaged record has followed the last valid one
 }
 
 func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
@@ -130,7 +134,8 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 	}
 }
 
-// wasRecord tells a damaged record from a line of the gateway's own log, which a collector may have mixed in.
+// wasRecord reports whether an invalid line is a damaged record, and not a line of the gateway's own log, which a collector may
+// have mixed in. It looks for the end of a record's time and its event key, or for a zero byte.
 func wasRecord(text []byte) bool {
 	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
 }
@@ -139,7 +144,7 @@ func (s *scanner) add(r *audit.Record, line string) {
 	if s.gateway != r.Gateway {
 		s.gateway = strings.Clone(r.Gateway)
 	}
-	r.Gateway = s.gateway // the History keeps it
+	r.Gateway = s.gateway // the History keeps this string, so it must not point into the read buffer
 	if s.damaged && r.Event != audit.LostEvent {
 		s.history.Add(&audit.Record{Time: r.Time, Event: audit.LostEvent, Gateway: r.Gateway, Cause: "a line of the log is damaged"})
 	}

@@ -17,7 +17,7 @@ const causeQueueFull = "more connections than were written down in time"
 // record, and compare counts those in a LostEvent. spare is a buffer for drain.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
 	gap := a.queue.takeGaps()
-	d := a.directory.Load()
+	d := a.directory.Load() // the routes and pods that records refer to
 	var present []audit.Observation
 	_, err := conntrack.Filter{Zone: a.zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == a.zone && d.AuditsRoute(snat.RouteOf(e.Mark)) {
@@ -25,7 +25,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 			s.Kind = audit.Present
 			present = append(present, s)
 		}
-		return false
+		return false // Dump need not collect the entry
 	})
 	if err != nil {
 		a.log.Warn("cannot list conntrack entries, the audit log is incomplete for now", "error", err)
@@ -33,13 +33,16 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 		return out
 	}
 	out, missing := a.tracker.Compare(out, present, gap.newRoutes, time.Now(), d)
-	// Process the events so far first: they may explain the missing connections, and they change the count.
+	// missing are the tracked connections that the dump lacks. First process the events that are still queued: they may report
+	// the ends of those connections, and they change tracker.Found.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
 		out = a.drain(out, spare)
 		out = a.tracker.EndMissing(out, missing, time.Now(), d)
 	}
+	// tracker.Found counts the connections that were discovered without an event for their beginning, and a.found is how many of
+	// those earlier comparisons have accounted for. Each remaining one makes up for one dropped beginning.
 	found := a.tracker.Found() - a.found
-	if gap.overrun || gap.newRoutes { // the found connections may be old, and say nothing about the dropped events
+	if gap.overrun || gap.newRoutes { // these discoveries may be older connections, so they make up for nothing
 		a.found += found
 	}
 	if !gap.overrun && gap.began == 0 {
@@ -47,11 +50,12 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	}
 	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
 	switch {
-	case gap.overrun:
-	case gap.newRoutes:
+	case gap.overrun: // the number of lost connections is unknown
+	case gap.newRoutes: // unknown too, because found was not usable
 		r.Cause = causeQueueFull
 	default:
-		// found may include connections that were dropped after this comparison began. They count the next time.
+		// n connections began and ended unseen. If found exceeds gap.began, the surplus are beginnings that were dropped after
+		// this comparison began, and is left for the next one.
 		n := uint64(max(0, int64(gap.began)-found))
 		a.found += int64(gap.began - n)
 		r.Lost, r.Cause = &n, causeQueueFull

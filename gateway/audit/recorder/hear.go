@@ -13,7 +13,7 @@ import (
 )
 
 // These methods are the Recorder's input. Package replication calls them with conntrack events, and with changes of each VIP's
-// holder. They only queue an item for the goroutine that writes the audit log.
+// holder. They only queue an item for the goroutine that writes the audit log. On a nil Recorder they do nothing.
 
 // QueueEvents queues the conntrack events of audited routes. It never waits for the disk.
 func (a *Recorder) QueueEvents(batch []conntrack.Event) {
@@ -24,6 +24,7 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	a.queue.mu.Lock()
 	for i := range batch {
 		ev := &batch[i]
+		// The kernel has dropped events. The writer must then compare its connections with a dump of the table.
 		if ev.Kind == conntrack.Lost {
 			a.queue.gaps.dropped, a.queue.gaps.overrun, some = true, true, true
 			continue
@@ -48,11 +49,12 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	e := &ev.Entry
 	pods, partners := &e.Original, &e.Reply // what each side sends
 	sent, received := e.Sent, e.Received
+	// In a cloud, the entry has a private address (an anchor) in place of the VIP. The ct mark contains the route's ID.
 	s := audit.Observation{
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
 		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
-	if s.Callback {
+	if s.Callback { // the partner has opened the connection, so the directions are swapped
 		pods, partners = partners, pods
 		sent, received = received, sent
 		s.Caller = partners.SrcPort

@@ -14,7 +14,7 @@ type item struct {
 	kind   itemKind
 	seen   audit.Observation
 	vip    netip.Addr
-	holder string
+	holder string // the name of the VIP's holder, for kindHolder
 }
 
 // itemKind says what an item reports.
@@ -25,8 +25,8 @@ const (
 	kindHolder                        // the VIP has a holder
 	kindTookOver                      // this gateway has taken a VIP from a holder that failed
 	kindHolderUnknown                 // this gateway knows no holder
-	kindSynced                        // this gateway knows all of the holder's connections
-	kindUnsynced                      // it may lack some again
+	kindSynced                        // replication has given this gateway all of the holder's connections
+	kindUnsynced                      // this gateway may lack some of the holder's connections again
 )
 
 // queue buffers items for the goroutine that writes the audit log. Adding an item never waits for that goroutine.
@@ -41,8 +41,8 @@ type queue struct {
 
 // gaps are the reasons to compare the tracked connections with a dump of the conntrack table.
 type gaps struct {
-	began     uint64 // Began observations that were dropped since the last comparison
-	dropped   bool   // an event was dropped
+	began     uint64 // how many observations of new connections were dropped since the last comparison
+	dropped   bool   // an event was dropped, by this queue or by the kernel
 	overrun   bool   // the kernel dropped events
 	newRoutes bool   // a route has become audited, and its existing connections must be looked up
 }
@@ -108,6 +108,7 @@ func (q *queue) takeGaps() gaps {
 	return g
 }
 
+// incomplete reports whether the audit log may lack connections until the next comparison.
 func (q *queue) incomplete() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

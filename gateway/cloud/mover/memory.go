@@ -14,12 +14,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// savedCheck is a file in --state-dir that records that the mover program's check of a VIP has passed. With it, a gateway that
-// restarts while the cloud's API is down stays eligible for the VIP. It counts only for the same program, node, source address
-// and interface.
+// savedCheck is a file in --state-dir that records that a VIP's check has passed. The mover program, which moves the VIP
+// through a cloud's API, makes that check. With it, a gateway that restarts while the cloud's API is down stays eligible for
+// the VIP. The file is valid only while four settings are unchanged: the program, the node, the SNAT address and the uplink
+// interface.
 type savedCheck struct {
 	file string // "": nothing is remembered
-	text []byte // the file's expected content, with a hash of those four
+	text []byte // the file's expected content, with a hash of the four settings
 }
 
 func newSavedCheck(cfg Config, v vip.VIP) savedCheck {
@@ -27,7 +28,7 @@ func newSavedCheck(cfg Config, v vip.VIP) savedCheck {
 		return savedCheck{}
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s %s", cfg.Command, cfg.Node, v.Source(), v.Outside()))
-	// savedview.Clear removes files of this name.
+	// The file's name must keep matching the pattern that savedview.Clear deletes.
 	return savedCheck{file: filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json"), text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// runner runs the mover program (--mover) with one verb, check or move. It returns soon after the context ends.
+// runner runs the mover program (--mover) with one verb, check or move. That program calls the cloud's API. The runner returns
+// the program's answer, and its error or warning as text. It returns soon after the context ends.
 type runner func(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string)
 
 // Mover has the cloud deliver one VIP to this gateway while it is the holder. It runs the mover program whenever its
@@ -21,7 +22,7 @@ type Mover struct {
 	vip       vip.VIP
 	times     vip.CloudTimes
 	call      runner
-	lastCheck savedCheck
+	lastCheck savedCheck // a file that tells the gateway's next process whether the check has passed
 	log       *slog.Logger
 	started   time.Time
 	wake      chan struct{}
@@ -29,7 +30,7 @@ type Mover struct {
 	mu       sync.Mutex
 	delivery *vip.Delivery
 	term     uint64             // see Hold
-	kill     context.CancelFunc // ends the running call
+	kill     context.CancelFunc // ends the running mover program
 	state    vip.CloudState
 	since    time.Time                    // when state last changed
 	checked  time.Time                    // when a check last gave an answer
@@ -37,6 +38,7 @@ type Mover struct {
 	logged   map[vip.Verb]string          // the failure or warning that was logged last
 }
 
+// newMover returns a Mover for a standby. vipCount is the number of the gateway's VIPs, which share one budget of API calls.
 func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner, log *slog.Logger) *Mover {
 	m := &Mover{
 		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
@@ -71,15 +73,16 @@ func (m *Mover) Hold(term uint64) {
 	})
 }
 
-// Relayed says that another gateway has relayed packets from the cloud to this one since the last call.
+// Relayed tells the Mover that more of the VIP's packets have been relayed here by another gateway. That proves that the cloud
+// still delivers the VIP elsewhere, whatever its API says.
 func (m *Mover) Relayed() {
 	if m != nil {
 		m.step(m.delivery.Relayed)
 	}
 }
 
-// Settled reports whether this gateway holds the VIP, and the cloud reliably delivers it here. Until then the other
-// gateways must also send the holder's packets.
+// Settled reports whether this gateway holds the VIP, and the cloud reliably delivers it here. Until then the cloud may accept
+// the VIP's outgoing packets only from another gateway, so the holder copies them to the other gateways, which send them too.
 func (m *Mover) Settled() bool {
 	if m == nil {
 		return true
@@ -162,7 +165,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	answer, text := m.call(ctx, m.vip, verb)
 	var fresh, passed, passes bool
 	m.step(func(now time.Duration) {
-		if ctx.Err() != nil { // the answer belongs to an earlier lease
+		if ctx.Err() != nil { // the run was killed, as by Hold, so its answer is outdated
 			return
 		}
 		passed = m.delivery.Eligible()
@@ -179,6 +182,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	} else if fresh {
 		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
 	}
+	// Save a changed result, and repeat a save that has failed.
 	if passes != passed || atomicfile.Failed(m.lastCheck.file) {
 		if err := m.lastCheck.set(passes); err != nil {
 			m.log.Warn("cannot save the result of the mover's check", "error", err)
@@ -186,13 +190,14 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	}
 }
 
-// awaitDrained waits until the cloud has stopped delivering the VIP to this gateway, for at most times.Patience.
+// awaitDrained waits until the cloud has stopped delivering the VIP to this gateway, for at most times.GiveUpAfter.
 func (m *Mover) awaitDrained(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, m.times.GiveUpAfter)
 	defer cancel()
 	m.step(m.delivery.Stop)
 	for {
 		m.mu.Lock()
+		// ok is false while the cloud may still deliver here. Otherwise the node may shut down without loss at drainedAt.
 		at, ok := m.delivery.Drained()
 		m.mu.Unlock()
 		if ok && m.now() >= at {

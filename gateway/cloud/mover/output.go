@@ -11,15 +11,16 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// The output of the mover program (--mover) ends up in the log and the status. It may contain the cloud's credentials, so it is
-// redacted and shortened first.
+// The mover program (--mover) assigns a VIP to this host in a cloud's API. Its output ends up in the log and the status. It may
+// contain the cloud's credentials, so it is redacted and shortened first.
 
 const (
-	// maxOutput is how much of the program's output is read for credentials. The rest is discarded.
+	// maxOutput is how much of the program's output is kept and searched for credentials. The rest is discarded.
 	maxOutput = 64 << 10
 	// maxShown is how much of it goes into the log and the status.
 	maxShown = 600
-	// shortestSecret keeps values such as "true" from being replaced wherever they occur.
+	// shortestSecret is the least length of a value that is redacted. Otherwise a value such as "true" would be replaced
+	// wherever it occurs.
 	shortestSecret = 8
 )
 
@@ -39,7 +40,7 @@ func (o *output) Write(p []byte) (int, error) {
 func (o *output) line(redact func(string) string) string {
 	words := strings.Fields(redact(string(o.kept)))
 	if o.truncated && len(words) > 0 {
-		words[len(words)-1] = "..."
+		words[len(words)-1] = "..." // the cut-off word may be half of a secret
 	}
 	return escape.Brief(strings.Join(words, " "), maxShown)
 }
@@ -56,14 +57,17 @@ func (o *output) warnings(redact func(string) string) string {
 }
 
 var (
-	// public matches the variables that hold no secret. A Secret's keys can have any name, so all others may hold one.
+	// public matches the names of the environment variables that hold no secret. Any other variable may hold one, because the
+	// keys of a Kubernetes Secret can have any name.
 	public = regexp.MustCompile(`^(PATH|HOME|PWD|HOSTNAME|LANG|USER|LOGNAME|SHELL|TERM|NODE_NAME|NODE_IP|KUBERNETES_\w+|AWS_ROLE_ARN|AWS_ENDPOINT_URL\w*|\w+_(REGION|ENDPOINT|FILE))$`)
-	// credentials matches the usual forms of those that come from files or from an exchange. Its groups are kept.
+	// credentials matches the usual forms of secrets that are not in the environment, because the program reads them from files
+	// or gets them from a server. These are HTTP headers, bearer tokens, a URL's user info, JWTs, AWS key IDs and long base64
+	// strings. The three capture groups are prefixes that stay in the text.
 	credentials = regexp.MustCompile(`(?i:(authorization: *|x-amz-security-token: *))[^\r\n'"]+|(?i:(bearer +))[^\s'"$]{8,}|(://)[^/\s@]+@` +
 		`|\beyJ[\w-]+\.[\w.-]+|\b(?:AKIA|ASIA)[A-Z0-9]{16}\b|[\w+/=]{100,}|[\w+=]{40,}`)
 )
 
-// redactor returns a function that removes credentials from a text. The value of a variable becomes its name.
+// redactor returns a function that removes credentials from a text. It replaces the value of a variable in environ with $NAME.
 func redactor(environ []string) func(string) string {
 	var secrets [][2]string
 	for _, variable := range environ {
@@ -77,7 +81,8 @@ func redactor(environ []string) func(string) string {
 			}
 		}
 	}
-	slices.SortStableFunc(secrets, func(a, b [2]string) int { return cmp.Compare(len(b[0]), len(a[0])) }) // one may begin with another
+	// The longest first, because one secret may begin with another.
+	slices.SortStableFunc(secrets, func(a, b [2]string) int { return cmp.Compare(len(b[0]), len(a[0])) })
 	var pairs []string
 	for _, s := range secrets {
 		pairs = append(pairs, s[:]...)

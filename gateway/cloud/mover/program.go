@@ -27,8 +27,8 @@ type program struct {
 	stateDir string // "": none
 	timeout  time.Duration
 	environ  []string
-	redact   func(string) string
-	slots    *slots
+	redact   func(string) string // removes the credentials in environ from the program's output
+	slots    *slots              // limits how many runs go on at once
 }
 
 func newProgram(command []string, node string, environ []string) *program {
@@ -37,7 +37,8 @@ func newProgram(command []string, node string, environ []string) *program {
 	return &program{command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: newSlots()}
 }
 
-// run runs one verb. It also returns why that failed, or else the warnings, in one line without credentials.
+// run runs the mover with one verb, check or move. The string says why the run failed, or else has its warnings, in one line
+// without credentials.
 func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string) {
 	free, err := p.slots.take(ctx, v.Addr)
 	if err != nil {
@@ -48,6 +49,7 @@ func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer
 	defer func() { free(errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	var out output
 	cmd := exec.CommandContext(ctx, p.command[0], append(slices.Clone(p.command[1:]), string(verb))...)
+	// v.Source() is the address that this host SNATs to, and v.Outside() is the interface towards the partners.
 	cmd.Env = append(slices.Clone(p.environ), "VIP="+v.Addr.String(), "VIP_SOURCE="+v.Source().String(), "VIP_INTERFACE="+v.Outside(), "VIP_NODE="+p.node)
 	if p.stateDir != "" && os.MkdirAll(p.stateDir, 0o700) == nil { // the gateway reports a --state-dir that it cannot write
 		cmd.Env = append(cmd.Env, "VIP_STATE_DIR="+p.stateDir)
@@ -55,7 +57,8 @@ func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	cmd.WaitDelay = time.Second // a process that has left the group may keep the pipe open
-	// The program inherits the priority of the thread that starts it, and gets Pdeathsig when that thread ends.
+	// The program inherits the priority of the thread that starts it, and gets Pdeathsig when that thread ends. So a thread of
+	// ordinary priority starts it, and also waits for it.
 	priority.Ordinary(func() { err = runGroup(cmd) })
 
 	answer := vip.Failed

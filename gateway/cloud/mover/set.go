@@ -23,12 +23,12 @@ type Config struct {
 	Command []string
 	// Node is the name of this host in the cluster.
 	Node string
-	// StateDir remembers that a check has passed, so that a gateway can restart while the cloud's API is down. It
-	// also has a directory for the program's own files.
+	// StateDir is where a Mover records that the program's check of a VIP has passed, so that a gateway can restart while the
+	// cloud's API is down. It also has a directory for the program's own files.
 	StateDir string
 	// Timing is the name of the election's profile. The profile for tests also shortens the movers' intervals.
 	Timing string
-	// Changed is called after Settled or WhyIneligible of a VIP has changed. It must not block. It may be nil.
+	// Changed is called after the result of a Mover's Settled or WhyIneligible has changed. It must not block. It may be nil.
 	Changed func(addr netip.Addr)
 	// HandOver gives a VIP to another gateway, because the cloud does not deliver it here.
 	HandOver func(ctx context.Context, addr netip.Addr) error
@@ -37,7 +37,9 @@ type Config struct {
 // Set has the Mover of each VIP that has one.
 type Set map[netip.Addr]*Mover
 
-// NewSet returns a Mover for each of the VIPs that is in a cloud. Their interfaces and anchors must be resolved.
+// NewSet returns a Mover for each of the VIPs that is in a cloud. The caller must have looked up each VIP's interface and its
+// anchor: the private address of this host that some clouds map 1:1 to the VIP. A VIP that needs an anchor but has none here
+// gets no Mover.
 func NewSet(cfg Config, vips []vip.VIP, log *slog.Logger) Set {
 	if len(cfg.Command) == 0 {
 		return nil
@@ -57,14 +59,14 @@ func NewSet(cfg Config, vips []vip.VIP, log *slog.Logger) Set {
 	return set
 }
 
-// Run serves until the context ends, and returns when no program runs any more.
+// Run serves until the context ends, and returns when every process that the movers started has ended.
 func (s Set) Run(ctx context.Context) error {
 	s.each(func(m *Mover) { m.run(ctx) })
 	return nil
 }
 
-// AwaitDrained keeps a stopping gateway, and so its node, until the cloud has stopped delivering here. It gives up
-// after 30 s. Run must still be running.
+// AwaitDrained waits until the cloud has stopped delivering the VIPs to this host. A gateway calls it while it stops, which
+// also delays its node's shutdown. It gives up after 30 s. Run must still be running.
 func (s Set) AwaitDrained(ctx context.Context) { s.each(func(m *Mover) { m.awaitDrained(ctx) }) }
 
 func (s Set) each(do func(*Mover)) {

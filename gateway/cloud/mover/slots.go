@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// maxConcurrent is how many normal runs of the mover program may be in progress, and also how many slow ones. It limits the
-	// memory that a failover of many VIPs takes.
+	// maxConcurrent is how many normal runs of the mover program, which calls the cloud's API, may be in progress at once. As
+	// many slow runs may be in progress besides. The limit bounds the memory that a failover of many VIPs takes.
 	maxConcurrent = 4
-	// slowAfter is when a run counts as slow.
+	// slowAfter is the duration after which a run counts as slow.
 	slowAfter = 2 * time.Second
 )
 
@@ -25,7 +25,8 @@ func newSlots() *slots {
 	return &slots{normal: make(chan struct{}, maxConcurrent), slow: make(chan struct{}, maxConcurrent)}
 }
 
-// take waits for a slot. The caller calls free when the run has ended.
+// take waits for a slot for a run for the VIP addr: a slow one if its last run timed out. The caller calls free when the run
+// has ended.
 func (s *slots) take(ctx context.Context, addr netip.Addr) (free func(timedOut bool), err error) {
 	slot := s.normal
 	if _, hung := s.hung.Load(addr); hung {
@@ -41,14 +42,14 @@ func (s *slots) take(ctx context.Context, addr netip.Addr) (free func(timedOut b
 	return func(timedOut bool) {
 		if timedOut {
 			s.hung.Store(addr, true)
-		} else if ctx.Err() == nil {
+		} else if ctx.Err() == nil { // a cancelled run proves nothing
 			s.hung.Delete(addr)
 		}
 		close(ended)
 	}, nil
 }
 
-// hold keeps a slot until the run has ended. After slowAfter it trades a normal slot for a slow one.
+// hold keeps a slot until the run has ended. After slowAfter it trades a normal slot for a slow one, as soon as one is free.
 func (s *slots) hold(slot, ended chan struct{}) {
 	select {
 	case <-ended:

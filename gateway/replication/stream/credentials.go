@@ -1,5 +1,5 @@
-// Package stream carries the replication streams of package flows between gateways, over TLS. Each end proves that it
-// has a gossip key.
+// Package stream carries the replicated conntrack entries (package flows) between gateways, over TLS. Each end proves that it
+// has a gossip key, the secret that the gateways share for their membership protocol.
 package stream
 
 import (
@@ -29,7 +29,8 @@ type Credentials struct {
 // hkdfInfo separates the derived key from every other use of the same secret.
 const hkdfInfo = "sallyport flows stream, version 1"
 
-// NewCredentials takes keys as gossip.LoadKeys returns them. It presents the first key and accepts all.
+// NewCredentials takes keys as gossip.LoadKeys returns them. This end presents the certificate of the first key, and accepts
+// that of any of the keys.
 func NewCredentials(keys [][]byte) (*Credentials, error) {
 	r := &Credentials{}
 	return r, r.Set(keys)

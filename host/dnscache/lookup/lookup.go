@@ -38,7 +38,8 @@ const (
 // Resolver asks Servers or, if there are none, the servers that ResolvConf lists at the time of the query.
 type Resolver struct{ Servers []netip.AddrPort }
 
-// Resolve looks up a name's addresses. If there are none, it returns an error and the name's CNAME targets.
+// Resolve looks up a name's addresses. If there are none, it returns an error, and an Answer that has only the name's CNAME
+// targets.
 func (r Resolver) Resolve(ctx context.Context, name string, family dnscache.Family) (dnscache.Answer, error) {
 	kinds := map[dnscache.Family][]uint16{dnscache.BothFamilies: {dns.TypeA, dns.TypeAAAA}, dnscache.IPv4: {dns.TypeA}, dnscache.IPv6: {dns.TypeAAAA}}[family]
 	results := make([]result, len(kinds))
@@ -47,7 +48,9 @@ func (r Resolver) Resolve(ctx context.Context, name string, family dnscache.Fami
 		all.Go(func() { results[i] = r.records(ctx, name, kind) })
 	}
 	all.Wait()
-	if results[0].unanswered { // the IPv6 addresses alone would put the known IPv4 ones out of use
+	// The first query is the A query, unless only IPv6 is wanted. If it got no answer, fail: a result with only the IPv6
+	// addresses would make the cache treat the known IPv4 addresses as gone.
+	if results[0].unanswered {
 		return dnscache.Answer{}, results[0].err
 	}
 	answer := dnscache.Answer{Family: family, TTL: math.MaxUint32}
@@ -108,7 +111,7 @@ func AddressOf(rr dns.RR) (netip.Addr, bool) {
 	return addr.Unmap(), ok
 }
 
-// Canonical returns a name of a DNS message as routes spell it.
+// Canonical returns a name of a DNS message as routes spell it: in lower case, and without the final dot.
 func Canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
 // firstAnswer asks the servers in turn, and returns the first answer with the server that gave it.

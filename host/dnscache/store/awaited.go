@@ -12,11 +12,12 @@ import (
 // tell which of a pod's connections go to that hostname. Such a hostname is "awaited".
 
 // Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it before
-// SetRoutes, for each view up to the first live one.
+// SetRoutes, first with the routes that it has saved before its restart, and for the last time with the first routes from the
+// live cluster state.
 func (s *Store) Await(routes []cluster.Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	earlier := map[string]bool{}
+	earlier := map[string]bool{} // the hostnames that the store had before this call
 	for _, r := range s.Routes {
 		for _, d := range r.Destinations {
 			earlier[d.Host] = true
@@ -51,7 +52,8 @@ func (s *Store) endWaits(vip netip.Addr, ofHolder dnscache.Cache) (changed bool)
 	return changed
 }
 
-// Missing returns what the last BeginApply lacks: the awaited hostnames, and the addresses that were evicted from the caches.
+// Missing returns what is missing from the addresses that BeginApply last returned for the kernel: the awaited hostnames, and
+// the addresses that were evicted from the caches.
 func (s *Store) Missing() cluster.MissingAddrs {
 	s.mu.Lock()
 	defer s.mu.Unlock()

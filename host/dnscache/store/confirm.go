@@ -18,15 +18,15 @@ import (
 // resolves the hostname itself with LookUp.
 
 const (
-	// claimTimeout limits one request to verify a dnscache.Claim. The holder's lookup continues, and the next request joins
-	// it.
+	// claimTimeout limits one request to verify a dnscache.Claim. After that time the holder's lookup continues, and the next
+	// request joins it.
 	claimTimeout = 500 * time.Millisecond
 	// claimRetryAfter is the wait before the next attempt. The VIP may be moving, or its holder may not have the route yet.
 	claimRetryAfter = 50 * time.Millisecond
 )
 
 // LookUp runs on the holder, and verifies a claim: a DNS response that a node has seen. It resolves the hostname if that may
-// confirm the claim, and returns the cache entry once it is in nftables. The entry's Trouble says why the lookup failed.
+// confirm the claim, and returns the cache entry once it is in nftables. The entry's Failure says why the lookup failed.
 func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim, resolver lookup.Resolver) (dnscache.Name, error) {
 	hosts := s.Hosts(vip)
 	host := slices.IndexFunc(hosts, func(h string) bool { return cluster.HostMatches(h, claim.Name) })
@@ -34,7 +34,8 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		return dnscache.Name{}, fmt.Errorf("no EgressRoute with VIP %s has %s", vip, claim.Name)
 	}
 	var failed error
-	// Claims for one name share a lookup. The first may have begun before this claim's addresses were in DNS.
+	// Claims for one name share a lookup. A lookup that another claim has started may have begun before this claim's addresses
+	// were in DNS, so it is followed by a second if necessary.
 	for range 2 {
 		var needed bool
 		s.Change(vip, func(b *dnscache.Cache) bool {
@@ -44,13 +45,14 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		if !needed {
 			break
 		}
-		var own bool
+		var own bool // this call has started the lookup
 		select {
 		case <-ctx.Done():
 			return dnscache.Name{}, ctx.Err()
 		case result := <-s.lookups.DoChan(fmt.Sprintln(vip, claim.Name, claim.Via, claim.Family()), func() (any, error) {
 			own = true
-			return nil, s.resolve(context.WithoutCancel(ctx), vip, claim, hosts[host], resolver) // the pod will ask again
+			// The lookup outlives the request, because the pod will ask again.
+			return nil, s.resolve(context.WithoutCancel(ctx), vip, claim, hosts[host], resolver)
 		}):
 			failed = result.Err
 		}
@@ -76,6 +78,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 // claim.
 func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Claim, host string, resolver lookup.Resolver) error {
 	name := claim.Name
+	// The pod may have queried a CNAME target (Via) to which the hostname no longer leads. Resolve that target then.
 	if target, known := s.Steered(vip, name).Target(claim.Via); known && !target.Current() {
 		name = target.Name
 	}
@@ -115,8 +118,8 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 	}
 }
 
-// claim makes one attempt of Confirm, limited to claimTimeout. A holder that has just lost the VIP never responds, and its
-// successor may lack what it found.
+// claim makes one attempt of Confirm, limited to claimTimeout. The limit is needed because a holder that has just lost the VIP
+// never responds, and the next holder may lack the addresses that it found.
 func (s *Store) claim(ctx context.Context, vip netip.Addr, claim dnscache.Claim, holder *holderapi.Client) (*dnscache.Name, error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
@@ -146,7 +149,7 @@ func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
 	return n.HasTargets(targets) && (len(record.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }
 
-// await waits until the name's record, as Steered returns it, is as wanted.
+// await waits until wanted returns true for the hostname's entry, as Steered returns it.
 func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted func(*dnscache.Name) bool) error {
 	for {
 		_, _, updated := s.AppliedCache(vip)
@@ -161,8 +164,9 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 	}
 }
 
-// Steered returns a hostname's cache entry, or nil, with only the addresses that both this node and the holder have applied.
-// A node continues to steer to addresses that the holder has dropped, but the holder would reject them.
+// Steered returns a hostname's cache entry, or nil, with only the addresses that both this node and the holder have in nftables.
+// A node continues to send the packets for an address through the VIP after the holder has dropped that address, but the holder
+// would reject them.
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.appliedCaches[vip].Names[name]
@@ -170,7 +174,7 @@ func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Unlock()
 	theirs := holders.Names[name]
 	switch {
-	case !follows:
+	case !follows: // this is the holder, or no holder has answered yet
 		return own
 	case own == nil || theirs == nil:
 		return nil
@@ -180,7 +184,9 @@ func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	both.Addresses = nil
 	for _, a := range theirs.Addresses {
 		if inKernel, is := own.Find(a.Addr); is {
-			if inKernel.Current() { // the holder's newer addresses may not be in the kernel yet
+			// The holder may have newer addresses, which are not in this node's kernel yet. So an address that is current here
+			// stays current: a zero Last means that DNS still returns it.
+			if inKernel.Current() {
 				a.Last = time.Time{}
 			}
 			both.Addresses = append(both.Addresses, a)

@@ -22,7 +22,7 @@ const (
 	mostLookups = 32
 	// retryAfter is the wait after a failed request to the holder.
 	retryAfter = 500 * time.Millisecond
-	// silenceGrace is how long a holder may fail to answer before that is a problem: a VIP is silent while it moves.
+	// silenceGrace is how long a holder may fail to answer before that is a problem: no gateway answers at a VIP while it moves.
 	silenceGrace = 15 * time.Second
 )
 
@@ -34,7 +34,7 @@ type silence struct {
 
 // Refresh runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
 func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
-	s.noteAnswer(vip, nil)
+	s.noteAnswer(vip, nil) // this gateway is the holder now, so forget the silence of an earlier one
 	answered, slots := make(chan struct{}, 1), make(chan struct{}, mostLookups)
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -91,7 +91,8 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			return
 		}
 		s.noteAnswer(vip, err)
-		if err != nil { // the first failure is usually the reset by a new holder
+		// The first retry comes at once, because the first failure is usually a TCP reset from a new holder.
+		if err != nil {
 			select {
 			case <-ctx.Done():
 			case <-time.After(pause):
@@ -99,7 +100,7 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			pause = retryAfter
 			continue
 		}
-		if pause = 0; ofHolder != nil {
+		if pause = 0; ofHolder != nil { // nil: the long poll has ended without a change
 			s.Change(vip, func(b *dnscache.Cache) bool {
 				s.holderCaches[vip] = *ofHolder
 				s.wakeWaiters() // the holder may have confirmed an address that is already in effect

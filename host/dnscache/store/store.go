@@ -1,5 +1,6 @@
-// Package store keeps an agent's or gateway's DNS caches for all VIPs, and tracks which of their addresses are applied. An
-// address is published only once it is in nftables. It is also saved in a file, so that it survives a restart.
+// Package store keeps an agent's or gateway's caches of the addresses of FQDN destinations, one for each VIP. It tracks which
+// addresses are applied, that is, written to nftables. Only an applied address is published to the Store's readers. It is also
+// saved in a file, so that it survives a restart.
 package store
 
 import (
@@ -44,12 +45,13 @@ type stored struct {
 // Config of a Store.
 type Config struct {
 	File string // where the names are kept over a restart
-	// OnGateway is true on a gateway, which keeps addresses longer than the nodes that steer to them.
+	// OnGateway is true on a gateway. A gateway keeps an address longer than the nodes do, so that it still allows every
+	// address that a node sends to it.
 	OnGateway bool
 	// Changed is called when the names need to be applied to the kernel.
 	Changed func()
-	// Routes are those of the saved view. SetRoutes compares with them, because a route may have been edited while the process
-	// was down.
+	// Routes are the routes that the previous process saved. The first SetRoutes compares with them, because a route may have
+	// been edited while the process was down.
 	Routes []cluster.Route
 	Log    *slog.Logger
 }
@@ -59,12 +61,14 @@ type Config struct {
 type Store struct {
 	Config
 
-	mu             sync.Mutex
-	caches         map[netip.Addr]*dnscache.Cache
-	hosts          map[netip.Addr][]string     // by VIP: the hostnames and wildcards of its routes, sorted
-	standIns       map[netip.Addr][]netip.Addr // see StandIns
-	retired        dnscache.Retired
-	holderCaches   map[netip.Addr]dnscache.Cache // the holder's last cache, with names that no route here has yet
+	mu       sync.Mutex
+	caches   map[netip.Addr]*dnscache.Cache
+	hosts    map[netip.Addr][]string     // by VIP: the hostnames and wildcards of its routes, sorted
+	standIns map[netip.Addr][]netip.Addr // see StandIns
+	// retired keeps the entries of hostnames that no route has any more, in case such a route returns.
+	retired dnscache.Retired
+	// holderCaches has the cache last received from each VIP's holder. It may have names that no route here has yet.
+	holderCaches   map[netip.Addr]dnscache.Cache
 	applying       map[netip.Addr]dnscache.Cache // what BeginApply returned last
 	appliedCaches  map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
 	version        uint64                        // of appliedCaches
@@ -73,13 +77,15 @@ type Store struct {
 	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
 	targets        map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
-	// Only an agent has these.
+	// Only an agent has these. evicted are the addresses that a full cache dropped early. awaited are the hostnames of
+	// fail-closed routes without a lookup result yet. The two slices are awaited as of the last BeginApply, and as last saved.
 	evicted                       dnscache.Evicted
-	awaited                       map[string]bool // see Await
+	awaited                       map[string]bool
 	applyingAwaited, savedAwaited []string
 
+	// A transition keeps a destination in effect for a while after an edit of its route has replaced it with a hostname.
 	transitions, savedTransitions dnscache.Transitions
-	transitionEnds                *time.Timer
+	transitionEnds                *time.Timer // calls Changed when the next transition ends
 	lookups                       singleflight.Group
 }
 
@@ -130,11 +136,13 @@ func restore(file string) (s stored, err error) {
 // routes to apply. These still include removed destinations while new hostnames take over (see dnscache.Transitions).
 func (s *Store) SetRoutes(routes []cluster.Route) []cluster.Route {
 	s.track(s.advanceTransitions(routes))
-	return s.advanceTransitions(routes) // track may have restored retired addresses, and no lookup would then cause an apply
+	// Advance again: track may have restored retired addresses, which resolves a hostname without a lookup. Nothing else would
+	// then trigger the apply that advances its transition.
+	return s.advanceTransitions(routes)
 }
 
-// advanceTransitions advances the transitions, and returns the routes with their replaced destinations. It schedules a call of
-// Changed for when the next transition ends.
+// advanceTransitions advances the transitions, and returns the routes plus the replaced destinations that are still in effect.
+// It schedules a call of Changed for when the next transition ends.
 func (s *Store) advanceTransitions(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +208,8 @@ func (s *Store) track(routes []cluster.Route) {
 		}
 		cache.RestoreRetired(s.retired, time.Now(), s.OnGateway)
 		for other, theirs := range s.caches {
-			// A route that moves to another VIP keeps the addresses that its pods were given.
+			// If this VIP has a new hostname, its route may have moved here from another VIP. It then keeps the addresses that
+			// its pods were given. SetHosts below drops all other merged names.
 			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
 				cache.Merge(theirs.Clone(), time.Now())
 			}
@@ -212,7 +221,7 @@ func (s *Store) track(routes []cluster.Route) {
 	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.OnGateway)
 	s.hosts, s.caches = hosts, caches
 	for vip, told := range s.holderCaches {
-		s.endWaits(vip, told)
+		s.endWaits(vip, told) // stop awaiting the hostnames that the holder has resolved
 	}
 	close(s.hostsChanged)
 	s.hostsChanged = make(chan struct{})
@@ -240,11 +249,13 @@ func (s *Store) BeginApply() cluster.Names {
 func (s *Store) Applied() {
 	s.mu.Lock()
 	applying, transitions := s.applying, s.transitions
+	// The file's content, apart from the caches.
 	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
 	same := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
 	if same {
+		// Nothing has changed, so only repeat a save that has failed.
 		if atomicfile.Failed(s.File) {
 			_ = save(s.File, applying, rest) // the status reports a failure
 		}
@@ -285,7 +296,8 @@ func save(file string, caches map[netip.Addr]dnscache.Cache, s stored) error {
 	if err != nil {
 		return fmt.Errorf("save %s: %w", file, err)
 	}
-	// Pods' DNS responses wait for this. After a power cut no pod is left that knows an address.
+	// No fsync, because pods' DNS responses wait for this write. Losing the file in a power cut is harmless: the pods that knew
+	// the addresses are gone too.
 	return atomicfile.WriteUnsynced(file, 0o600, text)
 }
 
@@ -354,7 +366,9 @@ func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip 
 		case <-hostsChanged:
 		case now := <-ticker.C:
 			s.mu.Lock()
+			// Without caches, Next only drops the expired entries.
 			s.retired = s.retired.Next(nil, nil, now, s.OnGateway)
+			// An eviction that has run out needs an apply, which removes its reject rule.
 			expired := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
 			s.mu.Unlock()
 			for _, vip := range vips {

@@ -32,12 +32,12 @@ const (
 
 // family has the details of a ping in IPv4 (RFC 792) or in IPv6 (RFC 4443).
 type family struct {
-	network, any string
-	header       int    // of an IP packet
+	network, any string // the arguments of net.ListenPacket
+	header       int    // the size of the IP header
 	sourceEnd    uint32 // where the source address ends in that header
-	reply        byte
-	// level and options are the socket options that send a packet unfragmented, up to the interface's MTU, or not at
-	// all.
+	reply        byte   // the ICMP type of an echo reply
+	// level and options are the socket options that forbid fragmentation and ignore the cached path MTU. A packet larger than
+	// the interface's MTU then fails with EMSGSIZE.
 	level   int
 	options map[int]int
 }
@@ -85,7 +85,8 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	if smaller == 0 {
 		return 0, err
 	}
-	// The path may have been down until now, as during a failover, or may lose pings of any size.
+	// A smaller size came back, but that does not prove that the largest is too large. The path may have been down until now,
+	// as during a failover, or may lose pings of any size. So try the largest again, with many copies.
 	back, err := f.try(ctx, conn, to, slices.Repeat(sizes[:1], copies))
 	return max(back, smaller), err
 }

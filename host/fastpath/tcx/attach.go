@@ -15,7 +15,7 @@ type attachment struct {
 	options link.TCXOptions
 }
 
-// attach attaches a program at the anchor, or behind all other programs if the anchor is nil.
+// attach attaches a program to the interface with the index. anchor is its position among the hook's programs; nil means last.
 func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) (*attachment, error) {
 	options := link.TCXOptions{Interface: index, Program: p, Attach: at, Anchor: anchor}
 	l, err := link.AttachTCX(options)
@@ -29,6 +29,7 @@ func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) 
 func restoreAll(attachments ...*attachment) error {
 	var errs []error
 	for _, a := range attachments {
+		// The link of a detached program has the interface index 0.
 		if info, err := a.Info(); err != nil || info.TCX().Ifindex != 0 {
 			errs = append(errs, err)
 			continue

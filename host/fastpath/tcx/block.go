@@ -16,8 +16,8 @@ func (g GatewayConfig) blockAddrs() map[netip.Addr]netip.Addr {
 	return addrs
 }
 
-// addBlocks adds those addresses to the BPF map of VIPs, so that the programs also report connections that are SNATed to
-// them.
+// addBlocks adds the blocks' addresses to the BPF map of VIPs, each with its VIP's mark. The BPF programs then also report the
+// connections that are SNATed to those addresses.
 func (p *Gateway) addBlocks() error {
 	for a, vip := range p.config.blockAddrs() {
 		if err := p.kernel.SallyVips.Put(a.As16(), p.config.Marks[vip]); err != nil {

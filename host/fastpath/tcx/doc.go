@@ -9,19 +9,18 @@
 //
 // # What a flow's lease covers
 //
-// A flow's lease is its permission to bypass netfilter for one second, and is unrelated to a VIP's lease. It covers
-// only packets that resemble those that passed the slow path unchanged. A packet must have the same DSCP, and must not
-// be larger. The size matters because bpf_fib_lookup ignores a kernel route's MTU unless that MTU is locked. Replies on
-// the pod's node are exempt from the size check.
+// A flow's lease is its permission to bypass netfilter for one second, and is unrelated to a VIP's lease. It covers only packets
+// that resemble those that passed the slow path unchanged. A packet must have the same DSCP, and must not be larger. The size
+// matters because bpf_fib_lookup ignores a kernel route's MTU unless that MTU is locked. On the pod's node, replies are exempt
+// from the size check.
 //
-// A packet renews the lease at the end of the slow path, so the only filter that it can miss is a BPF program that is
-// attached after ours on a pod's interface. The kernel sends no event for such a program, so the agent polls every 0.4
-// seconds.
+// A packet renews the lease at the end of the slow path, so the only filter that it can miss is a BPF program that is attached
+// after Sallyport's on a pod's interface. The kernel sends no event for such a program, so the agent polls every 0.4 seconds.
 //
-// The programs repeat the route and neighbour lookup once per kernel tick. A lookup for every packet would get slower
-// with every ip rule on the host. After a failover they therefore use the old holder's MAC for up to one tick. With
-// ECMP, bpf_fib_lookup can choose another next hop than the kernel does for the packet itself. If that hop is on
-// another interface, the packet takes the slow path.
+// The programs repeat the route and neighbour lookup once per kernel tick. A lookup for every packet would get slower with every
+// ip rule on the host. As a result, after a failover the programs use the old holder's MAC for up to one tick. With ECMP,
+// bpf_fib_lookup can choose another next hop than the kernel does for the packet itself. If that hop is on another interface,
+// the packet takes the slow path.
 //
 // # Tunnel headers
 //
@@ -29,19 +28,20 @@
 // encapsulates GSO packets, because each segment needs its own checksum. The device also decapsulates GSO packets,
 // unless the kernel has BPF_F_ADJ_ROOM_DECAP_L4_UDP. Linux 7.3 has that flag, and 6.18 does not.
 //
-// For TCP on the slow path, the inner packet passes netfilter as usual, so BPF needs no second NAT. Only the tunnel
-// packet skips the OUTPUT and INPUT chains. Each pair of tunnel ends has its own lease of one second for that, which a
-// packet renews by passing those chains. A packet that skipped them never renews a flow's lease, because the two
-// seconds would add up. No tunnel packet skips them on a node with IPsec policies, or with other software's filters on
-// its interface. The agent checks for these when pods or VIPs change, and every 10 to 30 seconds.
+// For TCP on the slow path, the inner packet passes netfilter as usual, so BPF needs no second NAT. Only the tunnel packet skips
+// the OUTPUT and INPUT chains. The permission to skip them is another lease of one second, for each pair of tunnel ends. A
+// packet renews it by passing those chains. A packet that skipped them never renews a flow's lease. Otherwise the two leases
+// would add up, and a new rule in those chains could be missed for two seconds. No tunnel packet skips the chains on a node with
+// IPsec policies, or with other software's filters on its interface. The agent checks for these when pods or VIPs change, and
+// every 10 to 30 seconds.
 //
-// A rule that sets the DSCP of tunnel packets keeps the replies on a gateway's slow path. On a pod's node, it only
-// makes the tunnel packets pass the VXLAN device and OUTPUT.
+// Other software may have a rule that sets the DSCP of tunnel packets. On a gateway, such a rule keeps the replies on the slow
+// path. On a pod's node, it only makes the tunnel packets pass the VXLAN device and OUTPUT.
 //
 // For TCP, the programs copy the inner IPv4 ID to the outer header, because GRO merges only packets with consecutive
 // IDs. Two connections can therefore use the same outer ID at once. Tunnel packets lack the DF flag, so RFC 6864
 // forbids that, but it matters only if the network fragments them.
 //
-// Between a gateway and the pods on its own node, a program loops packets back at the VXLAN device, even with
-// --fast-path=false. Netfilter still sees these packets. On the way through lo, the kernel would segment GSO packets.
+// Between a gateway and the pods on its own node, a program loops packets back at the VXLAN device, even with --fast-path=false.
+// Netfilter still sees these packets. Without that program they would go through lo, where the kernel would segment GSO packets.
 package tcx

@@ -9,8 +9,11 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// A gateway must remove a deleted pod's connections from its BPF maps. A walk through the maps costs as much as all other
-// pods' connections, so the gateway remembers the keys that it has added for each pod.
+// A gateway must remove a deleted pod's connections from its BPF maps. A walk through the maps costs as much as all other pods'
+// connections, so the gateway remembers the keys that it has added for each pod.
+//
+// A connection has one map entry, a half, for each direction. The half for the pod's packets has the tuple before SNAT as its
+// key (inside). The half for replies is in the map SallyHome, and has the tuple after SNAT as its key (outside).
 
 const (
 	// mostKeysPerPod limits the keys that are listed for one pod and route.
@@ -22,10 +25,11 @@ const (
 // OffloadedFlow describes a connection on the fast path, for the caller of End to decide on.
 type OffloadedFlow struct {
 	Pod, Node netip.Addr
-	Counter   int
+	Counter   int // the index of the route's traffic counter, which identifies the route
 }
 
-// describe returns the connection whose half for replies is h.
+// describe returns the connection whose half for replies is h. That half DNATs to the pod (Addr), and tunnels to the pod's node
+// (Far). h.Counter counts one direction, and each route has two such counters.
 func (h half) describe() OffloadedFlow {
 	return OffloadedFlow{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
 }
@@ -36,7 +40,7 @@ func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
 	see := func(outside key, h half) {
-		if h.Open != 0 && isOver(h.describe()) {
+		if h.Open != 0 && isOver(h.describe()) { // Open is 0 for a connection that is not on the fast path yet
 			gone = append(gone, pair{h.other(outside), outside})
 		}
 	}
@@ -77,7 +81,7 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 	if a.lists == nil {
 		a.lists = map[OffloadedFlow][]key{}
 	}
-	if a.size == mostKeys { // old pods make room for those to come
+	if a.size == mostKeys { // drop all lists, to make room for those of new pods
 		for pod := range a.lists {
 			a.unlist(pod)
 		}
@@ -90,6 +94,7 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 	}
 }
 
+// unlist drops a pod's keys, and leaves a nil list, so that End walks the map for that pod.
 func (a *addedFlows) unlist(pod OffloadedFlow) {
 	a.size -= len(a.lists[pod])
 	a.lists[pod] = nil

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Interfaces lists the ifindexes to which the fast path's BPF programs are attached, padded with zeros. Its length is
-// MOST_UNDERLAYS of tunnel.h. Packets on further interfaces pass netfilter.
+// Interfaces lists the ifindexes to which the fast path's BPF programs are attached, padded with zeros. Its length must equal
+// MOST_UNDERLAYS in tunnel.h. Packets on any further interface take the normal path through netfilter.
 type Interfaces [4]uint32
 
 // All returns the indexes.
@@ -29,8 +29,9 @@ func (is Interfaces) All() (indexes []int) {
 	return indexes
 }
 
-// findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two uplinks,
-// it returns the interfaces of the default route. If none can have the programs, why gives the reason.
+// findUnderlays returns the interfaces that carry the tunnel's packets. Normally that is the one with the node's address,
+// local. If that is lo or a dummy, as on a host with two uplinks, it returns the interfaces of the default route. It ignores
+// the tunnel device, whose index is tunnel. If the programs can be attached to none of them, why gives the reason.
 func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, err error) {
 	owners, err := listwatch.RetryDump(func() ([]int, error) { return interfacesWith(local) })
 	if err != nil {
@@ -63,7 +64,8 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
 }
 
-// eachAddress calls each for the host's addresses of a family. Call it through listwatch.RetryDump.
+// eachAddress calls each for the host's addresses of a family. Call it through listwatch.RetryDump, because a change of the
+// addresses can interrupt the dump.
 func eachAddress(family int, each func(rtnetlink.Address)) error {
 	socket, err := rtnetlink.Open(rtnetlink.Config{Protocol: unix.NETLINK_ROUTE})
 	if err != nil {
@@ -103,7 +105,8 @@ func usable(name string, v6 bool, rejected map[string]string) (Interfaces, error
 	return usableOf([]int{l.Attrs().Index}, rejected)
 }
 
-// usableOf returns those of the interfaces that can have the programs. It adds the others to rejected, with the reason.
+// usableOf returns those of the interfaces to which the programs can be attached: Ethernet interfaces without other software's
+// tc filters or BPF programs. It adds the others to rejected, by name, with the reason.
 func usableOf(indexes []int, rejected map[string]string) (found Interfaces, err error) {
 	n := 0
 	for _, index := range slices.Compact(slices.Sorted(slices.Values(indexes))) {

@@ -23,13 +23,13 @@ func (p *NodePath) NextLongLived() (Flow, error) {
 }
 
 // Offload moves a connection to the fast path, where its packets bypass netfilter. The caller must have turned off conntrack's
-// window checks for it. A connection that the programs have forgotten is not added again.
+// window checks for it. If the connection is no longer in the programs' map, Offload does nothing.
 func (p *NodePath) Offload(f Flow) error {
 	k := keyOf(tcpProtocol, f.Src, f.Dst)
 	var v flow
 	err := p.kernel.SallyFlows.Lookup(k, &v)
 	if err == nil && v.Open == 0 {
-		v.Open = 1
+		v.Open = 1 // tells the programs that conntrack tolerates missing packets
 		err = p.kernel.SallyFlows.Update(k, v, ebpf.UpdateExist)
 	}
 	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {

@@ -37,8 +37,9 @@ func (k key) flow() Flow {
 // addrOf undoes As16, which maps IPv4 addresses into IPv6.
 func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// flow is a connection's state on its pod's node. It mirrors struct flow of node.c. A lease is the permission to
-// bypass netfilter for one second. A seal is a checksum that binds fields to the entry's key.
+// flow is a connection's state on its pod's node. It mirrors struct flow of node.c. A lease here is the permission to bypass
+// netfilter for one second, and a packet that passes netfilter (the slow path) renews it. A seal is a checksum over some fields
+// and the entry's key, which shows that the fields were written for that key.
 type flow struct {
 	Until       uint64   // end of the lease for the pod's packets
 	Far, Near   [16]byte // the remote and the local tunnel endpoint
@@ -50,11 +51,11 @@ type flow struct {
 	_           [6]byte
 	Home        uint64    // seal of Interface and Ethernet
 	HomeUntil   uint64    // end of the lease for replies
-	WireUntil   uint64    // end of the lease for its tunnel packets
+	WireUntil   uint64    // end of the lease for the connection's encapsulated packets
 	Acked       [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
-	Out, In     hop
-	Largest     uint32 // largest packet size that Until covers
-	WireLargest uint32 // largest packet size that WireUntil covers
+	Out, In     hop       // for the pod's packets, and for the replies
+	Largest     uint32    // size of the largest packet that the lease in Until allows
+	WireLargest uint32    // size of the largest packet that the lease in WireUntil allows
 }
 
 // half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
@@ -63,7 +64,7 @@ type half struct {
 	Far, Near, Addr [16]byte // the remote and the local tunnel endpoint, and the address that NAT writes
 	Port            [2]byte  // the port that NAT writes
 	Sum             uint16   // what writing Addr adds to a checksum
-	VIP             uint32   // index in the LeaseMap
+	VIP             uint32   // index in the LeaseMap, which says until when this gateway may use each VIP
 	Counter         uint32   // index of the traffic counter
 	Interface       uint32   // egress interface towards the partner
 	Slow            uint32   // packets that netfilter saw

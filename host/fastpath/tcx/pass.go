@@ -34,7 +34,7 @@ func OpenLeaseMap(vips []netip.Addr) (*LeaseMap, error) {
 	for i, v := range vips {
 		p.indexOf[v] = uint32(i + 1)
 	}
-	spec, err := loadTurn()
+	spec, err := loadTurn() // the object of turn.c, loaded here only for its definition of the map
 	if err == nil {
 		spec.Maps[leaseMapName].MaxEntries = uint32(len(vips) + 1)
 		spec.Maps[leaseMapName].Flags |= unix.BPF_F_MMAPABLE
@@ -63,7 +63,7 @@ func (p *LeaseMap) Until(vip netip.Addr, until time.Duration) error {
 	if p.mapped == nil {
 		return fmt.Errorf("write the lease of %s to the fast path: %w", vip, os.ErrClosed)
 	}
-	(*atomic.Uint64)(unsafe.Pointer(&p.mapped[8*number])).Store(uint64(until))
+	(*atomic.Uint64)(unsafe.Pointer(&p.mapped[8*number])).Store(uint64(until)) // each value has 8 bytes
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 // change. The dump visits every interface of the host, and CheckForeignFilters needs the result several times a second.
 type qdiscs struct {
 	events  *netlink.Socket
-	reasons map[int]string // nil: not known
+	reasons map[int]string // why, by ifindex; nil: a new dump is needed
 }
 
 func watchQdiscs() (*qdiscs, error) {

@@ -6,12 +6,13 @@ import (
 )
 
 // seal is the random key of a checksum over a BPF map entry's key and value. The programs use that checksum to verify that a
-// value belongs to the key they looked up. seal.h says why.
+// value belongs to the key they looked up. That is needed because the kernel may reuse a map element for another key while a
+// program still reads it (see seal.h).
 type seal uint64
 
-// A seal's low 16 bits are also the tc_index by which programs recognise the packets that they have sent (OURS in
-// tunnel.h). An agent's packets reach a gateway with that value if both share a kernel, and vice versa. So one bit tells
-// their seals apart.
+// The programs also write a seal's low 16 bits to the tc_index of the packets that they send, to recognise them later (OURS in
+// tunnel.h). If an agent and a gateway share a kernel, each one's packets reach the other with that value still set. So their
+// seals must differ, and one bit ensures that.
 const (
 	ofAgent   seal = 0
 	ofGateway seal = 1 << 1
@@ -25,7 +26,7 @@ func newSeal(owner seal) seal {
 	return random&^ofGateway | owner
 }
 
-// of returns the checksum of the map key k and the value bytes what. The length of what must be a multiple of eight.
+// of returns the checksum of the map key k and the bytes of its value. The length of value must be a multiple of eight.
 func (s seal) of(k key, what []byte) (sum uint64) {
 	for words := append(binaryOf(k), what...); len(words) > 0; words = words[8:] {
 		sum = (sum + binary.NativeEndian.Uint64(words)) * uint64(s)

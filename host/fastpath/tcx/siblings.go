@@ -14,10 +14,10 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
-// socketOf returns the abstract socket that marks a BPF program as Sallyport's. The agent and the gateway of a host
-// attach programs to the same interfaces, and must tell each other's from those of other software. Asking the kernel
-// for a program's name needs CAP_SYS_ADMIN. So each process binds a socket named after each program's ID, in the host's
-// network namespace, which lives as long as the process.
+// socketOf returns the abstract socket that marks a BPF program as Sallyport's. The agent and the gateway of a host attach
+// programs to the same interfaces, and must tell each other's from those of other software. Asking the kernel for a program's
+// name needs CAP_SYS_ADMIN. So each process binds a socket named after each program's ID, in the host's network namespace. The
+// socket lives as long as the process.
 func socketOf(id ebpf.ProgramID) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@sallyport/bpf/%d", id)}
 }

@@ -13,8 +13,8 @@ import (
 // tuples.
 type Stale struct {
 	Flow
-	// Reset means that an RST has passed. Otherwise the sequence numbers have moved on, or the programs have stopped
-	// following them.
+	// Reset means that an RST has passed. Otherwise conntrack's idea of the TCP window is out of date: the sequence numbers have
+	// moved on, or the BPF programs have stopped following them.
 	Reset bool
 }
 

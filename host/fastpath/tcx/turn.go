@@ -13,34 +13,35 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// LocalRedirect is a BPF program that short-circuits the tunnel between a gateway and the pods of its own node. It redirects
-// their packets from the tunnel device's egress straight to its ingress. Through lo the kernel would segment GSO packets. All
-// netfilter rules see the packets as if they had come through the tunnel.
+// LocalRedirect is a BPF program (turn.c) that short-circuits the tunnel between a gateway and the pods of its own node. It
+// redirects their packets from the tunnel device's egress straight to its ingress. Without it they would be encapsulated and
+// sent through lo, for which the kernel would segment GSO packets. All netfilter rules see the packets as if they had come
+// through the tunnel.
 type LocalRedirect struct {
-	device int // ifindex of the tunnel device
-	kernel turnObjects
+	device int         // ifindex of the tunnel device
+	kernel turnObjects // the loaded program and its maps
 	link   *attachment
-	leases *LeaseMap
+	leases *LeaseMap // the program redirects a VIP's packets only while its lease lasts
 	vips   map[netip.Addr]End
 }
 
-// End is a VIP's tunnel endpoint: the address at which nodes reach it, and the fwmark of its packets (within OpenLocalRedirect's
-// mask).
+// End is a VIP's tunnel endpoint. Inside is the address to which nodes send their tunnel packets for the VIP. Mark is the
+// fwmark of its packets, within OpenLocalRedirect's mask.
 type End struct {
 	Inside netip.Addr
 	Mark   uint32
 }
 
-// end is a tunnel endpoint on this host, as the program's map has it. VIP is an index in the LeaseMap. It mirrors struct end
-// of turn.c.
+// end is a tunnel endpoint on this host, as the program's map has it. VIP is the index of the VIP's lease in the LeaseMap, or
+// neverExpires for an address of the host itself. The type mirrors struct end of turn.c.
 type end struct {
 	VIP, Mark uint32
 }
 
-// mostHostAddrs is how many addresses a host may have besides the VIPs.
+// maxHostAddrs is how many addresses a host may have besides the VIPs.
 const mostHostAddrs = 1 << 14
 
-// OpenLocalRedirect loads the program and attaches it to the tunnel device.
+// OpenLocalRedirect loads the program and attaches it to the tunnel device. mask has Sallyport's bits of the fwmark.
 func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases *LeaseMap) (_ *LocalRedirect, err error) {
 	t := &LocalRedirect{device: device, leases: leases, vips: vips}
 	defer func() {

@@ -17,7 +17,8 @@ type ends struct{ Far, Near [16]byte }
 // wire says until when the tunnel packets between two endpoints may skip the host's OUTPUT and INPUT chains. It mirrors
 // struct wire of wire.h.
 type wire struct {
-	OutUntil, InUntil                  uint64
+	OutUntil, InUntil uint64 // for each direction, by bpf_ktime_get_coarse_ns
+	// Only the BPF programs use these.
 	OutMark, Priority, Largest, InMark uint32
 }
 

@@ -14,14 +14,16 @@ import (
 	"github.com/sallyport/sallyport/host/source/objects"
 )
 
-// podStore is where a Source keeps pods: a table, or allPods.
+// podStore is where a Source keeps pods: a table (the generic store for one kind of object), or allPods. values returns the
+// pods, the problems of the invalid ones, and whether the first complete list has arrived.
 type podStore interface {
 	cache.ReflectorStore
 	values() ([]cluster.Pod, []cluster.Problem, bool)
 }
 
-// KeepPodsIn makes the source write pods to the roster, a compact store for all pods of a cluster, and leave them out of its
-// views. A pod's event then causes a new view only if the roster reports a relevant change. Call it before Run.
+// KeepPodsIn makes the source write pods to the given store, which is compact enough for all pods of a cluster. The source then
+// leaves them out of its views (the cluster.Snapshots that it delivers). A pod's event causes a new view only if the store
+// reports a relevant change. Call KeepPodsIn before Run.
 func (s *Source) KeepPodsIn(pods *podstore.Store) {
 	s.pods = &allPods{roster: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
 }
@@ -30,10 +32,10 @@ func (s *Source) KeepPodsIn(pods *podstore.Store) {
 // version in place.
 type allPods struct {
 	roster  *podstore.Store
-	changed func()
+	changed func() // asks the Source for a new view
 
 	mu       sync.Mutex
-	shared   objects.Intern
+	shared   objects.Intern               // lets pods share equal strings and label sets
 	problems map[string][]cluster.Problem // of the invalid pods, by podstore.Key
 	synced   bool                         // the first complete list has arrived
 }
@@ -72,7 +74,7 @@ func (a *allPods) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		p := a.pack(obj)
 		if p.entry != nil {
-			return p.entry, nil // needs no further memory
+			return p.entry, nil // a pointer fits into an interface without an allocation
 		}
 		return p, nil
 	}
@@ -84,7 +86,7 @@ func (a *allPods) Replace(all []any, _ string) error {
 	problems := map[string][]cluster.Problem{}
 	for _, obj := range all {
 		p := a.pack(obj)
-		if entries[p.key] = p.entry; p.entry == nil {
+		if entries[p.key] = p.entry; p.entry == nil { // a nil entry keeps the last valid version
 			problems[p.key] = p.problems
 		}
 	}
@@ -123,7 +125,8 @@ func (a *allPods) Delete(obj any) error {
 // Resync implements cache.ReflectorStore.
 func (a *allPods) Resync() error { return nil }
 
-// recordProblems records a pod's problems, and asks for a view if they or the roster's view have changed.
+// recordProblems records a pod's problems. It asks for a new view if they differ from before, or if changed is true: the store
+// has reported a relevant change.
 func (a *allPods) recordProblems(key string, problems []cluster.Problem, changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -135,6 +138,7 @@ func (a *allPods) recordProblems(key string, problems []cluster.Problem, changed
 	}
 }
 
+// values returns no pods, because they stay in the store.
 func (a *allPods) values() ([]cluster.Pod, []cluster.Problem, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

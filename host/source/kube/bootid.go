@@ -13,9 +13,10 @@ import (
 
 // BootIDKey is the Node annotation by which an agent signals that its rules are in place, so that pods may be scheduled.
 //
-// A pod that starts before its node's agent uses the node's IP. Kubernetes taints each node that is new or not ready,
-// and the chart's admission policy keeps that taint until this annotation equals the Node's boot ID. The ID is copied
-// from the Node, because in a system container the kubelet and a pod can read different IDs from the kernel.
+// A pod that starts before its node's agent uses the node's IP. Kubernetes taints each node that is new or not ready, and the
+// chart's admission policy keeps that taint until this annotation equals the Node's boot ID. The agent copies the ID from the
+// Node's status instead of reading it from the kernel. If the node is itself a container, the kubelet and a pod can read
+// different IDs there.
 const BootIDKey = "sallyport.dev/boot-id"
 
 // WaitsForAgent reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
@@ -45,6 +46,6 @@ func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *s
 // waitingNodes returns the nodes for which WaitsForAgent is true, or none if this account may not list nodes.
 func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
 	var nodes corev1.NodeList
-	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes)
+	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes) // "0": from the API server's cache
 	return slices.DeleteFunc(nodes.Items, func(n corev1.Node) bool { return !WaitsForAgent(&n) })
 }

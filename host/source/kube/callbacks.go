@@ -16,15 +16,16 @@ import (
 )
 
 // callbackServices watches the LoadBalancer Services that serve inbound connections to VIPs (callbacks), and their
-// EndpointSlices. It begins to watch the EndpointSlices only when the first route with callbacks appears. An agent watches
-// nothing until its node's pods may connect to a VIP.
+// EndpointSlices. It begins to watch the EndpointSlices only when the first route with callbacks appears. An agent needs the
+// Services only to DNAT its own pods' connections to a VIP, so it watches neither kind until a pod of its node may make such a
+// connection.
 type callbackServices struct {
 	client        *Client
 	forAgent      bool
-	needCallbacks func() // closes needed, which starts the watch of EndpointSlices
-	needed        chan struct{}
+	needCallbacks func()        // closes needed, which starts the watch of EndpointSlices
+	needed        chan struct{} // closed once the Services are needed; see values
 
-	services *table[*objects.CallbackService] // a Service of another class is nil
+	services *table[*objects.CallbackService] // nil for a Service of another loadBalancerClass
 	slices   *table[objects.Endpoints]
 }
 
@@ -70,8 +71,10 @@ func (c *callbackServices) run(ctx context.Context) {
 	followLoadBalancers(ctx, c.client, c.services, c.needed)
 }
 
-// followLoadBalancers follows the Services of type LoadBalancer until the context ends. An account that may not read
-// them does without. Failures are reported only once needed is closed, that is, once a route has callbacks.
+// followLoadBalancers follows the Services of type LoadBalancer until the context ends. It has two phases. Until needed is
+// closed, no route has callbacks, so failures are not reported, and a Forbidden error ends the watch. After that it watches
+// again and reports failures. A Forbidden error then marks the table as complete, so that nothing waits for Services that the
+// service account may not read.
 func followLoadBalancers[T any](ctx context.Context, client *Client, services *table[T], needed <-chan struct{}) {
 	r := resource{
 		client: client.core, plural: "services", example: &corev1.Service{},
@@ -95,8 +98,9 @@ func followLoadBalancers[T any](ctx context.Context, client *Client, services *t
 	}
 }
 
-// values returns the Services with their ready pods, or none until need has been true once. From then on, the bool is
-// false until all Services and EndpointSlices have been read.
+// values returns the Services with their ready pods. need says that the caller needs them: a route has callbacks, or, for an
+// agent, its pods may connect to a VIP. That starts the remaining watches. Until need has been true once, values returns no
+// Services. From then on, the last result is false until all Services and EndpointSlices have been read.
 func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Problem, bool) {
 	if c == nil {
 		return nil, nil, true

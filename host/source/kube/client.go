@@ -26,7 +26,7 @@ type Client struct {
 	config  *rest.Config
 	http    *http.Client     // shared by the API groups, so that they use one connection
 	core    *rest.RESTClient // pods, namespaces, nodes, Services
-	trimmed *rest.RESTClient // like core, but its watches skip the fields that a Source does not read
+	trimmed *rest.RESTClient // like core, but its watches skip the fields of Pods and Nodes that Sallyport does not read
 	slices  *rest.RESTClient // EndpointSlices
 	routes  *rest.RESTClient // EgressRoutes
 	// watchErrors is shared by all watches, so that each failure is logged once.
@@ -87,7 +87,10 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 func httpClient(config *rest.Config) (*http.Client, error) {
 	service := "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
 	dialer := &net.Dialer{KeepAliveConfig: keepAlive}
+	// redial starts further connection attempts while the first hangs. Through the "kubernetes" Service it also retries after a
+	// rejection, because kube-proxy's rules may be missing for a moment.
 	config.Dial = redial(dialer.DialContext, config.Host == service)
+	// observedTransport lets a watch see the failed attempts that client-go hides.
 	config.Wrap(func(inner http.RoundTripper) http.RoundTripper { return observedTransport{inner} })
 	return rest.HTTPClientFor(config)
 }

@@ -3,9 +3,10 @@ package kube
 import "time"
 
 const (
-	// countEventsPerSecond is how many watch events the writes of pod counts may cause. Each write reaches every agent.
+	// countEventsPerSecond limits the watch events that are caused by writing pod counts to the status of EgressRoutes. Each
+	// write causes one event for every node's agent.
 	countEventsPerSecond = 1000
-	// countsPerSecond limits those writes in a small cluster, and is also how many may come at once.
+	// countsPerSecond limits those writes in a small cluster, and is also the size of a burst.
 	countsPerSecond = 10
 )
 

@@ -13,7 +13,7 @@ func (d debugLog) Enabled(ctx context.Context, _ slog.Level) bool {
 }
 
 func (d debugLog) Handle(ctx context.Context, r slog.Record) error {
-	if !d.Enabled(ctx, r.Level) { // errors arrive without a call of Enabled
+	if !d.Enabled(ctx, r.Level) { // the library logs errors without asking Enabled first
 		return nil
 	}
 	r.Level = slog.LevelDebug

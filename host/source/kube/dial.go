@@ -16,12 +16,13 @@ const (
 	redialInterval = time.Second
 )
 
-// keepAlive limits how long a watch can be dead unnoticed. kube-proxy masquerades a node's connections to a Service,
-// and the kernel forgets them when the node's address goes away for a moment, as in `networkctl reconfigure`. Only the
-// client's next packet brings a reset. Until then, new pods cannot reach the routes' destinations.
+// keepAlive limits how long a watch can be dead unnoticed. kube-proxy masquerades a node's connections to a Service, and the
+// kernel forgets them when the node's address goes away for a moment, as in `networkctl reconfigure`. The client learns that only
+// when it next sends a packet, and gets a reset. Until then the agent sees no new pods, and so blocks their traffic to the
+// routes' destinations.
 //
-// Linux waits for Interval after every keepalive, answered or not, so Interval must be short too. Count leaves a silent
-// server to client-go's own health check, which takes 45 seconds.
+// Linux waits for Interval after every keepalive, answered or not, so Interval must be short too. Count is so high that
+// client-go's own health check, which takes 45 seconds, is the first to give up on a silent server.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 60}
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
@@ -29,8 +30,9 @@ type dialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 // redial returns a dialer that makes a further attempt every redialInterval. The first attempt stays open meanwhile, so
 // a slow or distant server has all of dialTimeout to answer.
 //
-// Without kube-proxy's rules, a router may also reject the Service's address. With viaService, the dialer continues
-// after that error too, because the backoff of a failed watch would soon reach many seconds.
+// Without kube-proxy's rules, a router may also reject the Service's address. viaService says that the address is that of the API
+// server's Service. The dialer then continues after that error too, because the backoff of a failed watch would soon reach many
+// seconds.
 func redial(dial dialFunc, viaService bool) dialFunc {
 	type attempt struct {
 		conn  net.Conn
@@ -65,7 +67,7 @@ func redial(dial dialFunc, viaService bool) dialFunc {
 				switch {
 				case viaService && unreachable(a.err):
 					rejected = a.err
-				case a.err == nil || a.first || errors.Is(a.err, syscall.ECONNREFUSED):
+				case a.err == nil || a.first || errors.Is(a.err, syscall.ECONNREFUSED): // a further attempt's timeout is ignored
 					return a.conn, a.err
 				}
 			case <-ctx.Done():

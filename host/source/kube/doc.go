@@ -1,12 +1,13 @@
-// Package kube is the source `kube`. It follows routes, pods, namespaces and nodes in the Kubernetes API, with one
-// watch each, and finds the other gateways' addresses by watching their pods.
+// Package kube reads the cluster state for `--source kube`. It follows routes, pods, namespaces and nodes in the Kubernetes
+// API, with one watch each, and finds the other gateways' addresses by watching their pods.
 //
 // A failure of the API server never removes anything: while it is unreachable or refuses requests, the objects read
 // before stay in force, and a Problem names the remedy.
 //
-// A view in which the API server lists no nodes is ignored for the same reason.
+// A list of nodes that is empty is also taken for a failure, and is ignored.
 //
-// A connection to the API server's Service that begins before kube-proxy has its rules never gets DNAT. The client
-// therefore dials again each second, and keeps its first attempt open in case the server is only slow. A TCP keepalive
-// after 3 seconds, repeated each second, finds a connection whose masquerade entry the kernel has dropped.
+// A connection to the API server's Service that begins before kube-proxy has its rules never gets DNAT, and so hangs. The
+// client therefore dials again each second, and keeps its first attempt open in case the server is only slow. A TCP keepalive
+// after 3 seconds, repeated each second, detects a connection that has silently died because the kernel dropped its masquerade
+// entry from conntrack.
 package kube

@@ -30,8 +30,8 @@ const (
 	eventBackoff, maxEventBackoff = time.Second, 30 * time.Second
 )
 
-// Events posts events to the API server from its own goroutine. An event is named when it is queued, so posting it
-// again after a lost response changes nothing.
+// Events posts events to the API server from its own goroutine. An event is named when it is queued, so posting it again after
+// a lost response creates no duplicate.
 type Events struct {
 	client               rest.Interface
 	controller, instance string
@@ -41,7 +41,7 @@ type Events struct {
 
 	mu      sync.Mutex
 	queue   []eventsv1.Event
-	dropped int
+	dropped int   // events lost to a full queue, and not logged yet
 	latest  int64 // the last event's time, in microseconds
 }
 
@@ -139,7 +139,7 @@ func (e *Events) postAll(ctx context.Context) error {
 			return err
 		}
 		e.done(event)
-		e.loop.Recovered()
+		e.loop.Recovered() // resets the backoff
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (e *Events) first() (eventsv1.Event, bool) {
 	return e.queue[0], true
 }
 
-// done removes the event, unless an overflow has already.
+// done removes the posted event from the head of the queue, unless an overflow has dropped it meanwhile.
 func (e *Events) done(event eventsv1.Event) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -32,7 +32,9 @@ func (f *Forwarder) Exec(ctx context.Context, namespace, pod, container string, 
 		return err
 	}
 	err = either.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: stdout, Stderr: stderr})
-	if err != nil && refused != nil && apierrors.IsForbidden(refused.Cause) { // apierrors recognises only the first attempt's error
+	// If the WebSocket attempt was forbidden and SPDY failed too, return the first error. apierrors.IsForbidden recognises only
+	// that one.
+	if err != nil && refused != nil && apierrors.IsForbidden(refused.Cause) {
 		return refused.Cause
 	}
 	return err

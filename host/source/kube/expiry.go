@@ -13,13 +13,15 @@ import (
 // mostToken is the size limit of a token file, in bytes.
 const mostToken = 64 << 10
 
-// TokenProblems reports a kubeconfig's token that has expired, or is in the last tenth of its life. The API server would
-// tell only minutes after the expiry, because it lets open watches continue.
+// TokenProblems reports a kubeconfig's token that has expired, or is in the last tenth of its life. The API server would tell
+// only minutes after the expiry, because it lets open watches continue. gateway is the name of the gateway that the problem is
+// about.
 func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 	token := c.config.BearerToken
 	fix := "put a new token into the kubeconfig, and restart"
 	if file := c.config.BearerTokenFile; file != "" {
-		text, _ := safefile.Read(file, mostToken) // client-go keeps the last token, and the watches report when that fails
+		// A read error is ignored. client-go then keeps using the last token, and the watches report it once that is rejected.
+		text, _ := safefile.Read(file, mostToken)
 		token = string(text)
 		fix = "write a new token to " + file
 	}
@@ -31,6 +33,7 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 	at := expires.UTC().Format(time.RFC3339)
 	p.Message = "the token expires at " + at + ": " + fix
 	if time.Now().After(expires) {
+		// An expired token is a fault that affects all VIPs on this gateway, so a holder hands them over.
 		p.Reason = cluster.Unreadable
 		p.Harm = cluster.Credentials.OfAll()
 		p.Message = "the token expired at " + at + ": " + fix + "; known pods keep their routes, but the gateway learns of no new pod or route"

@@ -19,9 +19,9 @@ import (
 // That spares the API server of a large cluster. At any sign that these Nodes are not enough, the source watches all Nodes
 // until the process ends.
 type fewNodes struct {
-	selector      string
-	mayMatchNone  bool // the selector need not match a Node, because there are outside gateways
-	internal      []netip.Prefix
+	selector      string         // the label selector of the gateways' Nodes
+	mayMatchNone  bool           // the selector need not match a Node, because gateways run outside the cluster
+	internal      []netip.Prefix // --internal-cidr, which must cover all nodes and pods
 	own, gateways *table[cluster.Node]
 
 	needAll chan struct{}          // closed by switchToAll
@@ -78,14 +78,14 @@ func (s *Source) followNodes(ctx context.Context, all resource) {
 	follow(ctx, all, s.nodes, s.client.watchErrors)
 }
 
-// nodeValues is table.values for the Nodes that the source follows.
+// nodeValues returns the Nodes that the source follows, and the problems with them. The bool is false until they have been read.
 func (s *Source) nodeValues() ([]cluster.Node, []cluster.Problem, bool) {
 	nodes, problems, read := s.nodes.values()
 	switch {
 	case s.few == nil:
-	case !read:
+	case !read: // the watch of all Nodes has not begun, or has not listed them yet
 		return s.few.values()
-	case *s.few.fault.Load() != "":
+	case *s.few.fault.Load() != "": // all Nodes have been read, so switchToAll has set fault
 		problems = append(slices.Clip(problems), cluster.Problem{
 			Object: cluster.KindNode.Named(s.node), Field: "--gateway-nodes", Reason: cluster.Misconfigured,
 			Message: "the agent watches all Nodes, because " + *s.few.fault.Load() + ", and restart the agent",
@@ -94,6 +94,7 @@ func (s *Source) nodeValues() ([]cluster.Node, []cluster.Problem, bool) {
 	return nodes, problems, read
 }
 
+// values is nodeValues for the few Nodes. If they are not enough, it switches to all Nodes, and returns false.
 func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 	own, ownProblems, ownRead := f.own.values()
 	gateways, problems, gatewaysRead := f.gateways.values()
@@ -101,9 +102,9 @@ func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 	switch outside := f.uncovered(nodes); {
 	case !ownRead || !gatewaysRead:
 	case len(own) == 0 && len(ownProblems) == 0:
-		f.switchToAll("") // the view has a Problem about that
+		f.switchToAll("") // this node has no Node object, which another Problem reports
 	case len(own) > 0 && slices.ContainsFunc(gateways, func(n cluster.Node) bool { return n.Name == own[0].Name }):
-		f.switchToAll("") // a gateway's node exchanges packets with all nodes
+		f.switchToAll("") // this is a gateway's node, which exchanges packets with all nodes
 	case len(gateways) == 0 && !f.mayMatchNone:
 		f.switchToAll("no Node matched " + f.selector + ": label the gateways' Nodes")
 	case len(outside) > 0:
@@ -125,5 +126,5 @@ func (f *fewNodes) uncovered(nodes []cluster.Node) []netip.Prefix {
 			all = append(all, netfilter.Target{CIDR: p})
 		}
 	}
-	return netfilter.Cover(all, f.internal...)
+	return netfilter.Cover(all, f.internal...) // the union of all, minus the internal CIDRs
 }

@@ -34,10 +34,11 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels
 	})
+	// The store of all pods of the cluster gets its list page by page, each converted at once, to save memory.
 	if pods, all := store.(*allPods); all {
 		inner.ListWithContextFunc = inPages(inner.ListWithContextFunc, pods.Transformer())
 	}
-	key := r.plural + " " + r.namespace + " " + r.labels
+	key := r.plural + " " + r.namespace + " " + r.labels // identifies this watch in errs
 	outer := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			list, err := inner.ListWithContext(ctx, o)
@@ -52,20 +53,23 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 			var last error
 			w, err := inner.WatchWithContext(observeAttempts(ctx, func(err error) {
-				// One broken connection is normal when one of several API servers stops.
+				// One broken connection is normal when one of several API servers stops. So only a timeout, or a second failure
+				// in a row, is recorded.
 				if err != nil && ctx.Err() == nil && (last != nil || utilnet.IsTimeout(err)) {
 					errs.addError(key, r.plural, err)
 				}
 				last = err
 			}), o)
 			switch {
-			case err == nil && last != nil: // the watch is empty, and the reflector asks again
+			case err == nil && last != nil:
+				// The last attempt failed, but client-go returned an empty watch instead of the error. The recorded
+				// failure stays, and the reflector asks again.
 			case err == nil:
 				errs.clear(key)
 			case o.SendInitialEvents != nil:
-				// After any other error the reflector falls back to a plain list. So hide a refused connection and a
-				// 429 from it: it would wait for those to pass without noticing that the context ended (watchList in
-				// client-go's reflector.go).
+				// A streaming list has failed. The reflector then falls back to a plain list, except after a refused connection
+				// or a 429. For those two it would keep retrying without noticing that the context has ended (watchList in
+				// client-go's reflector.go). So the error's type is hidden from it.
 				if utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err) {
 					err = errors.New(err.Error())
 				}
@@ -81,8 +85,9 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 	reflector := cache.NewReflectorWithOptions(outer, r.example, store, cache.ReflectorOptions{
 		Name: r.plural, TypeDescription: r.plural, Backoff: &backoff,
 	})
-	// Reflector.Run has one backoff for refused connections and for lists. A restarted API server needs a new list, which
-	// would wait for the longest delay once more.
+	// This loop replaces Reflector.Run, which shares one backoff between refused connections and lists. A restarted API server
+	// needs a new list, which would then wait for the longest delay once more. The two arguments true mean: start at once, and
+	// count each delay from the end of a run.
 	_ = backoff.DelayWithReset(clock.RealClock{}, 2*time.Minute).Until(ctx, true, true, func(ctx context.Context) (bool, error) {
 		if err := reflector.ListAndWatchWithContext(ctx); err != nil && ctx.Err() == nil {
 			cache.DefaultWatchErrorHandler(ctx, reflector, err)

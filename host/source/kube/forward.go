@@ -124,6 +124,7 @@ func (f *Forwarder) open(pod *url.URL) (httpstream.Connection, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The fallback test below stores the error of a refused WebSocket attempt in refused.
 	var refused *httpstream.UpgradeFailureError
 	dialer := portforward.NewFallbackDialerForStreaming(webSocket,
 		spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, pod),

@@ -87,7 +87,7 @@ func (n *Nodes) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	var reflector sync.WaitGroup
 	reflector.Go(func() { follow(ctx, nodes, n.table, n.client.watchErrors) })
 	defer reflector.Wait()
-	said := ""
+	said := "" // the problems that were logged last
 	for {
 		select {
 		case <-ctx.Done():

@@ -82,8 +82,8 @@ func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, 
 	return &pod, nil
 }
 
-// PodView returns the routes, and a pod with its namespace if that pod exists. A namespace's role `view` and the chart's
-// reader role suffice. Invalid routes are left out.
+// PodView returns a Snapshot with one pod, its namespace and all routes. The Snapshot is empty if the pod does not exist. The
+// caller needs only Kubernetes' role `view` in that namespace, and the chart's reader role. Invalid routes are left out.
 func (c *Client) PodView(ctx context.Context, namespace, name string) (view cluster.Snapshot, _ error) {
 	p, err := c.Pod(ctx, namespace, name)
 	if p == nil {
@@ -107,7 +107,7 @@ func (c *Client) PodView(ctx context.Context, namespace, name string) (view clus
 	view = cluster.Snapshot{Pods: []cluster.Pod{pod}, Namespaces: []cluster.Namespace{ns}}
 	for i := range routes {
 		if r, errs := objects.Route(&routes[i]); len(errs) == 0 {
-			r.Reported = objects.Reported(&routes[i])
+			r.Reported = objects.Reported(&routes[i]) // what the gateways have written into the route's status
 			view.Routes = append(view.Routes, r)
 		}
 	}

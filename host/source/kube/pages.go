@@ -15,8 +15,8 @@ import (
 const pageSize = 500
 
 // inPages returns a list function that converts each page before it asks for the next. It is for API servers without
-// streaming lists, where a reflector would hold all pods of the cluster in full. It gives no resourceVersion, because
-// with one the API server may ignore the limit.
+// streaming lists, where client-go's reflector would otherwise hold all pods of the cluster unconverted in memory. It gives no
+// resourceVersion, because with one the API server may ignore the limit.
 func inPages(list cache.ListWithContextFunc, convert cache.TransformFunc) cache.ListWithContextFunc {
 	return func(ctx context.Context, _ metav1.ListOptions) (runtime.Object, error) {
 		all := &metainternal.List{}

@@ -30,12 +30,12 @@ type Peers struct {
 	namespace, selector string
 	file                string // where the last known addresses are saved
 	log                 *slog.Logger
-	rollout             atomic.Pointer[[]rolloutPod]
+	rollout             atomic.Pointer[[]rolloutPod] // the gateways' pods, for NextIsStopped; nil until they are listed
 }
 
 // peer is a gateway's pod.
 type peer struct {
-	hosts []netip.Addr
+	hosts []netip.Addr // the address of its node, if it has one
 	rolloutPod
 }
 
@@ -56,11 +56,11 @@ func NewPeers(client *Client, join, file string, log *slog.Logger) (*Peers, erro
 // Join is the prefix of the --join entries that Peers resolves.
 const Join = "kube:"
 
-// Problems returns why resources cannot be followed at present.
+// Problems returns why the watches of the API server fail at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.watchErrors.problems() }
 
-// NextIsStopped reports whether the StatefulSet's rollout, once the pod named self is ready, would next replace a pod that is
-// not running.
+// NextIsStopped looks ahead in the StatefulSet's rollout, which replaces the next pod once the pod named self is ready. It
+// reports whether that next pod is stopped already.
 func (p *Peers) NextIsStopped(self string) bool {
 	pods := p.rollout.Load()
 	return pods != nil && nextIsStopped(*pods, self)
@@ -76,6 +76,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		set(last)
 	}
 	kick := make(chan struct{}, 1)
+	// The table caches the watched pods as peers, and signals each change on kick.
 	hosts := newTable("Pod", func() {
 		select {
 		case kick <- struct{}{}:
@@ -149,7 +150,7 @@ func hostOf(obj any) ([]netip.Addr, field.ErrorList) {
 }
 
 func (p *Peers) saved() ([]netip.Addr, error) {
-	text, err := safefile.Read(p.file, savedview.Most)
+	text, err := safefile.Read(p.file, savedview.Most) // the second argument limits the file's size
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -163,6 +164,7 @@ func (p *Peers) saved() ([]netip.Addr, error) {
 	return addrs, nil
 }
 
+// saveAgainAfter is how long Run waits before it repeats a failed save.
 const saveAgainAfter = 15 * time.Second
 
 func (p *Peers) save(addrs []netip.Addr) error {

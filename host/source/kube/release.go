@@ -15,11 +15,11 @@ import (
 type Release struct {
 	StatefulSets []appsv1.StatefulSet
 	DaemonSets   []appsv1.DaemonSet
-	// Warnings are the namespace's events of that type.
+	// Warnings are the namespace's events of type Warning.
 	Warnings []corev1.Event
 	// Revisions are the metadata of the Secrets in which Helm records the namespace's releases.
 	Revisions []metav1.PartialObjectMetadata
-	// ClusterRoles outlive a deleted namespace.
+	// ClusterRoles are those of the release. They outlive its namespace, and so show that it was deleted without helm uninstall.
 	ClusterRoles []metav1.PartialObjectMetadata
 	// Waiting are the nodes that stay tainted until their agent has rules. A failure to list them does not affect Complete.
 	Waiting []corev1.Node
@@ -32,7 +32,7 @@ const (
 	onlyMetadata = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 )
 
-// Release reads as much of an installation as this account may.
+// Release reads as much of an installation as the client's RBAC permissions allow. labels is the selector of its objects.
 func (c *Client) Release(ctx context.Context, namespace, labels string) (r Release) {
 	labelled := func(path ...string) *rest.Request {
 		return c.core.Get().AbsPath(path...).Param("labelSelector", labels)

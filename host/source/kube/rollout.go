@@ -8,8 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// A gateway's readiness paces its StatefulSet's rolling update. This file tells whether the next pod to be replaced is down
-// anyway, in which case replacing it costs no vote in the leader election.
+// A StatefulSet's rolling update replaces the next pod only when the previous one is ready. A gateway normally is not ready
+// while a VIP lacks a holder, because stopping another gateway would cost a vote in the leader election. This file tells
+// whether the next pod to be replaced is down anyway, in which case the gateway need not wait.
 
 // rolloutPod is a gateway's pod, as its StatefulSet's rollout sees it.
 type rolloutPod struct {
@@ -21,7 +22,8 @@ type rolloutPod struct {
 }
 
 func rolloutPodOf(p *corev1.Pod) rolloutPod {
-	index, _ := strconv.Atoi(p.Labels[appsv1.PodIndexLabel]) // without a StatefulSet, no pod comes after another
+	// Outside a StatefulSet the label is missing. All pods then have index 0, so none counts as the next.
+	index, _ := strconv.Atoi(p.Labels[appsv1.PodIndexLabel])
 	containers := p.Status.ContainerStatuses
 	runs := func(c corev1.ContainerStatus) bool { return c.State.Running != nil }
 	unschedulable := func(c corev1.PodCondition) bool {

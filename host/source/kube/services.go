@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// servicesEvery is how often the Service ranges are fetched. A cluster gets a new range once in years.
+	// servicesEvery is how often the CIDRs of the Services' ClusterIPs are fetched. A cluster gets a new one once in years.
 	servicesEvery = time.Hour
 	servicesRetry = 10 * time.Second
 )
 
-// followServices polls the cluster's Service ranges until the context ends. They are used only to explain problems, so
-// no view waits for them, and an account that may not read them does without.
+// followServices polls the cluster's Service ranges until the context ends. They are used only to explain problems. So the Source
+// delivers the cluster state without waiting for them, and also works without the RBAC permission to read them.
 func (s *Source) followServices(ctx context.Context) {
 	for {
 		wait := servicesEvery
@@ -43,8 +43,8 @@ func (s *Source) followServices(ctx context.Context) {
 	}
 }
 
-// followAPIServers follows the endpoints of the API server's own Service until the context ends. No view waits for
-// them, and an account that may not read them does without.
+// followAPIServers follows the endpoints of the API server's own Service until the context ends. The Source does not wait for
+// these either, and stops the watch if it lacks the RBAC permission.
 func (s *Source) followAPIServers(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

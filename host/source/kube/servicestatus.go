@@ -29,12 +29,14 @@ type serviceStatus struct {
 	client        *Client
 	events        *Events
 	log           *slog.Logger
-	needCallbacks func() // closes needed; called when a route has callbacks
-	needed        chan struct{}
+	needCallbacks func()        // closes needed
+	needed        chan struct{} // closed once a route allows inbound connections (callbacks); watch errors count from then on
 
-	services   *table[*service] // a Service of another class is nil
+	services *table[*service] // a Service of another loadBalancerClass is nil
+	// lastEvents were posted in period, the current interval of repeatEventsEvery. The intervals follow the wall clock, so all
+	// gateways name an event alike, and the API server keeps only one copy.
 	lastEvents []conditions.Event
-	period     string // the period of repeatEventsEvery that lastEvents were posted in; the same on all gateways
+	period     string // the interval's start
 }
 
 // service is the part of a Service that its status is computed from.
@@ -55,7 +57,7 @@ func newServiceStatus(client *Client, events *Events, log *slog.Logger) *service
 		for _, in := range s.Status.LoadBalancer.Ingress {
 			addr, err := netip.ParseAddr(in.IP)
 			if err != nil || in.IPMode == nil || *in.IPMode != corev1.LoadBalancerIPModeProxy {
-				addr = netip.Addr{} // not in the form that we write
+				addr = netip.Addr{} // not in the form that Sallyport writes, so the status will differ and be rewritten
 			}
 			out.VIPs = append(out.VIPs, addr)
 		}
@@ -70,7 +72,8 @@ func (a *serviceStatus) run(ctx context.Context) {
 	followLoadBalancers(ctx, a.client, a.services, a.needed)
 }
 
-// writeAll writes the statuses that differ. It returns only an error that would hit every Service.
+// writeAll writes the statuses that differ from the wanted ones. observe returns the gateway's current state. A Service that
+// has changed or gone meanwhile is skipped. Any other error would hit every Service, so writeAll stops and returns it.
 func (a *serviceStatus) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := a.services.values()
 	if !read {

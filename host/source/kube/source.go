@@ -24,16 +24,17 @@ const (
 	// minViewInterval is the minimum time between two views. Many pods come and go at once, and a view of thousands of pods
 	// takes milliseconds to build and to apply.
 	minViewInterval = 50 * time.Millisecond
-	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway is idle between
-	// two applies. A pod that the CNI plugin announces does not wait for it: the apply reads its pods straight from the
-	// podstore.Store.
+	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway has a pause between
+	// writing two views to the kernel. That does not delay a new pod that the CNI plugin announces: the gateway then reads its
+	// pods straight from the podstore.Store, without a new view.
 	viewIntervalPerNode = 200 * time.Microsecond
 	maxViewInterval     = time.Second
 )
 
 // Source watches the API server, and delivers the cluster state as a cluster.Snapshot, called a view.
 type Source struct {
-	// WithOutsideGateways means that the selector of WatchFewNodes need not match any Node. Set it before that call.
+	// WithOutsideGateways means that gateways run outside the cluster. The label selector for the gateways' Nodes (see
+	// WatchFewNodes) then need not match any Node. Set it before that call.
 	WithOutsideGateways bool
 	// NodeTerms name the labels of Nodes that the view keeps.
 	NodeTerms cluster.NodeTerms
@@ -49,13 +50,14 @@ type Source struct {
 	pods             podStore
 	namespaces       *table[cluster.Namespace]
 	nodes            *table[cluster.Node]
-	few              *fewNodes                      // nil: all Nodes are followed from the start
+	few              *fewNodes                      // see WatchFewNodes; nil: all Nodes are followed from the start
 	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
 	apiServers       *table[objects.Endpoints]
-	callbackServices *callbackServices // nil for a proxy
+	callbackServices *callbackServices // the Services of inbound connections to VIPs; nil for a proxy
 }
 
-// NewSource returns a source of the named node's pods, or of all pods if node is "".
+// NewSource returns a source of the named node's pods, for an agent. If node is "", it returns a source of all pods, for a
+// gateway.
 func NewSource(client *Client, node string) *Source {
 	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
 	shared := objects.NewIntern()
@@ -63,7 +65,7 @@ func NewSource(client *Client, node string) *Source {
 		r := obj.(*v1alpha1.EgressRoute)
 		route, errs := objects.Route(r)
 		if node != "" {
-			route.Reported = objects.Reported(r)
+			route.Reported = objects.Reported(r) // the route's status, which an agent needs for its pods' events
 		}
 		return route, errs
 	})
@@ -87,10 +89,10 @@ func NewSource(client *Client, node string) *Source {
 	return s
 }
 
-// NewProxySource returns a source for a proxy in the namespace. It reads only what the proxy's account may read: that
-// namespace, routes and nodes. With clients, it reads all namespaces and pods.
+// NewProxySource returns a source for `sallyport proxy` in the namespace. It reads only what the proxy's service account may
+// read: that namespace, routes and nodes. If clients is true, it also reads all other namespaces, and all pods.
 func NewProxySource(client *Client, namespace string, clients bool) *Source {
-	s := NewSource(client, "none")
+	s := NewSource(client, "none") // not "", which would stand for a gateway
 	s.callbackServices, s.readsAllPods = nil, clients
 	if !clients {
 		s.onlyNamespace = &namespace
@@ -180,7 +182,8 @@ func (s *Source) changed() {
 	}
 }
 
-// Keys in watchErrors for a list that is empty but cannot be.
+// Keys in watchErrors for a list that the API server returns empty, although it must have items: the Nodes, and the gateways'
+// pods.
 const (
 	noNodes = "no nodes"
 	noPeers = "no peers"
@@ -191,6 +194,7 @@ func (s *Source) needsServices(routes []cluster.Route, nodes []cluster.Node, pod
 	if s.node == "" {
 		return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
 	}
+	// An agent needs them only if its node's own pods may connect to a VIP.
 	own := slices.IndexFunc(nodes, func(n cluster.Node) bool { return n.Name == s.node })
 	return own >= 0 && cluster.MayHairpin(routes, nodes[own], pods)
 }

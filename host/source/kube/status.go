@@ -29,7 +29,8 @@ import (
 // and goes in between is never written.
 const (
 	statusEvery = time.Second
-	// Writes that change only the number of pods have a lower limit: see countBudget.
+	// changesPerSecond limits the writes of all routes together. Those that change only the number of pods have a lower limit
+	// of their own: see countBudget.
 	changesPerSecond = 50
 	// statusTimeout limits one write.
 	statusTimeout = 10 * time.Second
@@ -55,10 +56,10 @@ type Status struct {
 	services    *serviceStatus
 	log         *slog.Logger
 
-	changes   flowcontrol.RateLimiter
-	counts    countBudget
+	changes   flowcontrol.RateLimiter // limits the writes that change more than the number of pods
+	counts    countBudget             // limits the other writes
 	notBefore map[types.UID]time.Time // when a refused route may be written again
-	written   map[types.UID]time.Time
+	written   map[types.UID]time.Time // when each route's status was last written
 }
 
 // NewStatus starts nothing; Run also runs the events.
@@ -86,7 +87,9 @@ func (s *Status) Run(ctx context.Context, observe func() conditions.ReplicaState
 	others.Go(func() { s.services.run(ctx) })
 	others.Go(func() { s.repeat(ctx, func() error { return s.services.writeAll(ctx, observe) }) })
 	s.repeat(ctx, func() error { return s.writeAll(ctx, observe) })
-	if len(observe().Abandoned) > 0 { // this gateway stops without a successor, so no other may be left to report it
+	if len(observe().Abandoned) > 0 {
+		// This gateway stops, and leaves VIPs without a holder. No other gateway may be left to report that, so write once
+		// more.
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastRoundTimeout)
 		defer cancel()
 		if err := s.writeAll(last, observe); err != nil {
@@ -95,7 +98,7 @@ func (s *Status) Run(ctx context.Context, observe func() conditions.ReplicaState
 	}
 }
 
-// repeat calls round every statusEvery until the context ends, and backs off after a failure.
+// repeat calls writeAll every statusEvery until the context ends, and backs off after a failure.
 func (s *Status) repeat(ctx context.Context, writeAll func() error) {
 	loop := reconcile.New("status", s.log, func(context.Context) error { return writeAll() })
 	loop.Debounce = 0
@@ -107,8 +110,8 @@ func (s *Status) repeat(ctx context.Context, writeAll func() error) {
 	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
-// writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
-// only an error that would hit every route.
+// writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. An error that
+// concerns one route is only logged. writeAll stops at, and returns, an error that would hit every route.
 func (s *Status) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, read := s.routes.values()
 	if !read {
@@ -120,7 +123,7 @@ func (s *Status) writeAll(ctx context.Context, observe func() conditions.Replica
 	for _, r := range all {
 		seen[r.UID] = true
 		if len(r.Spec.Callbacks) > 0 {
-			s.services.needCallbacks()
+			s.services.needCallbacks() // from now on, a failure to read Services is reported
 		}
 		if now.Before(s.notBefore[r.UID]) {
 			continue
@@ -181,7 +184,7 @@ func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change cond
 	switch {
 	case err == nil:
 		s.written[r.UID] = now
-		s.events.enqueue(change.Events, after.ResourceVersion)
+		s.events.enqueue(change.Events, after.ResourceVersion) // the version is the key against duplicate events
 	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch delivers the current version
 		s.log.Debug("the route has changed, recomputing its status", "route", r.Name, "error", err)
 	case apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):

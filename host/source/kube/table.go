@@ -19,17 +19,18 @@ import (
 type table[T any] struct {
 	kind    string
 	convert func(obj any) (T, field.ErrorList)
-	changed func()
+	changed func() // called after the objects have changed
 	// relevant reports whether an update or deletion of the value calls changed; nil: all do.
 	relevant func(T) bool
 
 	mu sync.Mutex
-	// rows is a slice because every view iterates over all of them.
+	// rows is a slice because every snapshot of the cluster state iterates over all of them.
 	rows  []row[T]
 	index map[cache.ObjectName]int // in rows
 	// synced says that all objects have been read once.
 	synced bool
-	// listed and problems are the last result of values. listed is nil after a change. Views that share it are cheap to compare.
+	// listed and problems are the last result of values. listed is nil after a change. Snapshots that share the same slice are
+	// cheap to compare.
 	listed   []T
 	problems []cluster.Problem
 }
@@ -162,7 +163,7 @@ func (t *table[T]) notify(values ...T) {
 	}
 }
 
-// markSynced treats the table as complete with the rows that it has, so that no view waits for it.
+// markSynced treats the table as complete with the rows that it has, so that the first snapshot does not wait for it.
 func (t *table[T]) markSynced() {
 	t.mu.Lock()
 	was := t.synced

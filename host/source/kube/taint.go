@@ -25,18 +25,21 @@ import (
 
 const nodePatchTimeout = 10 * time.Second
 
-// StartupTaint lets pods be scheduled on one node once its agent's rules are in place. It removes the taint that a node
-// template has set, and sets the annotation BootIDKey. It watches the Node, because an autoscaler may add the taint after the
-// agent has started, a kubelet may report its boot ID late, and a Node may be registered again.
+// StartupTaint lets pods be scheduled on one node once its agent's rules are in place. It can do that in two ways. It removes a
+// taint that a node template has set. And it copies the Node's boot ID to the annotation BootIDKey: the chart's admission
+// policy keeps a new or rebooted node tainted until the two are equal.
+//
+// StartupTaint keeps watching the Node, because an autoscaler may add the taint after the agent has started, a kubelet may
+// report its boot ID late, and a Node may be registered again.
 type StartupTaint struct {
 	client  *Client
 	node    string
-	key     string
-	release bool
+	key     string // of the taint to remove; "": none
+	release bool   // whether to set BootIDKey
 	log     *slog.Logger
-	own     *table[startupState]
+	own     *table[startupState] // has only this node
 	loop    *reconcile.Loop
-	lifted  atomic.Bool
+	lifted  atomic.Bool // Lift has been called
 }
 
 // startupState is the part of the Node that StartupTaint needs. releasedBootID is the value of BootIDKey.
@@ -73,7 +76,7 @@ func (t *StartupTaint) Run(ctx context.Context) error {
 	own := resource{client: t.client.core, plural: "nodes", fields: fields.OneTermEqualSelector("metadata.name", t.node).String(), example: &corev1.Node{}}
 	var reflector sync.WaitGroup
 	defer reflector.Wait()
-	// The Source reports it if nodes cannot be read.
+	// Watch errors are discarded here, because the agent's Source also watches Nodes and reports them.
 	reflector.Go(func() {
 		follow(ctx, own, t.own, newWatchErrors(t.client.watchErrors.server, slog.New(slog.DiscardHandler)))
 	})
@@ -104,8 +107,9 @@ func (t *StartupTaint) remove(ctx context.Context) error {
 	return err
 }
 
-// Untaint removes the taints with the key from a node that was last seen with the given taints. It fails if they have
-// moved in the list since, and so never removes another taint.
+// Untaint removes the node's taints that have the key. taints is the node's list as it was last seen. The patch removes by
+// index, and tests the key at that index first. So if the list has changed since, Untaint fails instead of removing another
+// taint.
 func Untaint(ctx context.Context, core rest.Interface, node string, taints []corev1.Taint, key string, log *slog.Logger) error {
 	var steps []string
 	for i, taint := range slices.Backward(taints) {

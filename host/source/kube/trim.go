@@ -9,12 +9,12 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// A trim removes fields from an encoded protobuf message, in place, before client-go decodes it. It leaves malformed input to
-// the decoder.
+// A trim removes fields from an encoded protobuf message, in place, before client-go decodes it. It returns the shortened
+// message, and leaves malformed input to the decoder.
 type trim func(message []byte) []byte
 
-// trims says what happens to a message's fields, by their numbers in generated.proto of k8s.io/api and
-// k8s.io/apimachinery. A field with a nil trim is removed, and one that is not listed stays.
+// trims says what happens to a message's fields, by their numbers in generated.proto of k8s.io/api and k8s.io/apimachinery. A
+// field with a nil trim is removed, one with another trim is shortened by it, and one that is not listed stays.
 type trims map[protowire.Number]trim
 
 // The largest fields that Sallyport does not read (see package objects). They are most of a Pod or a Node, and client-go would
@@ -59,17 +59,18 @@ func (t trims) inEvents(kind string) trim {
 	typeMeta, _ := (&runtime.TypeMeta{APIVersion: "v1", Kind: kind}).Marshal() // it cannot fail
 	// An object is a magic number and a runtime.Unknown, which has the kind first.
 	prefix := protowire.AppendBytes(protowire.AppendTag([]byte("k8s\x00"), 1, protowire.BytesType), typeMeta)
-	unknown := trims{2: t.apply}
+	unknown := trims{2: t.apply} // field 2 of runtime.Unknown is the encoded Pod or Node
 	object := func(raw []byte) []byte {
 		if rest, is := bytes.CutPrefix(raw, prefix); is {
 			return raw[:len(prefix)+len(unknown.apply(rest))]
 		}
 		return raw
 	}
+	// Field 2 of a WatchEvent is a runtime.RawExtension, whose field 1 has the object.
 	return trims{2: trims{1: object}.apply}.apply
 }
 
-// trimming wraps a client's serializers, so that its watches decode only those fields of Pods and Nodes that a Source reads.
+// trimming wraps a client's serializers, so that its watches decode only those fields of Pods and Nodes that Sallyport reads.
 type trimming struct{ runtime.NegotiatedSerializer }
 
 func (t trimming) SupportedMediaTypes() []runtime.SerializerInfo {
@@ -88,7 +89,8 @@ type eventTrimmer struct{ runtime.Serializer }
 
 var trimPodEvent, trimNodeEvent = ofPod.inEvents("Pod"), ofNode.inEvents("Node")
 
-// Decode changes event, which is in the stream's own buffer.
+// Decode trims the event in place, which is safe because the bytes are in the stream's own buffer. Each of the two trims leaves
+// an event of another kind unchanged.
 func (e eventTrimmer) Decode(event []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
 	return e.Serializer.Decode(trimNodeEvent(trimPodEvent(event)), defaults, into)
 }

@@ -54,7 +54,8 @@ func (t *watchErrors) addError(watchKey, resource string, err error) {
 	})
 }
 
-// faultOf returns the fault of this gateway that a watch's error shows. A missing CRD or permission is the same for all gateways.
+// faultOf returns the fault of this gateway that a watch's error shows. A missing CRD or permission is no such fault: it hits
+// all gateways alike, so moving a VIP would not help.
 func faultOf(err error) cluster.Faults {
 	switch {
 	case apierrors.IsUnauthorized(err):
@@ -62,6 +63,7 @@ func faultOf(err error) cluster.Faults {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		return 0
 	}
+	// The gateway's copy of the cluster state gets out of date.
 	return cluster.StaleView
 }
 
@@ -111,7 +113,8 @@ func (t *watchErrors) clear(watchKey string) {
 func (t *watchErrors) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var lasting cluster.Faults // the same for all watches with a fault, so that they make one problem
+	// Once a fault has lasted on one watch, it counts for all watches that have it. Their problems are then equal, and merge.
+	var lasting cluster.Faults
 	for _, series := range t.failing {
 		if series.last.Sub(series.first) >= impairsAfter[series.fault] {
 			lasting |= series.fault
@@ -119,7 +122,7 @@ func (t *watchErrors) problems() []cluster.Problem {
 	}
 	problems := make([]cluster.Problem, 0, len(t.current))
 	for watchKey, p := range t.current {
-		p.Harm = (t.failing[watchKey].fault & lasting).OfAll()
+		p.Harm = (t.failing[watchKey].fault & lasting).OfAll() // harms all VIPs; the zero Harm if the fault has not lasted
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)

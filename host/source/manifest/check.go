@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Stdin among the paths of Check is the standard input.
+// Stdin is the path that makes Check read the standard input.
 const Stdin = "-"
 
 // Checked is the result of Check.
@@ -25,9 +25,10 @@ type Checked struct {
 // combination. Of other software's objects it checks only the pod templates.
 //
 // A directory that directly contains a file with a Node is treated as a --source directory, and is checked as agents and
-// gateways would. Other manifests are often only part of the cluster's state. For them, a missing Node, Namespace or ready
-// pod is reported only if the files have at least one of that kind. The same goes for a missing route, unless a plain pod
-// names it. Each of their directories may be for another cluster, so the same object in two directories is not a duplicate.
+// gateways would. Manifests outside such a directory are often only part of the cluster's state. For them, a missing Node,
+// Namespace or ready pod is reported only if the files have at least one of that kind. The same goes for a missing route,
+// unless a Pod object names it, rather than a pod template. Each directory of such manifests may be for another cluster, so the
+// same object in two directories is not a duplicate.
 //
 // resolve returns the addresses of a route's hostname. If it is nil, no hostnames are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
@@ -36,14 +37,15 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 
 // Gateways is what is known of the gateways that the manifests are for.
 type Gateways struct {
-	VIPs   []netip.Addr // nil if they are not known
-	Blocks cluster.Blocks
+	VIPs   []netip.Addr   // nil if they are not known
+	Blocks cluster.Blocks // each VIP's CIDR of further egress IPs
 	// Fit returns an error if there are more VIPs than fwmarks. It may be nil.
 	Fit func(vips []netip.Addr) error
-	// Assumed means that the user has not stated VIPs and Fit for these manifests. Findings that depend on them are notes.
+	// Assumed means that VIPs and Fit are guesses, which the user has not stated for these manifests. Findings that depend on
+	// them are notes.
 	Assumed bool
-	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks cannot use. Findings about them are always
-	// notes.
+	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks (inbound connections to a VIP) cannot use.
+	// Findings about them are always notes.
 	TunnelPort, NamesPort uint16
 }
 
@@ -53,6 +55,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	if err != nil {
 		return Checked{}, err
 	}
+	// r.sources maps each file of a --source directory to that directory. It is empty if there is no such directory.
 	r.clusterOf = func(file string) string { return cmp.Or(r.sources[file], filepath.Dir(file)) }
 	snap := r.snapshot().WithBlocks(g.Blocks)
 	overLimit := cluster.TooManyWildcards(snap)
@@ -60,11 +63,13 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
+	// The problems of single files and objects are kept apart, so that they can be listed first.
 	causes := snap.Problems
 	snap.Problems = nil
 	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
-	// The same object in two directories is worth a note only if the files may be one source directory.
+	// Drop the notes about the same object in two directories, unless the directories may together form one --source directory.
+	// They may if they have a Node, and none of them is a --source directory by itself.
 	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
 		causes = slices.DeleteFunc(causes, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
@@ -100,7 +105,7 @@ func endpointSlicesLast(found []cluster.Problem) []cluster.Problem {
 	return append(first, last...)
 }
 
-// withoutAbsentKinds drops the problems about a missing object if the manifests have none of its sort.
+// withoutAbsentKinds drops the problems about a missing object if the manifests have no object of that kind.
 func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluster.Problem {
 	answered := slices.ContainsFunc(snap.Services, hasPods)
 	return slices.DeleteFunc(found, func(p cluster.Problem) bool {
@@ -110,8 +115,9 @@ func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluste
 	})
 }
 
-// misplacedVIPs returns the Problems of VIPs that belong to a Node. A cloud provider lists a held VIP among a Node's
-// addresses, so outside a source directory a VIP beside another address of its family is only a note.
+// misplacedVIPs returns the Problems of VIPs that are a Node's address or lie in a pod CIDR. One case is only a note: the
+// manifests are no --source directory, and the Node has another address of the VIP's family. They may then come from a cluster
+// whose cloud provider lists a held VIP among the Node's addresses.
 func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
 	certain := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
@@ -126,6 +132,7 @@ func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Assumed && g.VIPs != nil {
+		// A problem that disappears without the assumed VIPs is only a note.
 		certain := setOf(Gateways{}.build(snap))
 		for i, p := range found {
 			found[i].Note = p.Note || !certain[p]
@@ -142,8 +149,9 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	return append(found, unmarked...)
 }
 
-// possibleOverlaps returns the overlaps that are not among found, if there are no running pods to show which routes
-// are used together. They are notes if the manifests list their pods, and none of these has both routes.
+// possibleOverlaps returns the overlaps between routes that are not among found. It returns none if a pod has an address,
+// because running pods show which routes are used together, and found has those overlaps. The result is notes if the manifests
+// have Pods and no pod templates: none of those Pods has both routes, or found would have the overlap.
 func possibleOverlaps(snap cluster.Snapshot, found []cluster.Problem) []cluster.Problem {
 	if slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
 		return nil

@@ -21,7 +21,7 @@ type document struct {
 type parsedDocument struct {
 	root  *yamlv3.Node // nil: it cannot be parsed
 	lines [][]byte
-	// The line of the first character that only looks like a space, and the message about it.
+	// The line of the first character that only looks like a space, such as a no-break space, and the message about it.
 	fakeSpaceLine int
 	fakeSpaceHint string
 }

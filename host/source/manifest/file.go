@@ -18,8 +18,8 @@ import (
 type stamp struct {
 	size     int64
 	inode    uint64
-	modified int64
-	changed  int64 // ctime: it cannot be set back
+	modified int64 // mtime
+	changed  int64 // ctime, which unlike mtime cannot be set back
 	unknown  bool  // stat failed
 }
 
@@ -52,6 +52,7 @@ func (s *Source) pollFile(path string, now time.Time) {
 			return
 		}
 	}
+	// The file exists, so cancel any pending deletion of its objects.
 	delete(s.missing.paths, path)
 	f := s.states[path]
 	if f == nil {
@@ -70,13 +71,14 @@ func (s *Source) pollFile(path string, now time.Time) {
 		f.polls = 0
 	}
 	s.waiting[path] = true
-	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is
-	// read after fullScanEvery polls, between two writers. A file whose last change is older than pollEvery is read at
-	// once, so that a starting gateway gets its view as soon as possible.
+	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is read after
+	// fullScanEvery polls, at a moment when nobody is writing it. A file whose last change is older than pollEvery is read at
+	// once, so that a starting gateway gets the cluster state as soon as possible.
 	if f.polls++; !same && f.polls < fullScanEvery && now.UnixNano()-max(at.modified, at.changed) < int64(s.pollEvery) {
 		return
 	}
 	text, err := readWhole(path, same, now.Sub(f.since) >= s.writerTimeout)
+	// Try again at the next poll if a writer has the file open, or if the file has changed during the read.
 	if errors.Is(err, errWriting) || same && stampOf(os.Stat(path)) != at {
 		return
 	}
@@ -104,10 +106,10 @@ func (s *Source) update(path string, f *fileState, text []byte, err error) {
 
 var errWriting = errors.New("another process is writing the file")
 
-// readWhole reads a file, or returns errWriting if it may be half written. The kernel grants a read lease (fcntl(2))
-// only while nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file
-// system without leases, a file counts as complete if it is the same as at the last poll. An idle file is always read,
-// even if it is open for writing.
+// readWhole reads a file, or returns errWriting if it may be half written. The kernel grants a read lease (fcntl(2)) only while
+// nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file system without
+// leases, the file counts as complete if unchanged is true: its stamp is the same as at the last poll. idle means that the
+// stamp has been the same for writerTimeout. Such a file is always read, even if it is open for writing.
 func readWhole(path string, same, idle bool) ([]byte, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
@@ -115,7 +117,7 @@ func readWhole(path string, same, idle bool) ([]byte, error) {
 	}
 	defer f.Close()
 	err = readLease(f)
-	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) {
+	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) { // EAGAIN: the file is open for writing
 		return nil, errWriting
 	}
 	return safefile.ReadAll(f, path, MostFile)

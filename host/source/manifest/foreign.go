@@ -71,17 +71,20 @@ var (
 
 func init() { utilruntime.Must(corev1.AddToScheme(core)) }
 
-// foreign reports whether the object belongs to other software. An object that looks like a misspelt kind of Sallyport's does
-// not.
+// foreign reports whether the object belongs to other software. It returns false for an object that looks like a misspelling of
+// one of kindsOfOurs, so that the typo is reported.
 func foreign(h header) bool {
 	switch {
 	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == versions[h.Kind]:
 		return false
+	// A document without a kind is no Kubernetes object, unless it has the apiVersion of one.
 	case h.Kind == "":
 		return h.APIVersion == "" || h.APIVersion == "v2" // Helm's Chart.yaml
+	// A real kind of the core group that Sallyport does not read, such as ConfigMap.
 	case h.APIVersion == "v1":
 		return core.Recognizes(corev1.SchemeGroupVersion.WithKind(h.Kind)) && !slices.Contains(kindsOfOurs, h.Kind)
 	}
+	// A slash means another API group. Without one, the kind is foreign only if it resembles none of ours.
 	return strings.Contains(h.APIVersion, "/") || spelling.Nearest(h.Kind, kindsOfOurs) == ""
 }
 
@@ -115,7 +118,8 @@ type podTemplate struct {
 	} `json:"spec"`
 }
 
-// workload reads the pod template of an object of any kind, if it has one.
+// workload reads the pod template of an object of any kind, if it has one. It adds the template to p.objects as a Pod. path is
+// the object's place in its document: "", or "items[3]." in a List.
 func (p *parser) workload(d *document, path string, k key, raw []byte) {
 	var o struct {
 		Template podTemplate `json:"template"`
@@ -135,8 +139,8 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 		if len(t.Spec.Containers) == 0 {
 			continue
 		}
-		// This name cannot clash with a real pod's, or with that of the same workload in another cluster's file, so
-		// both are checked.
+		// The Pod's name is KIND/NAME/FILE:LINE. The slashes keep it from clashing with a real pod's name. The file and line
+		// keep two copies of one workload apart, as in the manifests of two clusters, so that both are checked.
 		name := fmt.Sprintf("%s/%s/%s:%d", k.kind, k.name, p.path, d.line)
 		pod := cluster.Pod{Namespace: k.namespace, Name: name, Labels: t.Metadata.Labels, HostNetwork: t.Spec.HostNetwork}
 		pod.Annotation, pod.Annotated = t.Metadata.Annotations[v1alpha1.RoutesAnnotation]
@@ -148,13 +152,16 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 	}
 }
 
-// attributeToWorkloads makes the problems of pod templates name their workload. It drops the problems that are due to a
-// namespace that is not in the manifests, or is chosen only when they are applied. If the manifests have no routes, it
-// keeps UnknownRoute only for plain pods.
+// attributeToWorkloads makes the problems of pod templates name their workload, instead of the Pod that parser.workload made
+// up.
+//
+// It also drops the problems that only show that the checked manifests are part of a whole. One cause is a namespace that they
+// lack, or that is chosen only when they are applied. The other is that they have no routes at all: UnknownRoute is then kept
+// only for plain Pods.
 func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
 	known, routes := map[string]bool{}, false
-	noSourceDir := len(r.sources) == 0
+	noSourceDir := len(r.sources) == 0 // no directory of --source was read, which would be complete
 	for _, f := range r.sorted {
 		for _, o := range f.objects {
 			switch o.value.(type) {
@@ -175,7 +182,7 @@ func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 			continue
 		}
 		if o, is := templates[p.Object]; is {
-			name := strings.SplitN(o.name, "/", 3)
+			name := strings.SplitN(o.name, "/", 3) // kind, name, and the rest
 			if !known[o.namespace] && (p.Reason == cluster.UnknownNamespace || p.Reason == cluster.NotAllowed) {
 				continue
 			}

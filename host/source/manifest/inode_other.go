@@ -8,7 +8,8 @@ import (
 	"os"
 )
 
-// Other systems only run Check, which reads each file once and needs neither function.
+// These are stubs: the real functions are in inode_linux.go. On other systems only Check runs, which reads each file once and
+// needs neither of them.
 
 func inodeOf(fs.FileInfo) (number uint64, changed int64) { return 0, 0 }
 

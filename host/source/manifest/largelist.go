@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// largeList cuts a List that is too large to parse into one document for each item. items is nil for any other
-// document. `kubectl get` prints all objects of a cluster as one List, in YAML or JSON, and with its kind last.
+// largeList splits a Kubernetes List that is too large to parse as a whole. It returns each item as a document of its own. For
+// any other document, items is nil. `kubectl get` prints all objects of a cluster as one List, in YAML or JSON, and with its
+// kind last.
 func (d *document) largeList() (list metav1.TypeMeta, items iter.Seq[*document]) {
 	if !d.tooLarge() {
 		return list, nil
@@ -27,6 +28,8 @@ func (d *document) largeList() (list metav1.TypeMeta, items iter.Seq[*document])
 			items = d.jsonItems()
 		}
 	} else if start, end, indent := findItems(d.text); end > start && len(d.text)-(end-start) <= MostDocument {
+		// The text is YAML. Cut the items out and parse only the rest, to learn the kind. The rest must obey the limits on a
+		// document's size and on the expansion of its aliases, and must not have a second key "items".
 		rest := &document{text: slices.Concat(d.text[:start], d.text[end:])}
 		if rest.aliasBytes() <= MostAliasBytes && yaml.Unmarshal(rest.text, &head) == nil && head.Items == nil {
 			items = yamlItems(d.text[start:end], d.line+bytes.Count(d.text[:start], []byte("\n")), indent)
@@ -60,7 +63,7 @@ func (d *document) jsonItems() iter.Seq[*document] {
 	decoder := json.NewDecoder(bytes.NewReader(d.text))
 	_, err := decoder.Token() // {
 	for err == nil {
-		if name, _ := decoder.Token(); name == "items" { // Decode repeats an error
+		if name, _ := decoder.Token(); name == "items" { // if Token fails, the Decode below returns the same error
 			break
 		}
 		err = decoder.Decode(new(skipped))
@@ -125,7 +128,8 @@ func beginsItem(line []byte, indent int) bool {
 	return len(line)-len(rest) == indent && isMarker(rest, "-")
 }
 
-// yamlItems returns the items of a block sequence that begins at a line. Without its dash, each is a document.
+// yamlItems returns the items of a block sequence, each as a document in which a space replaces the dash. line is the number of
+// the sequence's first line in the file.
 func yamlItems(sequence []byte, line, indent int) iter.Seq[*document] {
 	return func(yield func(*document) bool) {
 		var item *document

@@ -28,6 +28,7 @@ func classify(dir string, entries []fs.DirEntry) (files []string, folders []subf
 		isFolder := e.IsDir()
 		if linked {
 			info, err := os.Stat(path)
+			// A dead link may have led to a directory, unless it is named like a manifest.
 			isFolder = (err == nil && info.IsDir()) || (err != nil && !isManifest(e.Name()))
 		}
 		switch {
@@ -61,7 +62,7 @@ func realPath(path string) (string, error) {
 }
 
 // enter returns the real path of a subdirectory, given that of its parent. It returns "" for a directory that the walk has
-// entered already, and for a link that leads upwards, where the files are not meant for us.
+// entered already, and for a link to an ancestor of the parent or of the root. Such a link would bring in unrelated files.
 func (w walk) enter(parent string, sub subfolder) (string, error) {
 	target := filepath.Join(parent, filepath.Base(sub.path))
 	if sub.linked {

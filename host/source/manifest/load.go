@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Load reads the manifests in files and directories once. What is wrong with single files and objects is among the Snapshot's
-// Problems; the error is for paths that cannot be read at all.
+// Load reads the manifests in files and directories once. Mistakes in single files and objects become the Snapshot's Problems.
+// The error is only for paths that cannot be read at all.
 func Load(paths ...string) (cluster.Snapshot, error) {
 	r, err := load(paths, nil)
 	if err != nil {
@@ -26,9 +26,9 @@ func Load(paths ...string) (cluster.Snapshot, error) {
 // loaded is the result of reading files once. It keeps their texts to find the lines of problems.
 type loaded struct {
 	*store
-	intern  objects.Intern
+	intern  objects.Intern // lets objects share equal strings and labels
 	texts   map[string][]byte
-	sources map[string]string // the source directory of each file that is in one
+	sources map[string]string // by file: its --source directory, if it is in one
 }
 
 func load(paths []string, stdin io.Reader) (loaded, error) {
@@ -60,8 +60,10 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	return r, errors.Join(errs...)
 }
 
-// readFolder reads a directory as a --source directory if a file directly in it has a Node, and otherwise as a repository of
-// manifests. Nobody applies Nodes to Kubernetes, and no --source directory works without them.
+// readFolder reads a directory in one of two ways. A --source directory configures plain hosts, and is read strictly
+// (sourceFolder). A repository of Kubernetes manifests may have any other content (checkedFolder). The directory counts as a
+// --source directory if a file directly in it has a Node: nobody applies Nodes to Kubernetes, and no --source directory works
+// without them.
 func (r loaded) readFolder(dir string) error {
 	files, dead, err := list(dir)
 	if err == nil && len(files) == 0 {
@@ -79,12 +81,12 @@ func (r loaded) readFolder(dir string) error {
 			r.put(p.File, contents{problems: []cluster.Problem{p}})
 		}
 	}
-	isPatch := patches(files)
+	isPatch := patches(files) // Kustomize patches, which have only parts of objects
 	for _, file := range files {
 		switch {
 		case isSource:
 			r.sources[file] = dir
-			if filepath.Dir(file) != dir {
+			if filepath.Dir(file) != dir { // the first loop has read the others
 				r.read(sourceFolder, file)
 			}
 		case isPatch[file]:
@@ -132,6 +134,7 @@ func (r loaded) locate(found []cluster.Problem) {
 		}
 		all := parsed[o.file]
 		if n, there := slices.BinarySearchFunc(all, o.line, func(d *document, line int) int { return d.line - line }); there {
+			// o.path is "", or the object's place in a List, such as "items[3].".
 			p.Line = all[n].lineOf(o.path + p.Field)
 		}
 	}

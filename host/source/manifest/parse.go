@@ -19,23 +19,25 @@ import (
 type contents struct {
 	objects  []object
 	problems []cluster.Problem
-	// refused are the objects that are in the file but cannot be used. A key without a name could be any object.
+	// refused are the objects that are in the file but cannot be used. The zero key stands for text so broken that it could
+	// have been any object.
 	refused []key
-	invalid []cluster.InvalidRoute // what can be read of the refused routes
+	invalid []cluster.InvalidRoute // the readable parts of the refused routes
 	blank   bool                   // nothing but white space
 }
 
 // parser reads one file's text.
 type parser struct {
-	path string
-	objects.Intern
-	origin       origin
-	problemCount map[string]int // by kind of object
-	template     bool           // noteTemplate has been called
+	path           string
+	objects.Intern                // lets objects share equal strings
+	origin         origin         // how the file was found, which decides whether other software's manifests are tolerated
+	problemCount   map[string]int // by kind of object, to limit how many are reported
+	template       bool           // an unrendered template was reported, which happens once for each file
 	contents
 }
 
-// parse reads a file of a source directory, which has only our manifests: it refuses whatever it does not understand.
+// parse reads a file of the directory of --source. That directory must have only manifests for Sallyport, so parse refuses
+// whatever it does not understand.
 func parse(path string, text []byte, in objects.Intern) contents {
 	return parseAs(sourceFolder, path, text, in)
 }
@@ -43,12 +45,15 @@ func parse(path string, text []byte, in objects.Intern) contents {
 func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
 	p := parser{path: path, Intern: in, origin: m, problemCount: map[string]int{}}
 	p.read(text)
-	p.reportOmitted()
+	p.reportOmitted() // says how many problems were over the limit
 	return p.contents
 }
 
+// read parses the file's text. Here and below, a document that cannot be parsed is refused, unless skip finds that it may be
+// ignored: `sallyport check` tolerates templates and other software's files. The empty arguments of refuse say that no object
+// or field is known.
 func (p *parser) read(text []byte) {
-	text = decode(text)
+	text = decode(text) // to UTF-8, without a byte order mark
 	p.blank = len(bytes.TrimSpace(text)) == 0
 	if bytes.IndexByte(text, 0) >= 0 {
 		if !p.skip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
@@ -92,6 +97,7 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 	return nil, false
 }
 
+// json parses a file of one or more JSON values.
 func (p *parser) json(text []byte) {
 	whole := &document{text: text, line: 1}
 	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
@@ -101,10 +107,10 @@ func (p *parser) json(text []byte) {
 		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
-	line, counted := 1, 0
+	line, counted := 1, 0 // line is the line number at the offset counted
 	for {
 		start := decoder.InputOffset()
-		err := decoder.Decode(new(skipped))
+		err := decoder.Decode(new(skipped)) // only finds the end of the value
 		if errors.Is(err, io.EOF) {
 			return
 		}

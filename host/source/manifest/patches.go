@@ -9,7 +9,7 @@ import (
 )
 
 // patches returns the paths that the kustomizations in the files' directories name as patches. A patch has only part of an
-// object.
+// object, so it cannot be checked like a manifest.
 func patches(files []string) map[string]bool {
 	named, seen := map[string]bool{}, map[string]bool{}
 	for _, file := range files {
@@ -33,6 +33,7 @@ func patches(files []string) map[string]bool {
 	return named
 }
 
+// patches returns the paths of the patch files that a kustomization lists, relative to its directory.
 func (d *document) patches() (paths []string) {
 	if d.tooLarge() || d.aliasBytes() > MostAliasBytes {
 		return nil

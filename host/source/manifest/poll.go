@@ -17,7 +17,7 @@ import (
 
 // folder is the state of the followed directory or of one below it.
 type folder struct {
-	listed  stamp    // the directory's stamp when it was last listed
+	listed  stamp    // the directory's stat(2) result when it was last listed
 	files   []string // paths, sorted
 	folders []subfolder
 	problem cluster.Problem
@@ -27,7 +27,7 @@ type folder struct {
 // for each directory: creating, deleting or replacing a file changes its directory's stamp.
 const fullScanEvery = 10
 
-// poll scans the directory once, and sets s.changed if a new view is needed.
+// poll scans the directory once, and sets s.changed if the objects or problems have changed, so that a new Snapshot is needed.
 func (s *Source) poll(now time.Time) {
 	if s.began.IsZero() {
 		s.began = now
@@ -47,6 +47,7 @@ func (s *Source) poll(now time.Time) {
 		return
 	}
 	s.deleteMissing()
+	// The first Snapshot waits for the files that have changed and are not read yet (s.waiting), but at most for writerTimeout.
 	if !s.ready && (len(s.waiting) == 0 || now.Sub(s.began) >= s.writerTimeout) {
 		s.ready, s.changed = true, true
 	}
@@ -61,7 +62,8 @@ func (s *Source) present(realDir string) bool {
 	case !info.IsDir():
 		err = fmt.Errorf("%s is not a directory", s.dir)
 	case s.root != nil && !os.SameFile(info, s.root):
-		// A link is switched to a revision that is complete, so there is nothing to wait for.
+		// The path leads to another directory than before. If a symbolic link was switched, its new target is taken for
+		// complete, so there is nothing to wait for. Any other replacement may still be filling up.
 		if realDir != s.realDir && hasManifests(s.dir) {
 			s.root = info
 		} else {
@@ -76,6 +78,7 @@ func (s *Source) present(realDir string) bool {
 	if s.root != nil {
 		return true
 	}
+	// s.root is nil, so this is the first poll, or the directory was unreadable. Only in the second case does top exist.
 	if top := s.folders[s.dir]; top != nil {
 		if !s.refilled() {
 			return false
@@ -101,6 +104,7 @@ func (s *Source) markUnreadable(err error) {
 		return
 	}
 	if !s.ready {
+		// There is no Snapshot yet that could carry the Problem.
 		s.absent.Store(&cluster.Problem{
 			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 			Message: fmt.Sprintf("the directory cannot be read (%v): create it, or correct --source", err),
@@ -133,7 +137,8 @@ func (s *Source) refilled() bool {
 	return s.refillHash == before
 }
 
-// scan checks a directory and everything below it. It returns an error only if dir itself cannot be read.
+// scan checks a directory and everything below it. If full is true, it checks every file, even if the directory's stamp is
+// unchanged. It returns an error only if dir itself cannot be read.
 func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) error {
 	f := s.folder(dir)
 	// Take the stamp before the listing: a change in between is then seen twice rather than missed.
@@ -159,7 +164,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 			dead := s.folder(sub.path)
 			dead.listed = stamp{}
 			s.setProblem(dead, deadLink(sub.path, err))
-		case target == "":
+		case target == "": // the walk has been there already, or the link leads upwards
 			s.dropFolder(sub.path)
 		default:
 			_ = s.scan(w, sub.path, target, full, now) // the subdirectory's Problem reports the error
@@ -231,8 +236,8 @@ func (s *Source) dropFolder(dir string) {
 	delete(s.folders, dir)
 }
 
-// deletions are the files that are gone. They count as deleted only when a poll finds no further ones: removing the whole
-// directory begins with its files, and must not remove their objects.
+// deletions are the files that are gone. They count as deleted only when a poll finds no further ones. A directory that
+// vanishes must keep its objects, but `rm -r` deletes the files first, which would look like ordinary deletions.
 type deletions struct {
 	paths map[string]bool
 	first int  // the poll that found the first of them

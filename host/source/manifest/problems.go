@@ -12,7 +12,7 @@ import (
 
 // unreadable records a document that is not valid YAML.
 func (p *parser) unreadable(d *document, err error) {
-	p.addRefused(key{})
+	p.addRefused(key{}) // the empty key says that the document could have been any object
 	if p.countProblem("") {
 		return
 	}
@@ -32,7 +32,8 @@ func (p *parser) refuse(d *document, path string, k key, field string, reason cl
 	p.problem(d, path, k, cluster.Problem{Field: field, Reason: reason, Message: message})
 }
 
-// addRefused leaves out repetitions, because a list may have millions of items that are no objects.
+// addRefused records that the object k is in the file but cannot be used. It skips a key that equals the previous one, because
+// a List may have millions of items that are not objects, all with the empty key.
 func (p *parser) addRefused(k key) {
 	if n := len(p.refused); n == 0 || p.refused[n-1] != k {
 		p.refused = append(p.refused, k)
@@ -50,10 +51,12 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 	if k.name != "" && k.kind != "" {
 		about = k.clusterObject()
 	}
-	if field == "[]" || field == "<nil>" || field == `""` {
+	if field == "[]" || field == "<nil>" || field == `""` { // ways in which an error may print an empty field path
 		field = ""
 	}
 	line := d.lineOf(path + field)
+	// A character that only looks like a space is the likely cause. Look on the problem's line first, then in the whole
+	// document.
 	what := describeInvisible(d.textOfLine(line))
 	if parsed := d.parsed(); what == "" && parsed.fakeSpaceLine > 0 {
 		line, what = d.line+parsed.fakeSpaceLine-1, parsed.fakeSpaceHint

@@ -9,8 +9,8 @@ import (
 	yamlv3 "go.yaml.in/yaml/v3"
 )
 
-// split cuts the text at the document markers of YAML 1.2.2, section 9.1. A document ended by "..." must not hide the
-// ones after it.
+// split cuts the text at the document markers of YAML 1.2.2, section 9.1. It also cuts at the end marker "...", or a parser would
+// silently ignore the documents after that.
 func split(text []byte) []*document {
 	var all []*document
 	start, startLine, line := 0, 1, 1
@@ -54,7 +54,8 @@ func hasContent(d []byte) bool {
 	return false
 }
 
-// unindented matches a document whose first key is at the margin. Nothing but a marker can end such a mapping.
+// unindented matches a document whose first key is at the margin. Only a document marker can end such a mapping, so no text can
+// follow it.
 var unindented = regexp.MustCompile(`\A(?:(?:---)?[ \t]*(?:#.*)?\r?\n)*[a-z]`)
 
 // hasTrailingText reports whether text follows the document's first object. The parser would drop it without an error.

@@ -16,7 +16,8 @@ type store struct {
 	sorted     []*file     // by path
 	copies     map[key]int // how many objects have the key
 	duplicates int         // how many keys have more than one object
-	// clusterOf tells apart the files that may be for different clusters. If it is nil, all are for one.
+	// clusterOf returns the cluster that a file is assumed to be for. `sallyport check` sets it, because it may read the
+	// manifests of several clusters at once. If it is nil, all files are for one cluster.
 	clusterOf func(path string) string
 }
 
@@ -30,14 +31,15 @@ type file struct {
 type location struct {
 	file string
 	line int
-	path string // as in object
+	path string // inside the YAML document: "", or such as "items[3]." in a List
 }
 
 func newStore() *store {
 	return &store{files: map[string]*file{}, copies: map[key]int{}}
 }
 
-// put replaces a file's contents. An object that the new contents refuse keeps its earlier version.
+// put replaces a file's contents. c.refused has the keys of the objects that are in the file but cannot be used, and each of
+// those keeps its earlier version. The zero key in c.refused stands for any object, so it keeps all that c lacks.
 func (s *store) put(path string, c contents) {
 	f, existed := s.files[path]
 	if !existed {
@@ -58,6 +60,8 @@ func (s *store) put(path string, c contents) {
 		earlier := kept(before.objects, c)
 		c.objects, c.problems = append(c.objects, earlier...), warnStillInEffect(c.problems, earlier)
 	}
+	// invalid has the readable parts of refused routes, whose pods must fail closed. Keep those too if the file may still have
+	// them.
 	if c.invalid == nil && slices.Contains(c.refused, key{}) {
 		c.invalid = before.invalid
 	}
@@ -98,7 +102,7 @@ func (s *store) unreadable(path string, err error) {
 	}}})
 }
 
-// kept returns the earlier objects that stay in force: those that c lacks but may have among its refused objects.
+// kept returns the earlier objects that stay in effect: those that c lacks but may have among its refused objects.
 func kept(before []object, c contents) []object {
 	now := make(map[key]bool, len(c.objects))
 	for _, o := range c.objects {
@@ -108,7 +112,7 @@ func kept(before []object, c contents) []object {
 	var out []object
 	for _, o := range before {
 		if !now[o.key] && unsure.mayBe(o.key) {
-			o.line = 0
+			o.line = 0 // unknown: the line was that of the earlier file
 			out = append(out, o)
 		}
 	}
@@ -129,9 +133,9 @@ func warnStillInEffect(problems []cluster.Problem, kept []object) []cluster.Prob
 	return problems
 }
 
-// refusedKeys is a set of keys of refused objects, which may be incomplete. A misspelt kind is stored as "", and an
-// object without a name as the zero key. The namespace may be missing from the refused key or from the one compared
-// with it.
+// refusedKeys is a set of keys of refused objects, in which a key may be incomplete. A misspelt kind is stored as "", and an
+// object without a name as the zero key. A missing namespace matches every namespace. So each key is also stored with
+// anyNamespace, where mayBe looks up the objects that have none.
 type refusedKeys map[key]bool
 
 const anyNamespace = "*"
@@ -197,7 +201,7 @@ func (s *store) snapshot() cluster.Snapshot {
 					snap.Problems = append(snap.Problems, cluster.Problem{
 						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
 						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
-						Note:    elsewhere,
+						Note:    elsewhere, // a duplicate in another cluster does not fail `sallyport check`
 					})
 					continue
 				}

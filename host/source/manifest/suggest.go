@@ -22,12 +22,13 @@ var kinds = map[string]reflect.Type{
 	"Service": reflect.TypeFor[corev1.Service](), "EndpointSlice": reflect.TypeFor[discoveryv1.EndpointSlice](),
 }
 
-// synonyms are other tools' names for our fields, which spelling does not find.
+// synonyms maps other tools' field names to Sallyport's. They are too different for a match by spelling.
 var synonyms = map[string]string{
 	"hostname": "host", "hostnames": "host", "fqdn": "host", "fqdns": "host", "domain": "host", "dnsname": "host", "matchname": "host", "matchpattern": "host",
 }
 
-// suggestField returns the known field that is spelt most like the unknown last element of the path, or "".
+// suggestField returns the known field that is spelt most like the unknown last element of the path, or "". The path is like
+// "spec.destinations[0].hots", and starts at the type typ.
 func suggestField(of reflect.Type, path string) string {
 	names := strings.Split(path, ".")
 	last := len(names) - 1

@@ -24,7 +24,7 @@ func decode(text []byte) []byte {
 	if bytes.IndexByte(text, '\n') < 0 {
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // CR alone is a line break too (YAML 1.2.2, section 5.4)
 	}
-	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")) // cat leaves the mark of each further file
+	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")) // files joined with cat have a mark at each seam
 }
 
 // notUTF8 returns the number of the first line that is not valid UTF-8, or 0.
@@ -91,11 +91,12 @@ func locateYAMLError(text []byte, err error) (line int, what string) {
 		return strings.Join(strings.Fields(yamlLine.ReplaceAllString(said, "")), " ")
 	}
 	what = words(err)
-	// Use the parser's line if the syntax is valid, or if the text is too long to parse repeatedly.
+	// Use the parser's line if the syntax is valid ("unmarshal errors", such as a duplicate key), or if the text is too long to
+	// parse repeatedly.
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && (strings.Contains(what, "unmarshal errors") || len(text) > maxSearchBytes) {
 		line, _ = strconv.Atoi(m[1])
 	} else {
-		ends := []int{0}
+		ends := []int{0} // ends[n] is the offset after the first n lines
 		for l := range bytes.Lines(text) {
 			ends = append(ends, ends[len(ends)-1]+len(l))
 		}

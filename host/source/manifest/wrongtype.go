@@ -12,8 +12,8 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// wrongType turns a decoder's error into one for the author of the YAML: which value is the first of the wrong type,
-// and what to write there.
+// wrongType turns err, from decoding the JSON raw into the given type, into an error for the author of the YAML: which value is
+// the first of the wrong type, and what to write there.
 func wrongType(of reflect.Type, raw []byte, err error) *field.Error {
 	var v any
 	if kjson.UnmarshalCaseSensitivePreserveInts(raw, &v) == nil {
@@ -24,8 +24,8 @@ func wrongType(of reflect.Type, raw []byte, err error) *field.Error {
 	return &field.Error{Type: field.ErrorTypeTypeInvalid, Detail: err.Error() + ": correct it"}
 }
 
-// findMismatch returns the path of the first value in v that does not fit its type, and a message. what is "" if all
-// fit.
+// findMismatch returns the path of the first value in v that does not fit its type, and a message (what). The message is "" if
+// all values fit.
 func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -102,7 +102,7 @@ func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 	return path, fmt.Sprintf("is %s where %s expected: %s", kindOf(v), wants, cure)
 }
 
-// suggestText returns how to replace a list or a mapping that stands in place of a text, or "" for any other value.
+// suggestText returns advice for a list or a map that stands where a string is expected. For any other value it returns "".
 func suggestText(path string, v any) string {
 	switch v := v.(type) {
 	case []any:

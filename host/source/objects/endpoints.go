@@ -24,7 +24,7 @@ const (
 	MostSlices = 256
 	// MostEndpoints limits ports times pods, in each address family. Each is a set element in the kernel.
 	MostEndpoints = 4096
-	// MostAffinityEndpoints replaces MostEndpoints for a Service with session affinity, where each is a chain.
+	// MostAffinityEndpoints replaces MostEndpoints for a Service with session affinity, where each is an nftables chain.
 	MostAffinityEndpoints = 512
 )
 
@@ -153,12 +153,13 @@ func Services(callbackService []CallbackService, endpoints []Endpoints) (service
 	return services, problems
 }
 
-// withPods returns the Service with at most so many pods for each port and address family, and whether it had more. As
-// with kube-proxy, terminating pods that still serve are used where no pod is ready.
+// withPods returns the Service with the pods of own, its EndpointSlices. Each port gets up to most pods in each address family,
+// and cut reports whether there were more. As with kube-proxy, terminating pods that still serve are used for a port and family
+// without a ready pod.
 func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service, cut bool) {
 	s = c.Service
 	s.Ports = slices.Clone(s.Ports)
-	targets := make([]map[portName]uint16, len(own))
+	targets := make([]map[portName]uint16, len(own)) // for each slice, the pods' port number by Service port
 	for i, e := range own {
 		targets[i] = make(map[portName]uint16, len(e.Ports))
 		for _, p := range e.Ports {
@@ -171,6 +172,7 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 			var ready, draining []netip.AddrPort
 			for j, e := range own {
 				if port, has := targets[j][portName{c.names[i], p.Protocol}]; has {
+					// One more than most shows whether the list is cut.
 					ready, draining = appendFamily(ready, e.Addrs, v6, port, most+1), appendFamily(draining, e.Draining, v6, port, most+1)
 				}
 			}
@@ -185,7 +187,7 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 	return s, cut
 }
 
-// appendFamily appends the first addresses of one family from a sorted list, with a port.
+// appendFamily appends up to most addresses of one family from a sorted list, each with the port.
 func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16, most int) []netip.AddrPort {
 	split, _ := slices.BinarySearchFunc(sorted, netip.IPv6Unspecified(), netip.Addr.Compare)
 	family := sorted[:split]
@@ -198,8 +200,8 @@ func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16
 	return to
 }
 
-// SliceProblems returns the mistakes in the Services' EndpointSlices. It is for slices that people write: those of a
-// controller are valid, and lag behind a changed Service for a moment.
+// SliceProblems returns the mistakes in the Services' EndpointSlices. Call it only for slices that people write by hand. Those
+// of a controller are valid, but lag behind a changed Service for a moment, which would be reported as a mistake.
 func SliceProblems(callbackService []CallbackService, endpoints []Endpoints) (problems []cluster.Problem) {
 	report := func(e Endpoints, field, message string) {
 		problems = append(problems, cluster.Problem{

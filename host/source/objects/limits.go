@@ -20,8 +20,8 @@ const (
 )
 
 // MostDestinationRanges limits the address and port ranges that a route's destinations expand to. Each range is an nftables set
-// element on every node, where 16,000 take 2 s to load and ten times as many take a minute. The API's validation accepts larger
-// routes, so that it never rejects a route that is already stored.
+// element on every node, where 16,000 take 2 s to load and ten times as many take a minute. The limit is checked here and not
+// in the API's validation, which must never begin to reject a route that is already stored.
 const MostDestinationRanges = 16 << 10
 
 // tooManyRanges returns an error if the destinations expand to more than MostDestinationRanges.
@@ -33,8 +33,9 @@ func tooManyRanges(all []cluster.Destination) field.ErrorList {
 		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostDestinationRanges))}
 }
 
-// countRanges counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
-// It returns the sum.
+// countRanges counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports. It
+// returns the sum. Each CIDR or exception that lies within a destination counts as one range, including the destination's own
+// CIDR.
 func countRanges(all []cluster.Destination) (n int) {
 	for _, whole := range all {
 		ranges := 0
@@ -50,7 +51,8 @@ func countRanges(all []cluster.Destination) (n int) {
 	return n
 }
 
-// clearOversized clears the labels or the annotation if they exceed a limit, and returns errors that do not quote them.
+// clearOversized clears the labels or the annotation if they exceed a limit, and returns errors that leave out the oversized
+// values.
 func clearOversized(labels *map[string]string, annotation *string) (errs field.ErrorList) {
 	if n := labelBytes(*labels); n > MostLabelBytes {
 		*labels = nil

@@ -72,7 +72,7 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	return route, nil
 }
 
-// vips returns the VIPs of a valid spec, in the order of cluster.Route.
+// vips returns the VIPs of a valid spec, IPv4 first, and otherwise in the spec's order.
 func vips(s v1alpha1.EgressRouteSpec) []netip.Addr {
 	if len(s.VIPs) == 0 {
 		return []netip.Addr{netip.MustParseAddr(s.VIP)}
@@ -96,8 +96,8 @@ func selector(s *metav1.LabelSelector) cluster.Selector {
 }
 
 func port(p v1alpha1.Port) cluster.Port {
-	// Without a port it is the whole protocol, 0 included: a packet to port 0 must
-	// not leave another way.
+	// Without a port number, the range is the whole protocol. It includes port 0, or a packet to that port would bypass the
+	// VIP.
 	out := cluster.Port{Protocol: cluster.TCP, First: 0, Last: 65535}
 	switch p.Protocol {
 	case "UDP":
@@ -131,7 +131,8 @@ func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	for i, ip := range p.Status.PodIPs {
 		errs = addPodIP(&pod, errs, podIPsPath.Index(i).Child("ip"), ip.IP)
 	}
-	// The author of a subnet may list only the second family in podIPs.
+	// A hand-written Pod may have a CIDR in place of an address, to stand for a network of containers. Its author may put one
+	// CIDR in podIP, and list only the other address family in podIPs.
 	unlistedSubnet := strings.Contains(p.Status.PodIP, "/") && !slices.Contains(p.Status.PodIPs, corev1.PodIP{IP: p.Status.PodIP})
 	if len(p.Status.PodIPs) == 0 && p.Status.PodIP != "" || unlistedSubnet {
 		errs = addPodIP(&pod, errs, podIPPath, p.Status.PodIP)

@@ -23,8 +23,9 @@ func entries(all []v1alpha1.Destination) (n int) {
 }
 
 // Salvage returns the selectors and CIDRs that can still be parsed in an invalid route, so that its pods can fail closed
-// (cluster.Snapshot.Invalid). It returns false if the route would block nothing, or if its pods are uncertain. A route
-// without a podSelector blocks nothing: pods that name it are blocked anyway.
+// (cluster.Snapshot.Invalid). It returns false if the route would block nothing, if a selector is invalid, or if the route is too
+// large. It also returns false for a route without a podSelector. Only pods that request such a route by annotation use it, and a
+// pod that requests an unusable route is blocked anyway.
 func Salvage(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {
 	invalid := func(s *metav1.LabelSelector) bool {
 		_, err := metav1.LabelSelectorAsSelector(s)
@@ -41,7 +42,7 @@ func Salvage(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, 
 				dest.Except = append(dest.Except, p)
 			}
 		}
-		if !slices.ContainsFunc(d.Ports, unreadablePort) {
+		if !slices.ContainsFunc(d.Ports, unreadablePort) { // otherwise Ports stays empty, which blocks all ports
 			for _, p := range d.Ports {
 				dest.Ports = append(dest.Ports, port(p))
 			}
@@ -53,7 +54,8 @@ func Salvage(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, 
 	return r, len(r.Destinations) > 0 && countRanges(r.Destinations) <= MostDestinationRanges
 }
 
-// readablePrefix also takes a CIDR with host bits, and a single address. It returns the zero Prefix for anything else.
+// readablePrefix parses a CIDR leniently: it also accepts host bits, and a single address. It returns the zero Prefix for
+// anything else.
 func readablePrefix(text string) netip.Prefix {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())

@@ -8,7 +8,8 @@ import (
 )
 
 // Reported converts the part of a route's status that agents need: whether it describes the current spec, and the condition
-// Dropping. It ignores a condition of an earlier spec, which a gateway of an older release leaves in place.
+// Dropping, by which the gateways say that the route's traffic is dropped. It ignores a condition that was written for an
+// earlier generation of the spec, which a gateway of an older release leaves in place.
 func Reported(r *v1alpha1.EgressRoute) cluster.Reported {
 	out := cluster.Reported{Pending: r.Status.ObservedGeneration != r.Generation}
 	for _, c := range r.Status.Conditions {

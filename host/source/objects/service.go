@@ -27,8 +27,8 @@ const longestAffinity = 24 * 60 * 60
 // listed separately, in Endpoints.
 type CallbackService struct {
 	cluster.Service
-	// Ignored says which parts of the Service are not in effect. They do not invalidate it: its last valid version
-	// might allow more callers than this one.
+	// Ignored says which parts of the Service are not in effect. Such mistakes do not invalidate the Service. An invalid object
+	// leaves its last valid version in effect, and that version might allow more clients than this one.
 	Ignored field.ErrorList
 
 	names []string // the names of its ports, by which Endpoints refer to them
@@ -44,10 +44,11 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 		Namespace: s.Namespace, Name: s.Name, UID: string(s.UID), Created: s.CreationTimestamp.Time.UTC(), Annotation: s.Annotations[v1alpha1.RoutesAnnotation],
 		Requested: s.Spec.LoadBalancerIP,
 	}}
+	// A manifest has no creation time. Keep exactly the zero Time then.
 	if s.CreationTimestamp.IsZero() {
 		out.Created = s.CreationTimestamp.Time
 	}
-	labels := map[string]string(nil) // no selector looks at a Service's labels
+	labels := map[string]string(nil) // clearOversized also checks labels, but no selector looks at a Service's
 	out.Ignored = clearOversized(&labels, &out.Annotation)
 	spec := field.NewPath("spec")
 	out.readSources(spec.Child("loadBalancerSourceRanges"), s.Spec.LoadBalancerSourceRanges)
@@ -100,7 +101,7 @@ func (c *CallbackService) readSources(path *field.Path, all []string) {
 	}
 }
 
-// readPorts also checks what an API server would have refused: a directory has no API server.
+// readPorts also checks what an API server would have refused, because manifests from a --source directory have passed none.
 func (c *CallbackService) readPorts(path *field.Path, all []corev1.ServicePort) {
 	if len(all) == 0 {
 		c.ignore(field.Required(path, "the Service has no ports: write one such as {port: 443, targetPort: 8443}"))

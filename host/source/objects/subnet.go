@@ -11,7 +11,7 @@ import (
 )
 
 // In a manifest, a Pod's address may be a CIDR, which stands for a whole subnet of containers. These limit its size, because
-// each address costs set elements and a kernel route.
+// each address costs nftables set elements and a kernel route.
 const (
 	leastHostBits = 2
 	mostHostBits  = 10

@@ -10,26 +10,27 @@ import (
 
 // ReplicaState is what one gateway replica knows and does at one moment. The conditions of EgressRoutes are computed from it.
 type ReplicaState struct {
-	// Nodes is the size of the cluster.
+	// Nodes is the number of Nodes in the cluster.
 	Nodes int
 
-	Name string // the replica's, as in status.VIP.Holder
-	Node string
+	Name string       // this gateway's name, as in status.VIP.Holder
+	Node string       // the Node that it runs on
 	VIPs []status.VIP // all that the replica is configured with
-	// OnlyOnOthers are the VIPs that other gateways hold and this one is not configured with, and their blocks of egress IPs.
-	// NotOnAllGateways are this gateway's VIPs that another gateway is not configured with.
+	// OnlyOnOthers are the VIPs that other gateways hold and this one is not configured with, and the CIDRs of further egress
+	// IPs that move with those VIPs. NotOnAllGateways are this gateway's VIPs that another gateway is not configured with.
 	OnlyOnOthers     []netip.Prefix
 	NotOnAllGateways []string
 	// Abandoned are the VIPs that this gateway leaves without a holder, because it has stopped.
 	Abandoned []netip.Addr
-	// Applied is false until the first attempt to apply a view has finished, successfully or not.
+	// Applied is false until the first attempt to write the rules for the cluster state to the kernel has finished,
+	// successfully or not.
 	Applied bool
-	// Plan and Problems belong to the view of the last attempt. ApplyError is set if that attempt failed.
+	// Plan and Problems come from the cluster state of the last attempt. ApplyError is set if that attempt failed.
 	Plan       cluster.Plan
 	Problems   []cluster.Problem
 	ApplyError string
 	Unharmed   []netip.Addr // the VIPs whose traffic ApplyError does not affect
-	// Outages is the result of Outages.Observe.
+	// Outages has, by VIP, the faults that stop traffic at its present holder. Outages.Observe computes it.
 	Outages map[netip.Addr][]cluster.Outage
 }
 
@@ -76,15 +77,15 @@ const (
 const (
 	Accepted    = "Accepted"
 	Invalid     = "Invalid"
-	NotAccepted = "NotAccepted" // Programmed is False because Accepted is
+	NotAccepted = "NotAccepted" // the condition Programmed is False because the condition Accepted is False
 	Programmed  = "Programmed"
 	NoHolder    = "NoHolder"    // no gateway holds the VIP
 	ApplyFailed = "ApplyFailed" // the holder's kernel refuses the rules
 	ClaimFailed = "ClaimFailed" // the holder's interface does not get the VIP
 	VIPConflict = "VIPConflict" // another host claims the VIP as well
 	HolderMoved = "HolderMoved"
-	Steered     = "Steered"
-	NotSteered  = "NotSteered"
+	Steered     = "Steered"    // an event: routes now select the pod
+	NotSteered  = "NotSteered" // an event: no route selects the pod any more
 
 	TrafficDropped = "TrafficDropped" // the VIP has a holder, but there is a cluster.Outage
 )

@@ -28,6 +28,7 @@ type Object struct {
 func transitions(r Route, to Status) []Event {
 	object := Object{Kind: "EgressRoute", Name: r.Name, UID: r.UID}
 	var events []Event
+	// An event is a warning unless the new reason is healthyReason.
 	condition := func(before, now Condition, plain, action string) {
 		if before.Status != now.Status || before.Reason != now.Reason {
 			events = append(events, Event{
@@ -47,9 +48,10 @@ func transitions(r Route, to Status) []Event {
 }
 
 // PodEvents returns the events that describe the pods' current state. The event Steered lists a pod's routes, except those that
-// drop traffic. After it come the pod's warnings: its own problems, those of its namespace's annotation where that applies,
-// and the problems for which its routes drop traffic. ChangedEvents picks the events to record.
+// drop traffic. After it come the pod's warnings: its own problems, the problems of its namespace's annotation if the pod has
+// none of its own, and the problems for which its routes drop traffic. ChangedEvents picks the events to record.
 func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
+	// affected maps a pod or a namespace to the pods that its problems concern.
 	affected := make(map[cluster.Object][]Object, len(pods))
 	for _, p := range pods {
 		affected[cluster.KindPod.Named(p.Namespace+"/"+p.Name)] = []Object{podObject(p)}
@@ -64,6 +66,7 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 		}
 	}
 	var events []Event
+	// A dual-stack pod is in plan.Pods once for each address, so merge its route indexes.
 	routes, planned := map[Object][]int{}, map[Object]cluster.PlannedPod{}
 	for _, p := range plan.Pods {
 		o := plannedObject(p)
@@ -74,6 +77,7 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 		var working []string
 		for _, i := range slices.Compact(indexes) {
 			r := plan.Routes[i]
+			// The pod's egress IPs on this route, for IPv4 and IPv6. A family without a VIP gives the zero Addr.
 			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
 			routeText := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
@@ -93,7 +97,7 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 		}
 	}
 	for _, p := range problems {
-		if p.Reason == cluster.Duplicate { // it may name a pod of another namespace
+		if p.Reason == cluster.Duplicate { // its message may reveal a pod of another namespace
 			continue
 		}
 		for _, o := range affected[p.Object] {
@@ -106,7 +110,8 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 }
 
 // PodEventsAfter is like PodEvents, but includes the problems that the gateways have written to the routes' status. While the
-// status of one of a pod's routes is not up to date, the pod keeps its events from before, and gains only warnings.
+// status of one of a pod's routes is not up to date, the pod keeps its events in before, the previous result, and gains only
+// warnings.
 func PodEventsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
 	pending := map[string]bool{}
 	problems = slices.Clone(problems)
@@ -142,8 +147,8 @@ func podObject(p cluster.Pod) Object {
 	return Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
 }
 
-// ChangedEvents takes two results of PodEvents, and returns the events to record so that each pod's newest events are true. A pod
-// whose state has changed gets all of its events again, or NotSteered if it runs and has none left.
+// ChangedEvents takes two results of PodEvents, and returns the events to record so that each pod's newest events describe its
+// current state. A pod whose state has changed gets all of its events again, or NotSteered if it runs and has none left.
 func ChangedEvents(pods []cluster.Pod, before, now []Event) []Event {
 	was := byObject(before)
 	is := byObject(now)

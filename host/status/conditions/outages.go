@@ -14,8 +14,8 @@ import (
 // drops the tunnel's packets. This file decides when an outage has lasted long enough to appear in an EgressRoute's conditions.
 
 const (
-	// outageGrace is how long an outage must last before it changes Ready. It gives an impaired holder the time to hand
-	// its VIP to a healthy gateway.
+	// outageGrace is how long an outage must last before it changes the condition Ready. It gives a holder with a fault the time
+	// to hand its VIP to a healthy gateway.
 	outageGrace = 4 * time.Second
 	// newHolderGrace is how long a new holder's outages do not count as lasting, because it may have found them while it was a
 	// standby.
@@ -41,7 +41,8 @@ type episode struct{ first, last time.Time }
 // own are the outages that this gateway has or would have as a holder. reported has the faults that other holders report.
 //
 // Another holder reports only the kinds of its faults, not the affected routes. But it keeps its VIP only while no gateway is
-// healthier. So this gateway's own outages of those kinds show which routes are affected.
+// healthier, so this gateway has those faults too. This gateway's own outages of those kinds therefore show which routes are
+// affected.
 func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
@@ -57,19 +58,20 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[net
 		}
 		for _, o := range own {
 			switch {
+			// Held means that this gateway is the holder. Old evidence (Stale) may only explain the fault of another holder.
 			case !o.Affects(v.Addr), o.Stale && v.Held:
 				continue
-			case o.Fault == 0:
+			case o.Fault == 0: // the cause is not on a gateway, so the outage applies to any holder
 			case v.Held:
 				o.Cause = fmt.Sprintf("node %s holds %s, but cannot carry the traffic: %s", s.Node, v.Addr, o.Cause)
-			case o.Fault&^theirs == 0:
+			case o.Fault&^theirs == 0: // the other holder reports the same faults
 				o.Cause = ofHolder(o.Fault)
 			default:
 				continue
 			}
 			add(o)
 		}
-		if f := theirs & cluster.StoppingFaults; f != 0 {
+		if f := theirs & cluster.StoppingFaults; f != 0 { // these faults stop all routes of the VIP
 			add(cluster.Outage{Harm: f.Of(v.Addr), Cause: ofHolder(f)})
 		}
 	}
@@ -81,7 +83,7 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 	if t.episodes == nil {
 		t.episodes = map[vipFault]episode{}
 	}
-	for rest := faults; rest != 0; rest &= rest - 1 {
+	for rest := faults; rest != 0; rest &= rest - 1 { // for each bit that is set
 		key := vipFault{vip, rest & -rest}
 		e := t.episodes[key]
 		if now.Sub(e.last) > detectionTime {
@@ -94,13 +96,15 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 	return longest
 }
 
-// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the
-// condition Dropping. It is Unknown while a new holder may not have detected the previous outage yet (see detectionTime). The age
-// of that Unknown condition ends the wait even if the VIP moves again.
+// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the condition
+// Dropping. It is Unknown, with the previous message, while a new holder may not have detected the previous outage yet (see
+// detectionTime). That wait also ends when the condition has been Unknown for as long, so a VIP that keeps moving cannot prolong
+// it.
 func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
-	before := r.Status.Programmed
+	before := r.Status.Programmed // as last written to the API
 	for _, v := range vips {
 		for _, o := range s.Outages[v.Addr] {
+			// If the route is already reported as not working, an outage need not have lasted.
 			if (o.Route == "" || o.Route == r.Name) && (o.Lasting || before.Status == False) {
 				return o.Cause, True
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // A LoadBalancer Service of Sallyport's class answers inbound connections to a VIP (callbacks). This file computes the status and
-// the events of such Services.
+// the events of such Services. Every gateway (replica) runs this code, and writesFor chooses the one that writes to the API.
 
 // Service is a Service of our load balancer class, as it is in the API.
 type Service struct {
@@ -26,6 +26,7 @@ type ServiceChange struct {
 // Services returns the Service statuses that this replica has to write, and the current warning events of the Services that
 // it is the writer for. Each event is to be recorded once; see AddedEvents.
 func Services(s ReplicaState, services []Service) (changes []ServiceChange, events []Event) {
+	// s.Plan is empty until this replica has first tried to apply the cluster state.
 	if !s.Applied {
 		return nil, nil
 	}
@@ -59,12 +60,12 @@ func Services(s ReplicaState, services []Service) (changes []ServiceChange, even
 	return changes, slices.Compact(events)
 }
 
-// writesFor reports whether this replica writes the status of an object with these VIPs. The writer is the holder of
-// the lowest of them that has a holder or, if none has, the holder of the lowest of all held VIPs.
+// writesFor reports whether this replica writes the status of an object with these VIPs. The writer is the holder of the object's
+// lowest VIP that has a holder. If none has one, it is the holder of the cluster's lowest held VIP.
 func (s ReplicaState) writesFor(vips []netip.Addr) bool {
 	for _, addr := range slices.Concat(cluster.SortedAddrs(vips), s.sortedVIPs()) {
 		if i := slices.IndexFunc(s.VIPs, func(v status.VIP) bool { return v.Addr == addr && v.Holder != "" }); i >= 0 {
-			return s.VIPs[i].Held
+			return s.VIPs[i].Held // by this replica
 		}
 	}
 	return false

@@ -16,8 +16,8 @@ import (
 // This file computes the status of an EgressRoute (the conditions Accepted, Programmed, Ready and Dropping), and decides which
 // gateway replica writes it.
 
-// NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
-// so causes one event instead of three.
+// NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less. So it
+// causes only the event for the new holder, and none for losing and regaining the Programmed condition.
 const NoHolderGrace = 5 * time.Second
 
 // Change is a status to be written.
@@ -25,15 +25,15 @@ type Change struct {
 	Route  Route
 	Status Status
 	Events []Event // to be recorded after the status is written
-	// OnlyPodCount is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
-	// admission policy protects only routes with pods from deletion.
+	// OnlyPodCount is true when only the number of pods differs, so that the write may be delayed. It is false when a route gets
+	// its first pod, because the chart's admission policy protects only routes with pods from deletion.
 	OnlyPodCount bool
 }
 
 // Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
 // stores times.
 func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
-	if !s.Applied {
+	if !s.Applied { // this gateway has not tried to apply any rules yet
 		return nil
 	}
 	planned := make(map[string]cluster.PlannedRoute, len(s.Plan.Routes))
@@ -77,16 +77,16 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 }
 
 // IsWriterOf reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so one
-// holder means one writer. If that VIP has no holder, the holder of the lowest held VIP that all gateways have writes. If no
-// VIP has a holder, the first of the reachable voters does. Nobody writes while another VIP of the route may just be moving
-// to another gateway.
+// holder means one writer. If that VIP has no holder, the writer is the holder of the lowest VIP that has one, among the VIPs
+// that all gateways are configured with. If no VIP has a holder, the first of the reachable voters does. Nobody writes while
+// another VIP of the route may just be moving to another gateway.
 //
-// That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
-// overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
+// That first voter may be cut off from a live holder, or from another replica that sees no holder either. So that voter never
+// overwrites a Programmed condition that became true after it last saw a holder. It also does not write again once the status
 // says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
 func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
-	if len(s.Abandoned) > 0 {
+	if len(s.Abandoned) > 0 { // this gateway has stopped, and leaves these VIPs without a holder
 		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
 	}
 	if s.isForeign(r) {
@@ -101,7 +101,7 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 		vip = vips[0]
 	}
 	if vip.Holder != "" {
-		return vip.Held
+		return vip.Held // this gateway is the holder
 	}
 	if known {
 		if now.Sub(vip.Since) < NoHolderGrace {
@@ -175,7 +175,8 @@ func ready(s Status) Condition {
 	return c
 }
 
-// dropCause returns why a route drops traffic of its pods, or no reason. Agents cannot know that by themselves.
+// dropCause returns why a route drops traffic of its pods, or two empty strings if it drops none. Agents cannot know that by
+// themselves.
 func (s ReplicaState) dropCause(vips []status.VIP, problems []cluster.Problem) (reason, message string) {
 	if i := slices.IndexFunc(problems, dropsEgress); i >= 0 {
 		return string(problems[i].Reason), problems[i].Message
@@ -187,7 +188,8 @@ func (s ReplicaState) dropCause(vips []status.VIP, problems []cluster.Problem) (
 	return "", ""
 }
 
-// dropsEgress reports whether a problem drops connections that pods open. Callbacks have their Services' events.
+// dropsEgress reports whether a problem drops connections that pods open. Problems of callbacks (inbound connections) do not
+// count, because events of their Services report them.
 func dropsEgress(p cluster.Problem) bool {
 	return p.Effect == cluster.Drop && p.Field != "spec.callbacks"
 }
@@ -242,7 +244,7 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 		if c.Status != True && all.Status == True {
 			all.Status, all.Reason = c.Status, c.Reason
 		}
-		if c.Status != True && len(vips) > 2 { // first, because a long message is cut short
+		if c.Status != True && len(vips) > 2 { // put the faults first, because a long message is cut short
 			messages = slices.Insert(messages, faults, c.Message)
 			faults++
 			continue
@@ -253,7 +255,7 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 	return all
 }
 
-// vipCondition returns the Programmed condition for one VIP. lost describes the consequence if it has no holder.
+// vipCondition returns the Programmed condition for one VIP. lost says what happens to the traffic if it has no holder.
 func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 	not := func(reason, format string, args ...any) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
@@ -263,7 +265,7 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 		return not(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, lost, s.Name)
 	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
-	case v.ExcludedByNode && len(v.Voters) >= v.Quorum():
+	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP's node= excludes this gateway's node
 		return not(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, lost, v.Nodes)
 	case !v.Held && v.WhyIneligible != "" && !v.ExcludedByNode:
 		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.WhyIneligible)
@@ -272,7 +274,7 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 			v.Addr, lost, s.Name, len(v.Voters), v.Quorum())
 	case !v.Held:
 		return not(NoHolder, "no gateway holds %s, so %s: check the gateways' interfaces and logs, or run kubectl sallyport status", v.Addr, lost)
-	case s.ApplyError != "" && !slices.Contains(s.Unharmed, v.Addr):
+	case s.ApplyError != "" && !slices.Contains(s.Unharmed, v.Addr): // Unharmed are the VIPs that the error does not affect
 		return not(ApplyFailed, "node %s: %s; will retry", s.Node, s.ApplyError)
 	case v.WhyNotAssigned != "":
 		return not(ClaimFailed, "node %s: %s", s.Node, v.WhyNotAssigned)

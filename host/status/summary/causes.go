@@ -13,18 +13,19 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Fault is a problem or a finding, ready for display.
+// Fault is something that is wrong, ready for display. It comes from a problem, which an agent or gateway reports itself, or from
+// a finding of the checks of `sallyport doctor`. A note is a problem that need not be a fault of the host that reports it.
 type Fault struct {
 	Subject string `json:"subject"` // the object, with its file, field or node
 	Message string `json:"message"`
 	Reason  string `json:"reason"` // a problem's reason, or a finding's check
-	Name    string `json:"-"`      // stands for the fault in a list
+	Name    string `json:"-"`      // the object's short name, for Cause.Similar
 }
 
 func (f Fault) String() string { return Tag(f.Reason) + f.Subject + ": " + f.Message }
 
-// Tag formats a reason for the start of a line, because the manual is indexed by reasons. The end of the line is often
-// a command to copy.
+// Tag formats a reason for the start of a line, so that users can look the reason up in the manual. It does not go at the end,
+// which is often a command to copy.
 func Tag(reason string) string {
 	if reason == "" {
 		return ""
@@ -80,12 +81,13 @@ func NotesHeadline(notes []cluster.Problem) string {
 	return ""
 }
 
-// Notes converts notes. Those that NotesHeadline announces come first, so that a summary has them.
+// Notes converts notes. Those that NotesHeadline announces come first, so that a shortened list still has them.
 func Notes(notes []cluster.Problem) []Fault {
 	return Problems(slices.SortedStableFunc(slices.Values(notes), compareNotes))
 }
 
-// compareNotes orders notes by their effect. An impaired holder comes first, because it may be the cause of the others.
+// compareNotes orders notes by their effect. A note about a fault of a VIP's holder (ImpairedHolder) comes first, because that
+// fault may cause the others.
 func compareNotes(a, b cluster.Problem) int {
 	weight := func(n cluster.Problem) int {
 		if n.Reason == cluster.ImpairedHolder {
@@ -119,6 +121,8 @@ func Causes(faults []Fault) (causes []Cause) {
 	return causes
 }
 
+// pattern returns the key by which faults are grouped: the reason, and the message without the object's name and without the
+// words that have a digit.
 func (f Fault) pattern() string {
 	words := slices.DeleteFunc(strings.Fields(f.Message), func(word string) bool {
 		return strings.ContainsAny(word, "0123456789") || strings.Trim(word, `,:;()"`) == f.Name

@@ -28,6 +28,7 @@ func Diagnoses(r doctor.Report) (all []Diagnosis) {
 			for _, f := range ofNode {
 				names = append(names, f.Object.Name)
 			}
+			// Addresses are merged into ranges, and a long list is cut short.
 			place := elide(condense(names), mostRanges)
 			if node := ofNode[0].Where; node != "" {
 				place += " on " + node

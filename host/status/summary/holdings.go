@@ -12,7 +12,7 @@ import (
 type Holding struct {
 	Gateway string `json:"gateway"` // "" for the VIPs without a holder
 	Count   int    `json:"count"`
-	VIPs    string `json:"vips"`
+	VIPs    string `json:"vips"` // for display, with consecutive addresses as FIRST-LAST
 }
 
 // Holders returns the holder of each VIP. An agent knows none.

@@ -10,10 +10,11 @@ import (
 
 // These functions shorten lists of addresses and names, so that each fits on one line of a status summary.
 
-// mostRanges lets two gateways list 30 VIPs in full.
+// mostRanges is how many ranges a line shows. It is enough for a gateway that holds every second one of 30 VIPs.
 const mostRanges = 15
 
-// elide joins the first items for one line. It does not count the rest, because an item may be a range.
+// elide joins the first items, up to the given number, and ends in "..." if there are more. It does not say how many more,
+// because an item may be a range of addresses.
 func elide(items []string, most int) string {
 	if len(items) > most {
 		return strings.Join(items[:most], ", ") + ", ..."
@@ -40,7 +41,7 @@ func ranges(addrs []netip.Addr) (texts []string) {
 	return texts
 }
 
-// condense turns the names that are addresses into ranges, and drops repetitions.
+// condense turns the names that are addresses into ranges, and drops consecutive duplicates of the others.
 func condense(names []string) []string {
 	var addrs []netip.Addr
 	var others []string

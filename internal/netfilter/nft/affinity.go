@@ -25,8 +25,10 @@ const (
 // affinity adds the chains and sets for the load-balanced ports that have session affinity. Each endpoint has a set of its
 // clients' addresses, which is deleted with the endpoint. A client that is in no set gets its endpoint from a hash ring.
 func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
+	// ports maps each address, protocol and port to its chain.
 	ports, client := map[string]string{}, w.family.Src()
 	for _, p := range s.Ports {
+		// p.By has the port's endpoints. Ports with the same p.Group share their sets of clients.
 		if !w.inFamily(p.Addr) || p.Affinity == 0 || len(p.By) == 0 {
 			continue
 		}
@@ -42,6 +44,7 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 				w.kernelRule("DNAT to "+to.String(), "", wire.Protocol.Is(wire.Byte(p.Protocol)), w.family.DNAT(to)),
 			}})
 		}
+		// arcs maps the first hash value of each arc to the chain of its endpoint.
 		arcs := map[uint32]string{}
 		for _, a := range ringOf(p.By) {
 			arcs[uint32(a.first)] = chains[a.endpoint]
@@ -60,7 +63,7 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 // affinityChain names the chain that leads to a load balancer's ports with affinity.
 func affinityChain(spread string) string { return spread + "-affinity" }
 
-// arc is a range of hash values that lead to one endpoint.
+// arc is a range of hash values, below bucketCount, that lead to one endpoint. endpoint is an index into the list of endpoints.
 type arc struct{ first, last, endpoint int }
 
 // ringOf divides the hash values among the endpoints by consistent hashing: an endpoint that leaves gives up only its
@@ -81,7 +84,7 @@ func ringOf(endpoints []netip.AddrPort) []arc {
 	next := 0
 	for _, p := range append(points, arc{last: bucketCount - 1, endpoint: points[0].endpoint}) { // the ring closes
 		switch n := len(arcs); {
-		case p.last < next:
+		case p.last < next: // two points have the same hash, and the first has won
 		case n > 0 && arcs[n-1].endpoint == p.endpoint:
 			arcs[n-1].last = p.last
 		default:

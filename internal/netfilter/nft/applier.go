@@ -21,8 +21,8 @@ type Applier struct {
 	log *slog.Logger
 	mu  sync.Mutex // one transaction at a time: two would undo each other
 
-	mirrors map[wire.Table]*mirror // cached copies of the kernel's tables
-	cache   *flattenCache
+	mirrors map[wire.Table]*mirror                    // cached copies of the kernel's tables
+	cache   *flattenCache                             // the disjoint ranges that the last Apply has computed
 	owning  bool                                      // tables get this process as their owner (NFT_TABLE_F_OWNER): see Own
 	flags   uint32                                    // of new tables, unless owning
 	commit  func(*wire.Conn, *wire.Transaction) error // Conn.Commit, except in tests
@@ -62,6 +62,7 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 		have, err = m.read()
 	}
 	if err == nil {
+		// An earlier process may have left the table, and a temporary copy of it (a stand-in: see replace).
 		a.takeOwnership(m)
 		err = m.removeStandIn()
 	}
@@ -72,23 +73,24 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 	return nil
 }
 
-// write brings the table from have to want.
+// write brings the table from have to want. It changes the table in place if it can, and otherwise replaces it.
 func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err error) {
-	want.numberClasses(have)
+	want.numberClasses(have) // keeps the numbers that the kernel has for the classifiers' lists of targets
 	flags, fits := have.flags, want.canUpdateInPlace(have)
-	if have.flags&a.flags != a.flags { // as in a rule set that other software has saved and restored
+	if have.flags&a.flags != a.flags { // the table has lost flags, as after other software has saved and restored it
 		fits = false
 	}
 	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change
+	// A table is also replaced if it needs the flag Persist, which lets it outlive its owner, and lacks it.
 	replace := have.exists && (!fits || flags&^have.flags&wire.Persist != 0)
 	switch {
 	case replace:
 		d, err = a.replace(m, want, flags)
 	default:
-		if d = difference(m.table, want, have, flags); d.tx.Empty() {
+		if d = difference(m.table, want, have, flags); d.tx.Empty() { // the table is as wanted
 			m.checkedUpTo = m.generation
 			return nil
 		}
@@ -133,7 +135,7 @@ func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
 				return nil, fmt.Errorf("read the counters of table %s: %w", t, err)
 			}
 			for name, n := range counters {
-				name = modelName(name)
+				name = modelName(name) // the name as netfilter.Table has it
 				sum[name] = netfilter.Counts{Packets: sum[name].Packets + n.Packets, Bytes: sum[name].Bytes + n.Bytes}
 			}
 		}
@@ -184,7 +186,7 @@ func (a *Applier) removeTable(c *wire.Conn, t wire.Table) error {
 		if err := m.connect(); err != nil {
 			return err
 		}
-		c = m.conn // it may own the table
+		c = m.conn // only the socket that owns a table may delete it
 	}
 	if err := c.DeleteTable(t); err != nil {
 		return withOwnerHint(err)

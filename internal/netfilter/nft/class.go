@@ -29,8 +29,9 @@ type class struct {
 	size    int                 // how many sources it has
 }
 
-// A classifier has a map of targets for each protocol with ports, and a last one for the targets without ports. The
-// protocol is no part of a key, because nft 1.0.6 to 1.0.9 cannot load the listing of such a look-up.
+// A classifier has targetMaps maps of targets: one for each protocol with ports, and a last one, at the index byHost, for the
+// targets without ports. One map with the protocol in its key would be simpler, but nft 1.0.6 to 1.0.9 cannot load their own
+// listing of such a lookup.
 const targetMaps, byHost = len(portProtocolNames) + 1, len(portProtocolNames)
 
 var portProtocolNames = [...]string{"tcp", "udp", "sctp"}
@@ -42,13 +43,13 @@ func targetMap(classifier string, i int) string {
 	return classifier + "-" + portProtocolNames[i]
 }
 
-// source is a raw address and the index of its class.
+// source is a source address, in the kernel's binary encoding, and the index of its class.
 type source struct {
 	raw   string
 	class int
 }
 
-// compiledClassifier is a flattened classifier whose classes have no numbers yet.
+// compiledClassifier is a classifier whose targets are flattened into disjoint ranges, and whose classes have no numbers yet.
 type compiledClassifier struct {
 	name                     string
 	bySource, byPort, byHost setKind // the types of the maps of sources, of targets with ports, and of those without
@@ -58,14 +59,16 @@ type compiledClassifier struct {
 	defaults                 class    // the class of all addresses that are not in sources
 }
 
-// defaultClass is the class number of sources that have no class of their own. It is not the highest number, because nft
-// calls that one "root".
+// defaultClass is the class number of sources that have no class of their own. It is not the highest number, because nft prints
+// 0xffffffff as "root".
 const defaultClass = 0xfffffffe
 
-// classifier flattens a classifier's targets and groups its sources.
+// classifier flattens a classifier's targets and groups its sources. use is the action that looks packets up in it: with use.To
+// the maps lead to chains, and without it they hold ct marks.
 func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify) (compiledClassifier, error) {
 	out := compiledClassifier{name: c.Name, bySource: sourceClass, byPort: portVerdict, byHost: hostVerdict}
 	if c.Inbound {
+		// The roles are swapped: a "source" is the local address, protocol and port, and the targets are the callers.
 		out.bySource = socketClass
 	}
 	if use.To == nil {
@@ -97,7 +100,7 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 		}
 		out.sources = append(out.sources, source{a, at[s.Class]})
 		classes[at[s.Class]].size++
-		if s.Fallback > 0 {
+		if s.Fallback > 0 { // the index of a second class plus one, or 0 for none
 			out.fallbacks = append(out.fallbacks, source{a, at[s.Fallback-1]})
 			classes[at[s.Fallback-1]].size++
 		}
@@ -114,6 +117,8 @@ func (w *wantedTable) numberClasses(have *kernelTable) {
 			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
 		}
 		ids := classNumbers(c, have.elements[sourcesMap(c.name)], have.elements[fallbacksMap(c.name)], before)
+		// data has each class's number as a map value. inOrder has the indexes of the classes that have sources, by rising
+		// number.
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
 			if data[i] = wire.Native(id); id != 0 {
@@ -133,6 +138,7 @@ func (w *wantedTable) numberClasses(have *kernelTable) {
 			add(c.classes[i], ids[i])
 		}
 		add(c.defaults, defaultClass) // last, because its number is the highest
+		// keep makes the list the wanted content of a map, and saves its memory for the next Apply.
 		keep := func(name string, k setKind, list elements) {
 			w.sets[name], w.cache.buffers[name] = wantedSet{k, list}, list
 		}
@@ -154,13 +160,13 @@ func (w *wantedTable) numberClasses(have *kernelTable) {
 	}
 }
 
-// classesOf flattens the targets of each class and merges equal classes. at maps an index of c.Classes to
-// an index of classes.
+// classesOf flattens the targets of each class and merges equal classes. mergedIndex maps an index of c.Classes to an index of
+// classes. data encodes a target's value as a map value.
 func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
 	known := map[string]int{}
 	for _, targets := range c.Classes {
 		var out class
-		for _, b := range w.cache.of(targets) {
+		for _, b := range w.cache.of(targets) { // disjoint boxes: ranges of addresses, protocols and ports
 			if !w.inFamily(b.First) {
 				continue
 			}
@@ -168,7 +174,8 @@ func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (strin
 			if err != nil {
 				return nil, nil, err
 			}
-			// A box with several protocols has the value of the box with protocol 255, which IANA reserves.
+			// No target names protocol 255, which IANA reserves. So the box that includes it comes from a target without ports,
+			// and goes into the map byHost. Other boxes that span several protocols have the same value, and need no entry.
 			i := slices.IndexFunc(portProtocolNames[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
 			if b.LastProtocol == 255 {
 				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
@@ -207,9 +214,11 @@ func fingerprint(c class) string {
 }
 
 // classNumbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
-// gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
-// entries, else a free one. A class without sources gets 0.
+// gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal entries,
+// else a free one. A class without sources gets 0. sources, fallbacks and targets are the elements that the kernel's maps have
+// now.
 func classNumbers(c compiledClassifier, sources, fallbacks elements, targets [targetMaps]elements) []uint32 {
+	// The three reserved numbers start out as taken. unnumbered counts the classes that have sources but no number yet.
 	ids, taken, unnumbered := make([]uint32, len(c.classes)), map[uint32]bool{0: true, defaultClass: true, exceptedClass: true}, 0
 	for _, class := range c.classes {
 		unnumbered += min(1, class.size)
@@ -248,7 +257,7 @@ func numbersByFingerprint(targets [targetMaps]elements) map[string]uint32 {
 	there := map[uint32]*class{}
 	for i, have := range targets {
 		for _, e := range have {
-			id := wire.Uint32(e.first[:4])
+			id := wire.Uint32(e.first[:4]) // a key begins with the class number
 			if there[id] == nil {
 				there[id] = &class{}
 			}

@@ -13,8 +13,8 @@ import (
 type change struct {
 	tx             *wire.Transaction
 	table          wire.Table
-	chains         int
-	added, removed int
+	chains         int // how many chains it rewrites
+	added, removed int // how many set elements
 }
 
 // difference returns the change that turns have into w. If the table has to be created, it gets the flags.
@@ -24,7 +24,8 @@ func difference(t wire.Table, w *wantedTable, have *kernelTable, flags uint32) *
 	return d
 }
 
-// fill adds the operations that turn have into w. If have does not exist, its counters are the values to start from.
+// fill adds the operations that turn have into w. If the table does not exist in the kernel, have.counters are the values that
+// the new counters start from.
 func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 	tx, counters := d.tx, have.counters
 	if !have.exists {
@@ -83,7 +84,7 @@ func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 // shape, such as a chain at another hook, which only another program or another release can have caused.
 func (w *wantedTable) canUpdateInPlace(have *kernelTable) bool {
 	if have.flags&^(wire.Owner|wire.Persist) != 0 {
-		return false // NFT_TABLE_F_DORMANT
+		return false // another flag, such as NFT_TABLE_F_DORMANT
 	}
 	for _, c := range w.chains {
 		if shape, there := have.chains[c.name]; there && shape != c.shape {
@@ -104,11 +105,12 @@ const manyRanges = 512
 // elements brings one set up to date. Removals come first: an interval that is to
 // be replaced overlaps the one replacing it, and a map's datum cannot be changed.
 func (d *change) elements(set wire.Set, want, have elements) {
-	if set.Dynamic {
+	if set.Dynamic { // the rules fill such a set themselves
 		return
 	}
 	gone, added := want.diff(have)
-	// Deleting thousands of ranges one by one takes seconds. A flush costs about a quarter as much for each element.
+	// Deleting thousands of ranges one by one takes seconds. Flushing and refilling costs about a quarter as much for each
+	// element, so it pays once more than a quarter of the elements go.
 	if set.Interval && len(gone) > max(manyRanges, len(have)/4) {
 		d.tx.FlushSet(d.table, set.Name)
 		d.removed += len(have)
@@ -128,7 +130,8 @@ func (e elements) onWire() []wire.Element {
 	return list
 }
 
-// isIn reports whether the kernel's chain has exactly these rules.
+// isIn reports whether the kernel's chain has exactly these rules. It compares their comments, each of which begins with a
+// digest of its rule.
 func (c wantedChain) isIn(have *kernelTable) bool {
 	return slices.EqualFunc(c.rules, have.rules[c.name], func(want kernelRule, comment string) bool { return want.comment == comment })
 }
@@ -139,7 +142,8 @@ func (d *change) rules(c wantedChain, have *kernelTable) {
 		return
 	}
 	d.chains++
-	// Also a chain that was empty: the other Sallyport process on this host may be filling the same table.
+	// Flush even a chain that was empty when it was read. The host's agent and gateway share some tables, so the other process
+	// may have filled it since.
 	d.tx.FlushChain(d.table, c.name)
 	for _, l := range c.rules {
 		d.tx.AddRule(d.table, c.name, l.comment, l.statement)

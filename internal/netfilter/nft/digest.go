@@ -35,7 +35,8 @@ func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
 	return sum.Sum64(), nil
 }
 
-// digestTable reads the table's rules only if it filters at the hook, which kube-proxy's large table nat does not.
+// digestTable writes the table's filter chains at the hook to sum. It reads the rules only if there is such a chain, which spares
+// it kube-proxy's large table nat.
 func digestTable(sum io.Writer, t wire.Table, hook netfilter.Hook) error {
 	chains, err := withConn(func(c *wire.Conn) (map[string]chainShape, error) { return readChains(c, t) })
 	if err != nil {
@@ -60,13 +61,14 @@ func digestTable(sum io.Writer, t wire.Table, hook netfilter.Hook) error {
 	return err
 }
 
-// digestChain writes the rules of a chain, and of the chains that it jumps to. It removes them from rules.
+// digestChain writes the rules of a chain, and of the chains that it jumps to. It removes each chain from rules, so that none is
+// written twice.
 func digestChain(sum io.Writer, at chainID, rules map[chainID][]string) {
 	own := rules[at]
 	delete(rules, at)
 	for _, rule := range own {
 		for name, attrs := range expressionsOf(rule) {
-			if name == "counter" || name == "quota" || name == "last" {
+			if name == "counter" || name == "quota" || name == "last" { // their values change with traffic
 				continue
 			}
 			fmt.Fprint(sum, name, attrs)

@@ -10,10 +10,11 @@ import (
 // DroppingChains lists other software's base chains at the given hook that may drop packets: those with a drop policy, and
 // those whose table has a rule that drops or rejects. Each item names the chain and its policy.
 func DroppingChains(at netfilter.Hook) ([]string, error) {
+	// Search a chain's whole table for drops, because a base chain may jump to any other chain there.
 	table := func(p chainID) chainID { return chainID{p.family, p.table, ""} }
 	return foreignChains(table, drops, func(c chainShape, has bool) string {
 		switch {
-		case c.kind == "" || c.hook != hooks[at].hook:
+		case c.kind == "" || c.hook != hooks[at].hook: // no base chain, or one at another hook
 		case c.policy != policyAccept:
 			return "policy drop"
 		case has:
@@ -23,7 +24,8 @@ func DroppingChains(at netfilter.Hook) ([]string, error) {
 	})
 }
 
-// drops reports whether the rule drops or rejects: by a verdict, by nft's reject, or by iptables' REJECT target.
+// drops reports whether a rule, given as the netlink encoding of its expressions, drops or rejects: by a verdict, by nft's
+// reject, or by iptables' REJECT target.
 func drops(expressions string) bool {
 	for name, attrs := range expressionsOf(expressions) {
 		switch {

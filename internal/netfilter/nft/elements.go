@@ -53,6 +53,7 @@ func (e elements) find(k key) (data string, there bool) {
 func (e elements) diff(have elements) (gone, added elements) {
 	for len(e) > 0 && len(have) > 0 {
 		order := e[0].compare(have[0].key)
+		// order > 0: the key of have[0] is not in e. order < 0: the key of e[0] is not in have. 0: both have the key.
 		if order >= 0 && (order > 0 || e[0].data != have[0].data) {
 			gone = append(gone, have[0])
 		}
@@ -78,6 +79,7 @@ type elementEvent struct {
 // withEvents returns the elements as they are after the events. It reuses e's memory and sorts the events in place.
 func (e elements) withEvents(all []elementEvent) elements {
 	slices.SortStableFunc(all, func(a, b elementEvent) int { return a.compare(b.key) })
+	// First drop every element whose key has an event. Then add those whose last event is an addition.
 	kept, news := e[:0], all
 	for _, old := range e {
 		for len(news) > 0 && news[0].compare(old.key) < 0 {
@@ -94,7 +96,7 @@ func (e elements) withEvents(all []elementEvent) elements {
 		}
 	}
 	// Merge from the end, so that no element is overwritten before it has moved.
-	from := len(kept) - 1
+	from := len(kept) - 1 // the next old element to move
 	kept = append(kept, fresh...)
 	for to := len(kept) - 1; len(fresh) > 0; to-- {
 		if last := fresh[len(fresh)-1]; from >= 0 && kept[from].compare(last.key) > 0 {

@@ -21,26 +21,29 @@ const exceptedClass = defaultClass - 1
 // except adds the nftables sets for Classifier.Except, and returns the statements that look a packet's destination up in
 // them. Classifiers with the same exceptions share the sets.
 //
-// Each prefix length has a hash set. A cluster has thousands of ranges but few lengths, and a new node then adds its
-// own elements only, whereas a set of intervals would have to merge and split its neighbours.
+// Each prefix length has a hash set. A cluster has thousands of excepted CIDRs, such as the nodes' addresses, but few lengths.
+// A new node then only adds its own elements. In a set of intervals, it would also have to merge or split the adjacent
+// intervals.
 func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
+	// Shared sets are named after the first classifier that has these exceptions.
 	first := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
 	if shared, made := w.exceptions[first.Name]; made {
 		return shared
 	}
-	var sizes [129]int
+	var sizes [129]int // the number of exceptions of each prefix length, 0 to 128
 	for _, p := range c.Except {
 		sizes[p.Bits()]++
 	}
 	byLength := map[int][]element{}
 	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", first.Name, bits) }
+	// raw is the prefix's address in binary. keys skips the prefixes of the other address family.
 	for i, raw := range w.keys(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
 		bits := c.Except[i].Bits()
 		list := byLength[bits]
 		if list == nil {
 			list = w.cache.buffer(nameOf(bits), sizes[bits])
 		}
-		byLength[bits] = append(list, element{key: key{raw, raw}})
+		byLength[bits] = append(list, element{key: key{raw, raw}}) // a key is a range from first to last, here of one value
 	}
 	for _, bits := range slices.Sorted(maps.Keys(byLength)) {
 		name := nameOf(bits)

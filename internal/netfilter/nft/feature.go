@@ -43,6 +43,7 @@ func features(f family) []feature {
 	if f == ipv6 {
 		suffix, addr = "_IPV6", netip.MustParseAddr("2001:db8::1")
 	}
+	// These are the hooks of the trial rules. Each row below has option, rare, basis, hook and rule.
 	const filter, nat = netfilter.ForwardFilter, netfilter.PostroutingNAT
 	tables := "CONFIG_NF_TABLES" + suffix
 	return []feature{
@@ -64,6 +65,7 @@ func features(f family) []feature {
 // Missing names the kernel options that our rules need and that this kernel lacks. It tries IPv4, and IPv6 if this
 // applier has a table of that family.
 func (a *Applier) Missing(context.Context) (names []string, err error) {
+	// refused has the families to try, and whether the kernel has refused the last write of one of their tables.
 	refused := map[family]bool{ipv4: false}
 	a.mu.Lock()
 	for t, m := range a.mirrors {
@@ -85,7 +87,8 @@ func (a *Applier) Missing(context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// LacksRates reports whether the kernel would refuse a table that uses Match.Above, for want of CONFIG_NFT_LIMIT.
+// LacksRates reports whether the kernel would refuse a table with a rate limit (netfilter.Match.Above), for want of
+// CONFIG_NFT_LIMIT.
 var LacksRates = sync.OnceValue(func() bool {
 	lacks, _ := withConn(func(c *wire.Conn) (bool, error) { // an apply reports any other error
 		return errors.Is(try(c, ipv4, feature{hook: netfilter.ForwardFilter, rule: wire.AboveBytes(1)}), unix.ENOENT), nil
@@ -95,6 +98,7 @@ var LacksRates = sync.OnceValue(func() bool {
 
 // missing tries the features in transactions that the kernel checks but does not commit, so nothing changes.
 func missing(c *wire.Conn, f family, features []feature) (names []string, err error) {
+	// Try all features at once, and one by one only if that fails.
 	if err := try(c, f, features...); err == nil || errors.Is(err, wire.ErrNoNFTables) || errors.Is(err, unix.EPERM) {
 		return nil, err
 	}

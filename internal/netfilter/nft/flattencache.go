@@ -28,7 +28,8 @@ func newFlattenCache() *flattenCache {
 	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}, questions: map[queryRuleKey][]kernelRule{}}
 }
 
-// largeSet is the size from which a set's memory is kept. Smaller sets come and go with routes.
+// largeSet is the number of elements from which a set's buffer is kept for reuse. Smaller sets come and go with routes, and
+// their buffers would pile up.
 const largeSet = 1000
 
 // buffer returns an empty list with room for the n elements of a set. The list is valid until the next Apply.
@@ -40,7 +41,8 @@ func (f *flattenCache) buffer(set string, n int) elements {
 	return f.buffers[set]
 }
 
-// startApply begins the compilation of a table. An entry that this table does not use is dropped at the following call.
+// startApply begins the compilation of a table. The next call of startApply drops the cache entries that this table has not
+// used.
 func (f *flattenCache) startApply() {
 	f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now))
 }
@@ -54,7 +56,7 @@ func (f *flattenCache) of(targets []netfilter.Target) []netfilter.Box {
 	}
 	if !is || !slices.EqualFunc(known.targets, targets, sameTarget) {
 		known = flatTargets{boxes: netfilter.Flatten(targets)}
-		for _, t := range targets { // the caller may change them
+		for _, t := range targets { // deep copies, because the caller may change its targets later
 			t.Except, t.Ports = slices.Clone(t.Except), slices.Clone(t.Ports)
 			known.targets = append(known.targets, t)
 		}

@@ -16,6 +16,7 @@ const IPTablesFilter = "filter"
 // whether the policy is DROP, and each rule's comment, "" for none. A chain that does not exist drops nothing.
 func FilterChain(v6 bool, name string) (drops bool, comments []string, err error) {
 	f := wire.IP(v6)
+	// ask calls its first function with each attribute of the reply, and the second, unused here, at the end of each object.
 	chain := map[uint16]string{unix.NFTA_CHAIN_TABLE: IPTablesFilter, unix.NFTA_CHAIN_NAME: name}
 	errChain := ask(wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: f, Names: chain, One: true}, func(kind uint16, value string) error {
 		drops = drops || kind == unix.NFTA_CHAIN_POLICY && wire.Uint32(value) != policyAccept

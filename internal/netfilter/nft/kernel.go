@@ -39,8 +39,8 @@ func (s chainShape) onWire() wire.Hook {
 // maxReads bounds the attempts to read a table while the rules keep changing.
 const maxReads = 20
 
-// read reads the whole table, and returns it with the generation of the ruleset. It starts again if the rules changed
-// meanwhile, because the kernel's dumps are only consistent within one generation.
+// read reads the whole table, and also returns the generation of the ruleset that it was read in. It starts again if the rules
+// changed meanwhile, because the kernel's dumps are only consistent within one generation.
 func read(c *wire.Conn, t wire.Table) (p *kernelTable, of uint32, err error) {
 	for range maxReads {
 		before, err := generation(c)
@@ -78,7 +78,8 @@ func generation(c *wire.Conn) (id uint32, err error) {
 	return id, nil
 }
 
-// readOnce reads a table. If chains are named, it looks up only those, which is cheap beside a service proxy's thousands.
+// readOnce reads a table. If chains are named, it looks up only those. A dump of all chains can be slow, because it may include
+// the thousands of kube-proxy.
 func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error) {
 	p := &kernelTable{rules: map[string][]string{}, elements: map[string]elements{}}
 	tables, err := c.Tables(t.Family)
@@ -142,9 +143,9 @@ func readChains(c *wire.Conn, t wire.Table, names ...string) (map[string]chainSh
 }
 
 func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]chainShape) error {
-	var name, of string
+	var name, of string // of is the name of the chain's table
 	var shape chainShape
-	// Not every kernel filters chains by table.
+	// Not every kernel filters a dump of chains by table, so the second function, which Ask calls after each chain, does.
 	return c.Ask(q, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_CHAIN_TABLE:
@@ -178,7 +179,7 @@ func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]ch
 }
 
 func (p *kernelTable) readRules(c *wire.Conn, t wire.Table) error {
-	var chain, of, comment string
+	var chain, of, comment string // of is the name of the rule's table
 	rules := wire.Query{Message: unix.NFT_MSG_GETRULE, Family: t.Family, Names: map[uint16]string{unix.NFTA_RULE_TABLE: t.Name}}
 	return c.Ask(rules, func(kind uint16, value string) error {
 		switch kind {

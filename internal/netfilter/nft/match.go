@@ -53,7 +53,8 @@ func (w *wantedTable) match(m netfilter.Match) wire.Statement {
 	return wire.All(first, second, matchConnection(m), connMarkIn(m.ConnMarkIn), w.matchLookups(m), matchRate(m.Above))
 }
 
-// matchRate must be the last match, because each packet that reaches it takes tokens.
+// matchRate must be the last match, because each packet that reaches it takes tokens. The bucket for packets holds a tenth of a
+// second.
 func matchRate(r netfilter.Rate) wire.Statement {
 	switch {
 	case r.PerSecond == 0:
@@ -64,11 +65,14 @@ func matchRate(r netfilter.Rate) wire.Statement {
 	return wire.AbovePackets(r.PerSecond, uint32(r.PerSecond/10+1))
 }
 
-// matchMark is like masked, for the fwmark. The mask may have extra bits that belong to other software. A fwmark with one of
-// those bits counts as the value zero: see netfilter.Masked.
+// matchMark matches a fwmark that has the value is, and not the value isNot. Either may be nil.
+//
+// A mask may have extra bits, which belong to other software, above Sallyport's own bits (Masked.Field). A fwmark with an extra
+// bit counts as the value zero, so a test for zero cannot be a plain comparison.
 func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
 	shared := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
 	if shared(is) {
+		// "Is zero" means: none of the nonzero values of Sallyport's bits. step is the mask's lowest bit.
 		var own []string
 		for step, value := is.Mask&-is.Mask, is.Field(); value > 0; value -= step {
 			own = append(own, wire.Native(value))
@@ -76,6 +80,7 @@ func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
 		s, is = wire.Mark.Masked(wire.Native(is.Mask)).NoneOf(own...), nil
 	}
 	if shared(isNot) {
+		// "Is not zero" means: one of Sallyport's bits is set, and no extra bit.
 		s, isNot = wire.All(s, wire.Mark.HasAny(isNot.Field()), wire.Mark.Masked(wire.Native(isNot.Mask&^isNot.Field())).Is(wire.Native(0))), nil
 	}
 	return wire.All(s, masked(wire.Mark, is, isNot))
@@ -124,7 +129,7 @@ func (w *wantedTable) matchHeaders(m netfilter.Match) (s wire.Statement) {
 	}
 	s = append(s, pings[w.family][m.Ping]...)
 	if m.PingSequence != 0 {
-		s = append(s, wire.Transport(6, 2).Is(wire.Big16(m.PingSequence))...)
+		s = append(s, wire.Transport(6, 2).Is(wire.Big16(m.PingSequence))...) // the sequence number of an ICMP echo
 	}
 	if m.NotReset {
 		const rst = 0x04
@@ -135,7 +140,8 @@ func (w *wantedTable) matchHeaders(m netfilter.Match) (s wire.Statement) {
 		s = append(s, wire.TCPFlags.Masked(wire.Byte(syn)).IsNot(wire.Byte(0))...)
 	}
 	if m.Data {
-		const keepalive = 32 + 1 // RFC 9293 allows one byte
+		const keepalive = 32 + 1 // a TCP header with timestamps, and the one byte that RFC 9293 allows in a keepalive
+		// IPv4's total length includes the IP header. IPv6's payload length does not.
 		length, header := wire.Network(2, 2), uint16(20)
 		if w.family == wire.IPv6 {
 			length, header = wire.Network(4, 2), 0
@@ -178,6 +184,7 @@ func matchConnection(m netfilter.Match) (s wire.Statement) {
 		s = append(s, wire.ConnStatus.HasAny(destinationNAT)...)
 	}
 	if m.Unselected != "" {
+		// The classifier has stored the source's class number in the packet's priority field. 0 means that it has no class.
 		s = append(s, wire.Priority.Is(wire.Native(0))...)
 	}
 	return s

@@ -25,10 +25,10 @@ type mirror struct {
 	have        *kernelTable              // nil if the table must be read again
 	events      map[string][]elementEvent // by set; received, but not yet merged into have
 	generation  uint32                    // the generation of the ruleset that have reflects
-	checkedUpTo uint32                    // up to this generation, changes by other programs have been repaired
-	owned       bool                      // conn owns the table
+	checkedUpTo uint32                    // the generation after the last Apply, which has repaired all earlier changes
+	owned       bool                      // conn owns the table (NFT_TABLE_F_OWNER), so no other program can change it
 	refused     bool                      // the last Apply failed
-	standInGone bool                      // no temporary copy of the table (see replace) is left in the kernel
+	standInGone bool                      // no temporary copy of the table (see Applier.replace) is left in the kernel
 }
 
 // eventBufferSize has room for the events of some ten thousand elements between two Applies.
@@ -53,8 +53,8 @@ func (m *mirror) current() (*kernelTable, error) {
 	return m.read()
 }
 
-// read reads the whole table. Events from before the read may still arrive. They set an older generation, so the copy
-// is not trusted until all of them have been received.
+// read reads the whole table. Events from before the read may still arrive afterwards. Each sets m.generation back to its own,
+// older generation. So current does not trust the copy until the last of those events has arrived.
 func (m *mirror) read() (have *kernelTable, err error) {
 	m.have = nil
 	m.readEvents()
@@ -160,6 +160,7 @@ func (m *mirror) takeEvent(message int, f family, attrs string) error {
 	if message == unix.NFT_MSG_NEWTABLE && m.have.exists {
 		return nil // only the table's owner has changed
 	}
+	// The copy follows only changes to the elements of known sets. After any other event, the table must be read again.
 	if _, known := m.have.elements[set]; !known || message != unix.NFT_MSG_NEWSETELEM && message != unix.NFT_MSG_DELSETELEM {
 		m.have = nil
 		return nil

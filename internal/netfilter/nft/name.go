@@ -30,6 +30,6 @@ func objectName(name string) string {
 	return strings.ReplaceAll(name, ":", "_")
 }
 
-// modelName removes the underscore that objectName put before a counter's name. Validate refuses counters whose own
-// name begins with one.
+// modelName removes the underscore that objectName put before a counter's name. The result is the name from the
+// netfilter.Table, because Table.Validate rejects a counter whose own name begins with an underscore.
 func modelName(name string) string { return strings.TrimPrefix(name, "_") }

@@ -30,6 +30,7 @@ func ForeignWrites() ([]netfilter.Writes, error) {
 			clear(found)
 			return everyRule(f, func(at chainID, expressions string) error {
 				rule := effectOf(expressions)
+				// In such a chain, clearing mark bits is harmless. Count only the bits that the rule may set.
 				if rule.mark != rule.markSet && isPreroutingNAT(at) {
 					rule.mark = rule.markSet
 				}
@@ -61,10 +62,12 @@ func ForeignWrites() ([]netfilter.Writes, error) {
 	return list, nil
 }
 
-// isPreroutingNAT reports whether the chain is a NAT base chain in prerouting that comes after Sallyport's. It may clear
-// Sallyport's mark bits, because a packet that has them at that point has ended its NAT in one of Sallyport's chains.
+// isPreroutingNAT reports whether the chain is a NAT base chain in prerouting that comes after Sallyport's. Such a chain can
+// safely clear Sallyport's mark bits. A packet that has those bits at that point has already got its NAT from one of
+// Sallyport's chains, and the kernel then skips the later NAT chains.
 func isPreroutingNAT(at chainID) bool {
-	chains, _ := withConn(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
+	// After an error the result is false, so that the chain is reported.
+	chains, _ := withConn(func(c *wire.Conn) (map[string]chainShape, error) {
 		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
 	})
 	shape, isOurTable := chains[at.chain], hooks[netfilter.PreroutingNAT]
@@ -119,11 +122,11 @@ func isOurTable(table string) bool { return strings.HasPrefix(table, "sally") }
 
 // ruleEffect is what a rule writes.
 type ruleEffect struct {
-	mark                uint32
-	markSet             uint32 // those bits of mark that may become 1
-	connMark            uint32
-	zones               []uint16
-	suppressesNewEvents bool // the rule suppresses the conntrack event for new connections
+	mark                uint32   // the bits of the fwmark that the rule may change
+	markSet             uint32   // those bits of mark that may become 1
+	connMark            uint32   // the bits of the ct mark that it may change
+	zones               []uint16 // the conntrack zones that it assigns
+	suppressesNewEvents bool     // the rule suppresses the conntrack event for new connections
 }
 
 // eventNew is the bit of IPCT_NEW in a mask of conntrack events.
@@ -135,10 +138,11 @@ type register struct {
 	of      string // "meta" or "ct": the mark that was loaded; "" for anything else
 	changed uint32
 	zero    uint32 // the bits that are certainly 0
-	value   string // of an immediate
+	value   string // the constant that an immediate expression has loaded
 }
 
-// changedBits returns the bits of a mark that writing the register to it can change.
+// changedBits returns which bits of a mark can change if the register is written to that mark. of is "meta" for the fwmark, or
+// "ct" for the ct mark.
 func (r register) changedBits(of string) uint32 {
 	if r.of != of {
 		return allBits
@@ -149,7 +153,7 @@ func (r register) changedBits(of string) uint32 {
 const allBits = ^uint32(0)
 
 // effectOf finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
-// expression counts as changing all bits: better to name a chain in vain than to miss one.
+// expression counts as changing all bits: reporting a harmless chain is better than missing a harmful one.
 func effectOf(expressions string) (e ruleEffect) {
 	regs := map[uint32]register{}
 	for name, attrs := range expressionsOf(expressions) {
@@ -170,7 +174,7 @@ func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]r
 		}
 	}
 	switch name {
-	case "cmp", "counter", "match", "limit", "log", "range":
+	case "cmp", "counter", "match", "limit", "log", "range": // these write no register and no mark
 	case "meta":
 		switch _, set := attrs[unix.NFTA_META_SREG]; {
 		case !set:
@@ -198,6 +202,7 @@ func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]r
 	case "bitwise":
 		r := regs[num(unix.NFTA_BITWISE_SREG)]
 		mask, xor := dataValue(attrs[unix.NFTA_BITWISE_MASK]), dataValue(attrs[unix.NFTA_BITWISE_XOR])
+		// The result is register & mask ^ xor. A bit may change if the mask clears it or xor flips it.
 		if len(mask) == 4 && len(xor) == 4 {
 			r.changed = r.changed&native32(mask) | ^native32(mask) | native32(xor)
 			r.zero = (r.zero | ^native32(mask)) &^ native32(xor)
@@ -222,20 +227,23 @@ func (e *ruleEffect) target(name string, revision uint32, info string) {
 		return native32(info[4*i : 4*i+4])
 	}
 	const set = 0 // XT_CONNMARK_SET
+	// modeOffset is the offset of the field mode in xt_connmark_tginfo1, or in tginfo2, which has two shift fields before it.
 	mode := 12
 	if revision > 1 {
-		mode = 14 // behind the shift
+		mode = 14 // tginfo2
 	}
 	switch {
-	case name == "MARK":
+	case name == "MARK": // the words are mark and mask
 		e.mark |= word(0) | word(1)
-	case name == "TPROXY": // the packet goes to a local socket, so the bits that the mask clears do not matter
+	// The words are mark_mask and mark_value. The packet goes to a local socket, so the bits that the mask clears do not
+	// matter.
+	case name == "TPROXY":
 		e.mark |= word(1)
-	case name == "CONNMARK" && len(info) > mode && info[mode] == set:
+	case name == "CONNMARK" && len(info) > mode && info[mode] == set: // the words are ctmark, ctmask and nfmask
 		e.connMark |= word(0) | word(1)
-	case name == "CONNMARK": // one mark copied to the other
+	case name == "CONNMARK": // --save-mark or --restore-mark
 		e.mark |= word(1) | word(2)
-	case name == "CT" && len(info) >= 4:
+	case name == "CT" && len(info) >= 4: // 16 bits of flags, 16 bits of zone, then the word ct_events
 		e.suppressesNewEvents = word(1) != 0 && word(1)&eventNew == 0
 		if zone := binary.NativeEndian.Uint16([]byte(info[2:4])); zone != 0 {
 			e.zones = append(e.zones, zone)
@@ -247,8 +255,9 @@ func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VA
 
 func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 
-// foreignChains names other programs' chains for which describe returns a text, with that text. describe is told
-// whether the chain's scope has a rule that matches. scope maps a chain to itself or to its whole table.
+// foreignChains lists other programs' chains, each with the text that describe returns for it. It leaves out a chain for which
+// that text is "". The argument has of describe says whether matches accepts any rule in the chain's scope. scope maps a chain
+// to the ID under which rules are grouped: the chain itself, or its whole table.
 func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, wire.Inet} {

@@ -16,8 +16,8 @@ import (
 // programs can then neither change nor flush the table.
 func (a *Applier) Own() { a.owning = true }
 
-// Transient returns an Applier whose tables no other program can remove, and which end with this process. It is for kernels
-// that have owners (Linux 5.12) but no persistent tables (Linux 6.9). On all others it returns nil.
+// Transient returns an Applier whose tables no other program can remove, and which end with this process. It is for kernels that
+// have owners (Linux 5.12) but no persistent tables (Linux 6.9). On all other kernels it returns nil.
 func (a *Applier) Transient() *Applier {
 	useful, _ := withConn(func(c *wire.Conn) (bool, error) {
 		return !supportsTableFlag(c, wire.Persist) && supportsTableFlag(c, wire.Owner), nil

@@ -30,12 +30,13 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	if !have.exists {
 		return []netfilter.Pending{{Object: fmt.Sprintf("table %s %s", f, t.Name), Text: "is missing"}}, nil
 	}
-	want.numberClasses(have)
+	want.numberClasses(have) // use the kernel's numbers for the classes, so that elements can be compared
 	var out []netfilter.Pending
+	// The first argument becomes Pending.Set, which tells a fault of a set from one of the rules.
 	add := func(set bool, kind, name, format string, args ...any) {
 		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
 	}
-	if have.flags&^(wire.Owner|wire.Persist) != 0 {
+	if have.flags&^(wire.Owner|wire.Persist) != 0 { // the only other table flag is NFT_TABLE_F_DORMANT
 		add(false, "table", "", "is dormant")
 	}
 	for _, c := range want.chains {
@@ -48,7 +49,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 			add(false, "chain", c.name, "is at another hook or priority")
 		}
 		for _, l := range c.rules {
-			if !slices.Contains(have.rules[c.name], l.comment) {
+			if !slices.Contains(have.rules[c.name], l.comment) { // a rule is identified by its comment
 				add(false, "chain", c.name, "rule %q is missing", l.about)
 			}
 		}
@@ -75,11 +76,12 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 	}
 	slices.SortFunc(out, func(a, b netfilter.Pending) int { return strings.Compare(a.String(), b.String()) })
-	return slices.Compact(out), nil // a rule of the model may be several in the kernel
+	return slices.Compact(out), nil // one netfilter.Rule may be several rules in the kernel
 }
 
-// elementFilter returns a function that reports whether an element belongs to one of the addresses, or to one
-// of their classes, or to the class of all other sources.
+// elementFilter returns a function that reports whether an element belongs to one of the addresses, or to one of their classes,
+// or to the class of all other sources. A classifier maps each source address to a class, which is a numbered list of
+// destinations. The elements of kinds that belong to no address always count.
 func (w *wantedTable) elementFilter(about []netip.Addr, have map[string]elements) func(setKind, key) bool {
 	addrs, classes := map[string]bool{}, map[uint32]bool{defaultClass: true}
 	for _, a := range about {
@@ -99,17 +101,19 @@ func (w *wantedTable) elementFilter(about []netip.Addr, have map[string]elements
 		case kind == counterOfMark || kind == networks:
 			return true
 		case kind == bucketEndpoint:
+			// The key is a bucket, an address, a protocol and a port. All but the address take four bytes each.
 			return addrs[k.first[4:len(k.first)-8]]
 		case kind == addressOfMark:
 			return true
 		case kind.isInterval():
-			return classes[wire.Uint32(k.first[:4])]
+			return classes[wire.Uint32(k.first[:4])] // the key begins with the class
 		}
 		return addrs[kind.addressOf(k)]
 	}
 }
 
-// addressOf returns the raw address of a key that is an address or a socket.
+// addressOf returns the raw address of a key that is an address or a socket. A socket's key ends with the protocol and the port,
+// of four bytes each.
 func (k setKind) addressOf(e key) string {
 	if (k == sockets || k == socketClass) && len(e.first) > 8 {
 		return e.first[:len(e.first)-8]

@@ -17,7 +17,8 @@ func matchQueryName(q netfilter.QueryName) (matches wire.Statement) {
 	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {
 		mask := make([]byte, len(part))
 		for i, b := range part {
-			if mask[i] = 0xff; 'a' <= b && b <= 'z' { // never a length byte, which is 63 at most
+			// A label's length byte is 63 at most, so it cannot be mistaken for a letter.
+			if mask[i] = 0xff; 'a' <= b && b <= 'z' {
 				mask[i] = 0xdf
 			}
 			part[i] &= mask[i]

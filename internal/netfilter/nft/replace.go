@@ -14,7 +14,8 @@ func standInOf(t wire.Table) wire.Table {
 	return wire.Table{Family: t.Family, Name: t.Name + standInSuffix}
 }
 
-// replace deletes a table that cannot be changed into the wanted one, and recreates it. Counters keep their values.
+// replace deletes a table that cannot be changed into the wanted one, and recreates it with the given table flags. Counters keep
+// their values. m is the Applier's copy of the kernel's table.
 //
 // One transaction alone would leave a gap: the kernel switches to the new rules at the start of a commit, but fills a
 // new map of ranges at its end (net/netfilter/nft_set_pipapo.c, nft_pipapo_commit). So a copy under another name
@@ -24,6 +25,7 @@ func (a *Applier) replace(m *mirror, want *wantedTable, flags uint32) (d *change
 	if err := m.conn.DeleteTable(standIn); err != nil {
 		return nil, err
 	}
+	// The difference from an empty table creates the whole copy.
 	if err := a.commit(m.conn, difference(standIn, want, &kernelTable{}, 0).tx); err != nil {
 		return nil, err
 	}
@@ -38,7 +40,7 @@ func (a *Applier) replace(m *mirror, want *wantedTable, flags uint32) (d *change
 	return d, a.commit(m.conn, d.tx)
 }
 
-// removeStandIn removes the copy that a process left which died during a replacement.
+// removeStandIn removes the copy that an earlier process has left behind if it died during a replacement.
 func (m *mirror) removeStandIn() error {
 	if m.standInGone {
 		return nil

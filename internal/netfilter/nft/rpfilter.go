@@ -9,9 +9,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// StrictReversePath names other programs' chains in family inet that drop a packet unless the route to its source, for
-// its fwmark, leaves by the interface where it came in. firewalld has such a rule for IPv6 by default. Steered packets
-// cannot pass it: their fwmark routes every address into the tunnel.
+// StrictReversePath names other programs' chains in family inet that drop a packet unless the route to its source, for its
+// fwmark, leaves by the interface where it came in. firewalld has such a rule for IPv6 by default. A selected pod's packets
+// cannot pass such a rule: with their fwmark, the route to every address leads into the tunnel, even the route back to the pod.
 func StrictReversePath() ([]string, error) {
 	var found []string
 	err := retryInterrupted(func() error {

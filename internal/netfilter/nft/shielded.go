@@ -20,6 +20,8 @@ func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
 	blocked := map[netip.Addr]bool{}
 	for _, f := range []family{ipv4, ipv6} {
 		err := retryInterrupted(func() error {
+			// trusted has the earlier rules of each chain that accept packets from the device. One without an address accepts
+			// all.
 			trusted := map[exception]bool{}
 			return everyRule(f, func(at chainID, expressions string) error {
 				if !strings.HasSuffix(at.chain, "PREROUTING") {
@@ -47,14 +49,14 @@ const verdictAccept = "\x00\x00\x00\x01" // NF_ACCEPT
 // accessRule is a rule that matches at most one destination address and one input interface.
 type accessRule struct {
 	to        netip.Addr
-	in, notIn string
+	in, notIn string // iifname == in, and iifname != notIn; "": no such match
 	verdict   string
 }
 
 // destinationOffsets has the position of the destination address in each family's header.
 var destinationOffsets = map[family]uint32{ipv4: 16, ipv6: 24}
 
-// accessRuleOf returns the zero accessRule for a rule that matches anything else.
+// accessRuleOf decodes a rule's netlink expressions. It returns the zero accessRule for a rule that has any other match.
 func accessRuleOf(f family, expressions string) (r accessRule) {
 	var loaded string
 	for name, attrs := range expressionsOf(expressions) {
@@ -73,7 +75,8 @@ func accessRuleOf(f family, expressions string) (r accessRule) {
 	return r
 }
 
-// compare adds a comparison with what the expression named loaded has read, and reports whether r can express it.
+// compare records a cmp expression in r, and reports whether r can express it. loaded names the expression that has read the
+// compared value: "payload" for the destination address, or "meta" for the input interface.
 func (r *accessRule) compare(loaded string, equal bool, value string) bool {
 	switch {
 	case loaded == "payload":

@@ -24,12 +24,13 @@ func (w *wantedTable) endpointElements(s netfilter.LoadBalancer) elements {
 			continue
 		}
 		socket := rawSocket(p.Addr, p.Protocol, p.Port)
-		for i, to := range p.By {
+		for i, to := range p.By { // the port's endpoints
 			first, end := i*bucketCount/len(p.By), (i+1)*bucketCount/len(p.By)
 			raw := binary.BigEndian.AppendUint16(to.Addr().AsSlice(), to.Port())
 			list = append(list, element{
+				// The key is a range with both ends included. rawClass encodes any uint32, here a bucket.
 				key:  key{rawClass(uint32(first)) + socket, rawClass(uint32(end-1)) + socket},
-				data: string(append(raw, 0, 0)),
+				data: string(append(raw, 0, 0)), // the port is padded to four bytes
 			})
 		}
 	}
@@ -49,5 +50,5 @@ func (w *wantedTable) endpointKey() []wire.Field {
 	return []wire.Field{wire.RandomBelow(bucketCount), w.family.Dst(), wire.ConnProtocol, wire.DstPort}
 }
 
-// endpointsMap returns the name of a Spread's DNAT map.
+// endpointsMap returns the name of the DNAT map of the named LoadBalancer.
 func endpointsMap(spread string) string { return spread + "-endpoints" }

@@ -18,15 +18,17 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// TableReconciler keeps the small tables that are written whole, with wire.Transaction.ReplaceTable. It compares them with the
-// kernel, and writes only those that differ. It does not compare elements that expire or that rules add.
+// TableReconciler keeps small nftables tables in their desired state. Callers describe each table in full, with
+// wire.Transaction.ReplaceTable. It compares them with the kernel, and writes only those that differ. It does not compare
+// elements that expire or that rules add.
 type TableReconciler struct {
 	*wire.Conn
-	// CompareDynamic compares the elements that the TableReconciler does not, for Pending and Watch. It may be nil.
+	// CompareDynamic returns the differences in those elements that expire or that rules add. Pending and Watch call it. It may
+	// be nil.
 	CompareDynamic func(wire.Table) []netfilter.Pending
 
 	mu     sync.Mutex
-	flags  uint32
+	flags  uint32 // the table flags that every table gets; see Own
 	wanted map[wire.Table]*wire.TableSpec
 }
 
@@ -39,7 +41,8 @@ func NewTableReconciler() (*TableReconciler, error) {
 	return &TableReconciler{Conn: c, wanted: map[wire.Table]*wire.TableSpec{}}, nil
 }
 
-// Own makes this process the owner of the tables that it keeps from now on, if the kernel supports that.
+// Own makes this process the owner of the tables that it keeps from now on, if the kernel supports that. No other process can
+// change an owned table (NFT_TABLE_F_OWNER). NFT_TABLE_F_PERSIST keeps the table when the process ends.
 func (k *TableReconciler) Own() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -48,7 +51,7 @@ func (k *TableReconciler) Own() {
 	}
 }
 
-// Write commits the transaction, whatever the kernel has.
+// Write records the transaction's tables as the desired state, and commits it without comparing it with the kernel first.
 func (k *TableReconciler) Write(tx *wire.Transaction) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -56,8 +59,8 @@ func (k *TableReconciler) Write(tx *wire.Transaction) error {
 	return withOwnerHint(k.Commit(tx))
 }
 
-// Keep makes the kernel equal to the transaction's tables, and reports whether it replaced one. A table in which only
-// set elements differ is not replaced. Counters go on counting.
+// Keep makes the kernel equal to the transaction's tables, and reports whether it replaced one. If only set elements differ,
+// Keep corrects those and does not replace the table. A replaced table's counters keep their values.
 func (k *TableReconciler) Keep(tx *wire.Transaction) (replaced bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -117,7 +120,7 @@ func (k *TableReconciler) Remove(t wire.Table) error {
 	return withOwnerHint(k.DeleteTable(t))
 }
 
-// Pending returns how the kernel differs from the tables now.
+// Pending returns how the kernel now differs from the desired tables.
 func (k *TableReconciler) Pending() (all []netfilter.Pending) {
 	for _, t := range k.tables() {
 		all = append(all, k.pending(t)...)
@@ -203,6 +206,7 @@ func structureDifferences(t wire.Table, want *wire.TableSpec, have *kernelTable)
 			differs("chain", name, "has other rules than Sallyport wrote")
 		}
 	}
+	// Both maps are by chain, so more entries mean an extra chain with rules.
 	if len(have.rules) > len(want.Rules) || !sameKeys(have.sets, want.Sets) || !sameKeys(have.counters, want.Counters) {
 		differs("table", "", "has other rules, sets or counters than Sallyport wrote")
 	}

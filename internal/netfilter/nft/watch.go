@@ -14,9 +14,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Watch calls changed when another program has changed a table with one of the names, which is possible only while this
-// process does not own it. For IPTablesFilter, it does so when any program has deleted one of Sallyport's rules there. It returns
-// when ctx is done.
+// Watch calls changed when another program has changed a table with one of the names, which is possible only while this process
+// does not own the table (see Own). IPTablesFilter is the host's own table, in which Sallyport has only some rules. For that name
+// Watch calls changed when any program has deleted one of those rules. It returns when ctx is done.
 func (a *Applier) Watch(ctx context.Context, changed func(wire.Table), names ...string) error {
 	return a.follower(changed, names...).Run(ctx)
 }
@@ -33,8 +33,8 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 	})
 }
 
-// followTables calls onChange after each transaction that may have changed one of the tables. It passes the generation of
-// the ruleset that the transaction made, and the port of the socket that sent it.
+// followTables calls onChange after each transaction that may have changed one of the tables. It passes the generation of the
+// ruleset that the transaction made, and the netlink port ID of the socket that sent it.
 func followTables(log *slog.Logger, tables func() []wire.Table, onChange func(t wire.Table, generation, port uint32)) listwatch.Follower {
 	touched := map[wire.Table]bool{} // by the transaction whose events are being received
 	lost := false                    // a lost event may have been about any table
@@ -97,5 +97,6 @@ func (a *Applier) needsNoRepair(t wire.Table, generation, port uint32) bool {
 	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()
 	m := a.mirrors[t]
+	// The subtraction compares the generations correctly when they wrap around.
 	return m == nil || m.conn == nil || m.owned || m.conn.Port() == port || int32(m.checkedUpTo-generation) >= 0
 }

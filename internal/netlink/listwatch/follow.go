@@ -24,14 +24,14 @@ type Follower struct {
 	OnError func(error)
 }
 
-// burstSize has room for a burst of events, in bytes.
+// burstSize is the size of the receive buffer, in bytes. It has room for a burst of events.
 const burstSize = 1 << 20
 
 // Subscribe is nl.Subscribe with a larger buffer, as far as the process may have one.
 func Subscribe(protocol int, groups ...uint) (*nl.NetlinkSocket, error) {
 	sock, err := nl.Subscribe(protocol, groups...)
 	if err == nil && sock.SetReceiveBufferSize(burstSize, true) != nil {
-		_ = sock.SetReceiveBufferSize(burstSize, false)
+		_ = sock.SetReceiveBufferSize(burstSize, false) // without SO_RCVBUFFORCE, which needs CAP_NET_ADMIN
 	}
 	return sock, err
 }
@@ -70,7 +70,7 @@ func (f Follower) Follow(ctx context.Context, sock *nl.NetlinkSocket) error {
 			f.OnOverflow()
 		case err != nil:
 			return fmt.Errorf("watch for changes: %w", err)
-		case from.Pid != 0: // any process may send to a netlink socket
+		case from.Pid != 0: // not from the kernel: any process may send to a netlink socket
 		default:
 			for _, m := range messages {
 				f.OnMessage(m)

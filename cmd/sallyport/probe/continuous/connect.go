@@ -17,12 +17,13 @@ import (
 // client's source address. A measurement uses many short connections, and one that is kept open.
 
 const (
-	// firstTimeout leaves TCP time to send each step of its handshake again, twice.
+	// firstTimeout is for the connections at the start of a measurement. It leaves TCP time to send each step of its handshake
+	// again, twice.
 	firstTimeout = 5 * time.Second
 	// attemptTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
 	attemptTimeout = 950 * time.Millisecond
-	// keepTries is how often openKept tries. A reflector.KeepOpen request that is lost is retransmitted too late for the server,
-	// which then closes the connection.
+	// keepTries is how often openKept tries. The server waits only briefly for the first reflector.KeepOpen request. If that
+	// packet is lost, the server closes the connection before TCP retransmits it.
 	keepTries = 3
 )
 
@@ -58,7 +59,8 @@ type keptConn struct {
 	replies *bufio.Reader
 }
 
-// openKept opens the long-lived connection. It returns nil if the server does not support reflector.KeepOpen, and closes it.
+// openKept opens the long-lived connection. It returns nil and no error if the server closes the connection at every try, and so
+// does not support reflector.KeepOpen.
 func openKept(ctx context.Context, to string) (*keptConn, error) {
 	for range keepTries {
 		conn, took, err := dial(ctx, to, firstTimeout)
@@ -67,10 +69,10 @@ func openKept(ctx context.Context, to string) (*keptConn, error) {
 		}
 		k := &keptConn{connectResult: connectResult{took: took}, conn: conn, replies: bufio.NewReader(conn)}
 		_ = conn.SetDeadline(time.Now().Add(firstTimeout))
-		_, _ = io.WriteString(conn, reflector.KeepOpen) // the read fails too
+		_, _ = io.WriteString(conn, reflector.KeepOpen) // if this fails, so do the reads below
 		line, _ := k.replies.ReadSlice('\n')
 		k.seen = reflector.ParseSource(string(line)).Addr()
-		if _, err = k.replies.ReadSlice('\n'); err == nil {
+		if _, err = k.replies.ReadSlice('\n'); err == nil { // the server's echo of KeepOpen
 			_ = conn.SetDeadline(time.Time{})
 			return k, nil
 		}

@@ -17,6 +17,7 @@ import (
 )
 
 const (
+	// interval is the time between two new connections, and between two requests on the kept connection or the UDP flow.
 	interval = 100 * time.Millisecond
 	// minReportedGap is the shortest gap that is reported while it happens.
 	minReportedGap = 500 * time.Millisecond
@@ -41,6 +42,7 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	if err != nil {
 		return Result{Verdict: Fail, Failures: []string{"cannot connect: " + err.Error()}}, nil
 	}
+	// first.seen is the source address that the server has reported. Only a reflect server reports one.
 	if c.UDP && !first.seen.IsValid() {
 		return Result{}, fmt.Errorf(`--udp: %s did not say which address it saw: run "sallyport reflect" there`, c.To)
 	}
@@ -55,6 +57,7 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	defer clients.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// Only this goroutine may use the tally, t, so the clients send it their updates as functions.
 	events := make(chan func())
 	report := func(event func()) {
 		select {
@@ -106,7 +109,8 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	return t.result(time.Now()), nil
 }
 
-// begin decides from the first connection what can be checked, and opens the connection to keep if the server can.
+// begin starts the measurement, and opens the long-lived connection. It returns nil for that if the server is too old to keep a
+// connection open.
 func (t *tally) begin(ctx context.Context, first connectResult) (kept *keptConn, err error) {
 	if kept, err = openKept(ctx, t.To); err != nil {
 		return nil, err

@@ -12,8 +12,9 @@ import (
 	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
 )
 
-// keepFlow sends datagrams from one socket to a reflect server, until the flow breaks or the context ends. A flow is
-// broken if the server sees another source port, or if an ICMP error ends it as it would an application's.
+// keepFlow sends datagrams from one socket to a "sallyport reflect" server, which replies with the source that it sees. It calls
+// replied for each reply, until the flow breaks or the context ends. A flow is broken if the server sees another source port, or
+// if an ICMP error ends it as it would end an application's flow.
 func keepFlow(ctx context.Context, to string, replied func(seen netip.Addr)) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "udp", to)
 	if err != nil {
@@ -26,7 +27,7 @@ func keepFlow(ctx context.Context, to string, replied func(seen netip.Addr)) err
 		if _, err := conn.Write(reflector.UDPRequest()); err != nil {
 			return err
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(interval)) // the read fails too
+		_ = conn.SetReadDeadline(time.Now().Add(interval)) // if this fails, so does the read
 		for {
 			n, err := conn.Read(reply)
 			if errors.Is(err, os.ErrDeadlineExceeded) {

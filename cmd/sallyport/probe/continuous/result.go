@@ -18,11 +18,11 @@ const (
 type Result struct {
 	Verdict   string             `json:"verdict"`
 	Failures  []string           `json:"failures,omitempty"`
-	Unchecked []string           `json:"unchecked,omitempty"`
-	Sources   map[netip.Addr]int `json:"sources,omitempty"` // connections, by the source that the server saw
-	New       *New               `json:"new,omitempty"`     // nil if the first connection failed
-	Kept      *Kept              `json:"kept,omitempty"`    // nil if no connection was kept
-	UDP       *Kept              `json:"udp,omitempty"`     // nil if no UDP flow was kept
+	Unchecked []string           `json:"unchecked,omitempty"` // what the server did not allow to be checked
+	Sources   map[netip.Addr]int `json:"sources,omitempty"`   // connections, by the source that the server saw
+	New       *New               `json:"new,omitempty"`       // nil if the first connection failed
+	Kept      *Kept              `json:"kept,omitempty"`      // nil without a long-lived TCP connection
+	UDP       *Kept              `json:"udp,omitempty"`       // nil without a long-lived UDP flow
 }
 
 // New has the statistics of the short connections that were opened throughout the measurement.
@@ -38,18 +38,22 @@ type Kept struct {
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
+// result judges the measurement as of now.
 func (t *tally) result(now time.Time) Result {
 	r := Result{Verdict: Pass, Unchecked: t.unchecked, Sources: t.sources}
 	fail := func(format string, args ...any) {
 		r.Verdict = Fail
 		r.Failures = append(r.Failures, fmt.Sprintf(format, args...))
 	}
+	// longestGap returns the stream's longest wait for a reply in seconds, and fails the measurement if that was too long.
 	longestGap := func(s *stream) float64 {
 		var open time.Duration
 		if s.broken == nil {
 			open = s.gap(now)
 		}
 		switch {
+		// If the measurement was cut short, even a shorter ongoing gap fails it: nobody knows how long that gap would have
+		// lasted.
 		case open > t.MaxGap || (open >= minReportedGap && !t.finished(now)):
 			fail("%s got no reply in the last %.1f s", s.name, open.Seconds())
 		case s.longest > t.MaxGap:
@@ -62,6 +66,7 @@ func (t *tally) result(now time.Time) Result {
 			fail("the server saw the wrong source %s", source)
 		}
 	}
+	// series is the longest run of consecutive losses. --max-gap judges that run, so --max-loss, a percentage, leaves it out.
 	all, lost, series := t.losses()
 	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
 	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {

@@ -14,8 +14,8 @@ type stream struct {
 	interval time.Duration
 	last     time.Time     // when the last reply arrived
 	longest  time.Duration // of the gaps that have ended
-	shown    bool          // the open gap has been reported
-	broken   error         // why it has ended
+	shown    bool          // the current gap has been reported
+	broken   error         // why the stream has ended; nil while it works
 }
 
 // gap returns how long the next reply is overdue.
@@ -118,8 +118,8 @@ func (t *tally) showGaps(now time.Time) {
 	}
 }
 
-// finished reports whether the time has passed and each stream has a result. An outage that begins in the last seconds must
-// not pass for a short one.
+// finished reports whether the measurement is over. After t.end it goes on until each stream has had another reply, or its gap
+// exceeds MaxGap. Otherwise an outage that begins in the last seconds would be measured as a short one.
 func (t *tally) finished(now time.Time) bool {
 	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.last.Before(t.end) && s.gap(now) <= t.MaxGap })
 }

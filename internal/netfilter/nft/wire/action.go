@@ -42,12 +42,13 @@ func Count(counter string) Statement {
 	return fromExprs(&expr.Objref{Type: unix.NFT_OBJECT_COUNTER, Name: counter})
 }
 
-// Reject drops the packet and sends its sender the ICMP error "port unreachable".
+// Reject drops the packet and sends its sender the ICMP error "port unreachable": code 3 in ICMP, and 4 in ICMPv6.
 func (f Family) Reject() Statement {
 	return fromExprs(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: map[Family]uint8{IPv4: 3, IPv6: 4}[f]})
 }
 
-// The registers for the ports of a translation, after the 16 bytes of its address.
+// The registers for the ports of a NAT statement. A register has 4 bytes, so the first port comes after the 16 bytes that an
+// address may need.
 const firstPortRegister, lastPortRegister = firstRegister + 4, firstRegister + 8
 
 // SNAT translates the source address.
@@ -68,12 +69,13 @@ func (f Family) DNAT(to netip.AddrPort) Statement {
 	return All(Value(Addr(to.Addr())).load(firstRegister), Value(Big16(to.Port())).load(firstPortRegister), f.dnat(firstPortRegister))
 }
 
-// KeepDestination binds the connection to the destination that it has.
+// KeepDestination DNATs the connection to the destination that it already has, so that no later NAT chain can change it.
 func (f Family) KeepDestination() Statement {
 	return All(f.Dst().load(firstRegister), fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister}))
 }
 
-// DNATBy translates the destination to a map's value, which is an address and a port.
+// DNATBy translates the destination to a map's value, which is an address and a port. The port lands in the register after the
+// address.
 func (f Family) DNATBy(value Field) Statement {
 	return All(value.load(firstRegister), f.dnat(firstRegister+f.AddrType().nft.Bytes/4))
 }
@@ -82,7 +84,7 @@ func (f Family) dnat(portRegister uint32) Statement {
 	return fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true})
 }
 
-// Forward sends the packet to a neighbour on an interface, in a table of family netdev.
+// Forward sends the packet to a neighbour on the interface with that index. It is valid only in a table of family netdev.
 func Forward(neighbour netip.Addr, index int) Statement {
 	const addrRegister = firstRegister + 4
 	const sregAddr, nfproto = 2, 3 // NFTA_FWD_SREG_ADDR, NFTA_FWD_NFPROTO

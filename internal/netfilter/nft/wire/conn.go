@@ -21,7 +21,7 @@ import (
 type Conn struct {
 	mu             sync.Mutex
 	sock           *netlink.Socket
-	missingOptions map[string]bool // the kernel options for which Commit has had to use a substitute
+	missingOptions map[string]bool // the CONFIG_ options that this kernel has turned out to lack: see run
 }
 
 // ErrNoNFTables means that the kernel has no nftables at all.
@@ -39,7 +39,7 @@ func Open() (*Conn, error) {
 	return &Conn{sock: sock, missingOptions: map[string]bool{}}, nil
 }
 
-// Close ends the connection, and with it the ownership of tables.
+// Close ends the connection, and with it the ownership of the tables that it created with the flag Owner.
 func (c *Conn) Close() error { return c.sock.Close() }
 
 // Port returns the netlink port that the kernel names in the events of this connection's transactions.
@@ -51,8 +51,9 @@ func (c *Conn) Commit(tx *Transaction) error { return c.run(tx, true) }
 // Check returns the error that Commit would, and changes nothing.
 func (c *Conn) Check(tx *Transaction) error { return c.run(tx, false) }
 
-// run sends the transaction. If the kernel does not know an expression that has a substitute, run sends the
-// transaction again with the substitute.
+// run sends the transaction. Some expressions need a kernel option (CONFIG_...), and have a substitute that works without it.
+// If the kernel answers such an operation with ENOENT, run sends the transaction again with the substitutes. If that works,
+// later transactions use them from the start.
 func (c *Conn) run(tx *Transaction, commit bool) error {
 	if tx.Empty() {
 		return nil
@@ -86,8 +87,8 @@ type operationError struct {
 	err error
 }
 
-// send sends one batch. It asks for no acknowledgement, which not every kernel gives for a batch: the kernel has done
-// the work and queued its errors when the system call returns.
+// send sends one batch. It asks for no acknowledgement, which not every kernel gives for a batch. None is needed: the kernel
+// has done the work and queued its errors when the system call returns.
 func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool) (failures []operationError, err error) {
 	batch, err := tx.encode(missingOptions, commit)
 	if err != nil {
@@ -101,7 +102,7 @@ func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool
 			return nil
 		}
 		r := operationError{operation{what: "run the transaction"}, netlink.ParseError(h, body)}
-		if i := int(h.Seq) - 1; 0 <= i && i < len(tx.operations) {
+		if i := int(h.Seq) - 1; 0 <= i && i < len(tx.operations) { // operations are numbered from 1
 			r.of = tx.operations[i]
 		} else if errors.Is(r.err, unix.EOPNOTSUPP) { // for the batch as a whole
 			r.err = ErrNoNFTables
@@ -114,7 +115,7 @@ func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool
 	var lost error
 	for {
 		switch err := c.sock.ReceiveQueued(note); {
-		case errors.Is(err, unix.ENOBUFS): // an overflow loses only the later refusals
+		case errors.Is(err, unix.ENOBUFS): // the socket has overflowed, but the first errors are still queued
 			lost = err
 		case errors.Is(err, netlink.ErrNothingQueued) && len(failures) == 0:
 			return nil, lost
@@ -128,7 +129,8 @@ func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool
 
 // DeleteTable deletes a table. It is no error if there is none.
 func (c *Conn) DeleteTable(t Table) error {
-	// Asking first is cheaper: the kernel waits for an RCU grace period when it rolls a transaction back.
+	// Asking first is cheaper than a delete that fails: the kernel waits for an RCU grace period when it rolls a transaction
+	// back.
 	tables, err := c.Tables(t.Family)
 	if _, exists := tables[t.Name]; !exists {
 		return err

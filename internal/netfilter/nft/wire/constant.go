@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Constant returns a field that has the value a for every packet: it loads the address field f, and computes f & 0 ^ a. It
-// is the key for looking a constant up in a set, because nft cannot list the lookup of an immediate (Value).
+// Constant returns a field that has the value a for every packet: it loads the address field f, and computes f & 0 ^ a. Use it
+// as the key to look a constant up in a set. An immediate (Value) would be the obvious key, but nft cannot list a rule that
+// looks one up.
 func (f Field) Constant(a netip.Addr) Field {
 	return f.Bits(string(make([]byte, a.BitLen()/8)), Addr(a))
 }
@@ -17,8 +18,9 @@ func (f Field) Constant(a netip.Addr) Field {
 // look up an address of the packet. So the statement saves the packet's destination, overwrites it with a, runs the lookup,
 // and restores it.
 func AddrNotLocal(a netip.Addr) Statement {
+	// Registers. An IPv6 address fills four of them.
 	const saved, result = firstRegister + 4, firstRegister
-	offset := uint32(16)
+	offset := uint32(16) // of the destination address in the IP header
 	if a.Is6() {
 		offset = 24
 	}

@@ -17,7 +17,8 @@ type Field struct {
 	typ   Type
 	load  func(register uint32) Statement
 	store func(register uint32) Statement // nil if the field cannot be set
-	// expression is the field's "typeof" user data, for TypesOf. Few fields have one.
+	// expression describes the field to the nft tool, so that it can list a set declared with "typeof" (see TypesOf). It is user
+	// data that the kernel only stores. Few fields have one.
 	expression string
 }
 
@@ -54,7 +55,8 @@ var (
 	ConnZone      = conntrack(expr.CtKeyZONE, bytesType(2))
 	ConnProtocol  = conntrack(expr.CtKeyPROTOCOL, ProtocolType).withTypeof(typeofData(ctExpression, unix.NFT_CT_PROTOCOL, math.MaxUint32))
 
-	SrcPort  = payload(expr.PayloadBaseTransportHeader, 0, PortType)
+	SrcPort = payload(expr.PayloadBaseTransportHeader, 0, PortType)
+	// The last 2 is nft's number for the field dport of a transport header.
 	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType).withTypeof(typeofData(payloadExpression, transportHeader, 2))
 	TCPFlags = Transport(13, 1)
 )
@@ -100,6 +102,7 @@ func Transport(offset, size int) Field {
 }
 
 var (
+	// The last argument is nft's number for saddr or daddr in that header.
 	srcExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 11), IPv6: typeofData(payloadExpression, ip6Header, 8)}
 	dstExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 12), IPv6: typeofData(payloadExpression, ip6Header, 9)}
 )
@@ -146,7 +149,7 @@ func RandomBelow(n uint32) Field {
 	}}
 }
 
-// then returns the field after an expression has changed its register.
+// then returns a field of type t that loads f, and then runs the expression from change on the same register.
 func (f Field) then(t Type, change func(register uint32) expr.Any) Field {
 	return Field{typ: t, load: func(r uint32) Statement { return All(f.load(r), fromExprs(change(r))) }}
 }

@@ -47,6 +47,8 @@ func Send(index int) Statement { return toDevice("fwd", unix.NFTA_FWD_SREG_DEV, 
 // SendCopy sends a copy of the frame out by an interface, in a table of family netdev.
 func SendCopy(index int) Statement { return toDevice("dup", unix.NFTA_DUP_SREG_DEV, index) }
 
+// toDevice returns the nftables expression with that name. attribute is where the expression takes the register that holds the
+// interface's index.
 func toDevice(name string, attribute uint16, index int) Statement {
 	return All(Value(Native(uint32(index))).load(firstRegister), custom(name, func(r *netlink.Request) { r.Put32(attribute, firstRegister) }))
 }
@@ -57,6 +59,7 @@ func RewriteSrc(to netip.Addr) Statement { return rewriteAddr(12, to) }
 // RewriteDst is RewriteSrc for the destination address.
 func RewriteDst(to netip.Addr) Statement { return rewriteAddr(16, to) }
 
+// rewriteAddr replaces the address at offset in the IPv4 header.
 func rewriteAddr(offset uint32, to netip.Addr) Statement {
 	return All(Value(Addr(to)).load(firstRegister), fromExprs(&expr.Payload{
 		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4,
@@ -64,8 +67,8 @@ func rewriteAddr(offset uint32, to netip.Addr) Statement {
 	}))
 }
 
-// RewriteQuotedSrc matches an ICMP error about an IPv4 packet from one address, and makes it one about a packet from
-// another. It corrects the ICMP checksum. No kernel verifies that of the quoted header.
+// RewriteQuotedSrc matches an ICMP error about an IPv4 packet from one address, and makes it one about a packet from another. It
+// corrects the ICMP checksum. It leaves the checksum of the quoted IP header, which no kernel verifies.
 func RewriteQuotedSrc(from, to netip.Addr) Statement {
 	return rewriteQuoted(8+12, netip.PrefixFrom(from, 32), to)
 }
@@ -75,6 +78,8 @@ func RewriteQuotedDst(from netip.Prefix, to netip.Addr) Statement {
 	return rewriteQuoted(8+16, from, to)
 }
 
+// rewriteQuoted replaces the address at offset in an ICMP error. The offset counts the 8 bytes of the ICMP header, and then the
+// address's position in the quoted IP header.
 func rewriteQuoted(offset uint32, from netip.Prefix, to netip.Addr) Statement {
 	const unreachable, timeExceeded = 3, 11
 	return All(Protocol.Is(Byte(unix.IPPROTO_ICMP)), Transport(0, 1).OneOf(Byte(unreachable), Byte(timeExceeded)), Transport(int(offset), 4).Within(from),

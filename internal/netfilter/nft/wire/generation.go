@@ -7,7 +7,7 @@ import "golang.org/x/sys/unix"
 func AtGeneration(id uint32) *Transaction {
 	tx := &Transaction{}
 	tx.add(Table{}, "begin the transaction", func(e *encoder) {
-		e.Reset() // the generation belongs in the batch's first message
+		e.Reset() // replace the usual first message of the batch by one with the generation
 		e.Begin(unix.NFNL_MSG_BATCH_BEGIN, 0, 0)
 		e.Append(unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES)
 		e.Put32(unix.NFNL_BATCH_GENID, id)

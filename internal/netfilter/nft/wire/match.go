@@ -107,7 +107,8 @@ func EtherTypeIs(f Family) Statement {
 // Key is the fields with which a rule looks up an element.
 type Key []Field
 
-// load puts the fields into consecutive registers.
+// load puts the fields into consecutive 32-bit registers. For a lookup in an interval set, it converts them to network byte
+// order, in which the kernel compares ranges.
 func (k Key) load(register uint32, interval bool) (s Statement) {
 	for _, f := range k {
 		if interval {
@@ -154,17 +155,17 @@ func (s Set) Count(key ...Field) Statement {
 // dynsetDelete is NFT_DYNSET_OP_DELETE.
 const dynsetDelete = 2
 
-// Update adds the key to the set, or restarts its timeout. The rule ends if the set is full.
+// Update is an action that adds the packet's key to the set, or restarts its timeout. The rule ends if the set is full.
 func (s Set) Update(key Field, timeout time.Duration) Statement {
 	return All(key.load(firstRegister), fromExprs(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_UPDATE, Timeout: timeout}))
 }
 
-// Delete removes the key from the set.
+// Delete is an action that removes the packet's key from the set.
 func (s Set) Delete(key Field) Statement {
 	return All(key.load(firstRegister), fromExprs(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: dynsetDelete}))
 }
 
-// GotoBy continues in the chain that is given for the raw key. The rule ends if none is given.
+// GotoBy continues in the chain that chains has for the raw value of the key fields. The rule ends if it has none.
 func GotoBy(chains map[string]string, key ...Field) Statement {
 	l := &anonymousLookup{set: Set{Chains: true}, lookup: gotoLookup}
 	for _, f := range key {

@@ -87,7 +87,8 @@ func uint64Of(value string) uint64 {
 func Text(value string) string { return strings.TrimRight(value, "\x00") }
 
 // ourRuleMarker is the type of a user-data entry that marks a rule as written by Sallyport. nft does not list it, so a rule
-// restored from a saved listing lacks it. Such a rule may be encoded differently.
+// restored from a saved listing lacks it. Such a rule may be encoded differently, although it has the same comment, so it must
+// not pass for Sallyport's.
 const ourRuleMarker userdata.Type = 83
 
 // RuleComment returns the comment in a rule's user data, or "" if other software has written the rule.
@@ -191,12 +192,12 @@ type KernelSet struct {
 	Flags   uint32 // such as unix.NFT_SET_INTERVAL
 	Comment string
 
-	keyType, keyLen, dataType, object uint32
+	keyType, keyLen, dataType, object uint32 // object is the type of the objects that a map's values refer to
 }
 
 // Fits reports whether the set can hold the elements of s.
 func (d KernelSet) Fits(s Set) bool {
-	// Not every kernel reports NFT_SET_CONCAT.
+	// The flags must be equal except for NFT_SET_CONCAT, which not every kernel reports.
 	return (d.Flags^s.flags())&^nftables.NFT_SET_CONCAT == 0 && d.keyLen == concatenation(s.Key).nft.Bytes &&
 		(d.object == unix.NFT_OBJECT_COUNTER) == s.Counters && (d.dataType == unix.NFT_DATA_VERDICT) == s.Chains
 }
@@ -204,6 +205,7 @@ func (d KernelSet) Fits(s Set) bool {
 // KeyType returns nft's name for the type of the keys, such as ipv4_addr.
 func (d KernelSet) KeyType() string {
 	var names []string
+	// keyType packs the numbers of a concatenation's types into one integer, the last type in the lowest bits.
 	for magic := d.keyType; magic != 0; magic >>= nftables.SetConcatTypeBits {
 		name := "unknown"
 		for _, t := range []Type{IPv4.AddrType(), IPv6.AddrType(), ProtocolType, PortType, MarkType, {nft: nftables.TypeEtherAddr}, {nft: nftables.TypeIFName}} {
@@ -248,8 +250,8 @@ func (c *Conn) Sets(t Table) (map[string]KernelSet, error) {
 	return sets, err
 }
 
-// Elements calls each for the elements of a set. There may be many thousands, so their keys are not copied but stay
-// slices of the messages that they came in.
+// Elements calls the function each for the elements of a set. There may be many thousands, so their keys are not copied but
+// stay slices of the messages that they came in.
 func (c *Conn) Elements(t Table, set string, each func(Element)) error {
 	q := tableQuery(unix.NFT_MSG_GETSETELEM, t)
 	q.Names[unix.NFTA_SET_ELEM_LIST_SET] = set
@@ -261,7 +263,7 @@ func (c *Conn) Elements(t Table, set string, each func(Element)) error {
 	}, func() {})
 }
 
-// DecodeElements calls each for the elements in the attribute NFTA_SET_ELEM_LIST_ELEMENTS.
+// DecodeElements calls the function each for the elements in the attribute NFTA_SET_ELEM_LIST_ELEMENTS.
 func DecodeElements(list string, each func(Element)) error {
 	return netlink.Attributes(list, func(_ uint16, attributes string) error {
 		var e Element

@@ -14,7 +14,7 @@ import (
 type Type struct {
 	nft        nftables.SetDatatype
 	hostOrder  bool   // a number in the host's byte order
-	expression string // see TypesOf
+	expression string // the expression by which nft lists the type (typeof); see TypesOf
 }
 
 // The types.
@@ -110,7 +110,7 @@ func (s Set) flags() (flags uint32) {
 // AddSet creates a set. Its user data holds only what every version of nft understands: nft before 1.1.2 crashes on
 // the description of a verdict that later versions store.
 func (tx *Transaction) AddSet(t Table, s Set) {
-	if w := tx.tableSpecs[t]; w != nil {
+	if w := tx.tableSpecs[t]; w != nil { // the transaction also records what the table should contain
 		w.Sets[s.Name] = s
 	}
 	tx.add(t, "add set "+s.Name, func(e *encoder) { e.set(s) })
@@ -152,7 +152,7 @@ func (e *encoder) set(s Set) uint32 {
 	return e.lastSet
 }
 
-// setDescription writes what the kernel chooses a set's data structure by.
+// setDescription writes the set's size and the lengths of its fields, by which the kernel chooses a data structure.
 func (e *encoder) setDescription(s Set) {
 	defer e.Close(e.Nest(unix.NFTA_SET_DESC))
 	if s.Size != 0 {
@@ -186,8 +186,8 @@ func (tx *Transaction) FlushSet(t Table, name string) {
 // Element is an element of a set. Keys and values are raw bytes.
 type Element struct {
 	Key string
-	// KeyEnd is the last key of a range in a set of several fields. A range of one field is two elements instead, of
-	// which the second has the key after the range and IntervalEnd.
+	// KeyEnd is the last key of a range in a set of several fields. In a set of one field, a range is two elements instead. The
+	// second has IntervalEnd set, and its Key is the first key after the range.
 	KeyEnd      string
 	IntervalEnd bool
 	// Data is a map's value, the name of its chain, or the name of its counter.

@@ -38,7 +38,7 @@ type anonymousLookup struct {
 	lookup   expr.Lookup
 }
 
-// alternatives is a statement that needs a kernel option, and its substitute for kernels without that option.
+// alternatives is a statement that needs a kernel build option (CONFIG_…), and its substitute for kernels without that option.
 type alternatives struct {
 	option                string
 	preferred, substitute Statement
@@ -69,7 +69,8 @@ func (s Statement) options() (names []string) {
 	return names
 }
 
-// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, followed by the text why.
+// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, followed by why, the rule's
+// purpose. The comment is cut off at 120 bytes.
 func (s Statement) Comment(f Family, why string) string {
 	e := &encoder{table: Table{Family: f}}
 	e.Append(e.expressions(s)...)
@@ -93,6 +94,7 @@ func (e *encoder) expressions(s Statement) []byte {
 		case step.anonymousLookup != nil:
 			set, lookup := step.anonymousLookup.set, step.anonymousLookup.lookup
 			set.Name, set.anonymous, set.Size = "__set%d", true, len(step.anonymousLookup.elements) // the kernel fills in a number
+			// A set whose values are chains is a verdict map.
 			if set.Chains {
 				set.Name = "__map%d"
 			}

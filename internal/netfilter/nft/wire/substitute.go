@@ -43,6 +43,8 @@ func Queue(number uint16) Statement {
 		fromExprs(&expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info}))
 }
 
+// substituted returns a statement with two forms. preferred needs the kernel build option, and substitute is for a kernel that
+// lacks it.
 func substituted(option string, preferred, substitute Statement) Statement {
 	return Statement{{alternatives: &alternatives{option, preferred, substitute}}}
 }

@@ -23,7 +23,7 @@ var familyNames = map[Family]string{IPv4: "ip", IPv6: "ip6", Inet: "inet", ARP: 
 
 func (f Family) String() string { return familyNames[f] }
 
-// IP returns IPv6 or IPv4.
+// IP returns the family IPv6 if v6 is true, and otherwise IPv4.
 func IP(v6 bool) Family {
 	if v6 {
 		return IPv6

@@ -14,13 +14,13 @@ import (
 // exists already is no error. The zero Transaction is empty.
 type Transaction struct {
 	operations []operation
-	tableSpecs map[Table]*TableSpec
+	tableSpecs map[Table]*TableSpec // the new contents of each table that ReplaceTable has replaced
 }
 
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
 type operation struct {
 	what    string   // for an error
-	options []string // the kernel options for which the operation has substitutes
+	options []string // the kernel build options (CONFIG_…) that the operation can do without
 	table   Table
 	encode  func(*encoder)
 }
@@ -35,6 +35,7 @@ func (tx *Transaction) add(t Table, what string, encode func(*encoder)) {
 // AddTable creates a table, or sets the flags of one that exists.
 func (tx *Transaction) AddTable(t Table, flags uint32) { tx.addTable(t, &flags) }
 
+// addTable takes the flags by pointer, because TableSpec.Flags may change until the transaction is encoded.
 func (tx *Transaction) addTable(t Table, flags *uint32) {
 	tx.add(t, "add table "+t.String(), func(e *encoder) {
 		e.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, func() { e.Put32(unix.NFTA_TABLE_FLAGS, *flags) })
@@ -88,8 +89,8 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 	})
 }
 
-// AddRule appends a rule to a chain. The comment may be empty. In a table that the transaction replaces, the rule's
-// digest precedes the comment.
+// AddRule appends a rule to a chain. The comment may be empty. In a table that the transaction replaces, a hash of the rule
+// precedes the comment, so that the rule can be compared with the kernel's later.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
 	if w := tx.tableSpecs[t]; w != nil {
@@ -116,7 +117,7 @@ func (tx *Transaction) AddCounter(t Table, name string, start Counts) {
 	}
 	tx.add(t, "add counter "+name, func(e *encoder) {
 		if w != nil {
-			start = w.Counters[name]
+			start = w.Counters[name] // may have been changed since, to continue the old table's count
 		}
 		e.message(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, func() {
 			e.PutText(unix.NFTA_OBJ_NAME, name)
@@ -142,7 +143,7 @@ func (tx *Transaction) DeleteCounter(t Table, name string) {
 // encoder writes the messages of a batch.
 type encoder struct {
 	netlink.Request
-	missingOptions map[string]bool // the kernel options to use substitutes for
+	missingOptions map[string]bool // the build options that this kernel lacks; statements use substitutes
 	table          Table           // the current operation's table
 	seq            uint32          // the current operation's sequence number
 	lastSet        uint32          // the ID of the last set that was declared
@@ -168,7 +169,8 @@ func (e *encoder) batchDelimiter(kind uint16) {
 
 func (e *encoder) fail(err error) { e.err = cmp.Or(e.err, err) }
 
-// encode returns the batch. The kernel validates a batch that has no end, and then rolls it back.
+// encode returns the batch. If commit is false, the batch has no end message, so the kernel only validates it and then rolls it
+// back.
 func (tx *Transaction) encode(missingOptions map[string]bool, commit bool) ([]byte, error) {
 	e := &encoder{missingOptions: missingOptions}
 	e.batchDelimiter(unix.NFNL_MSG_BATCH_BEGIN)

@@ -6,8 +6,9 @@ import (
 	"github.com/google/nftables/userdata"
 )
 
-// nft has no name for the type of raw bytes or of a random number. It can load the listing of a set with such a key only
-// if the set's user data describes the key's expression, as its own keyword typeof does.
+// The command nft has no type name for raw bytes or for a random number. So it could not load its own listing of a set with
+// such a key, unless the set's user data describes the expression that yields the key. nft writes such a description for its
+// keyword typeof. This file writes the same.
 
 // Kinds of expressions (enum expr_types), and headers (enum proto_desc_id), as nft stores them.
 const (
@@ -41,7 +42,8 @@ func (f Field) withTypeof(expression string) Field {
 	return f
 }
 
-// TypesOf returns the types of a key or a value that nft lists by its expressions. A map needs that for both, or for neither.
+// TypesOf returns the types for a set's key or a map's value, such that nft lists them with typeof. A map must use TypesOf for
+// both its key and its value, or for neither.
 func TypesOf(fields ...Field) []Type {
 	types := make([]Type, len(fields))
 	for i, f := range fields {
@@ -51,7 +53,8 @@ func TypesOf(fields ...Field) []Type {
 	return types
 }
 
-// appendTypeOf adds nothing unless the types are from TypesOf.
+// appendTypeOf appends the description of the types to a set's user data. kind says whether they are the key's or the value's.
+// It appends nothing unless the types are from TypesOf.
 func appendTypeOf(udata []byte, kind userdata.Type, types []Type) []byte {
 	if len(types) == 0 || slices.ContainsFunc(types, func(t Type) bool { return t.expression == "" }) {
 		return udata
