@@ -17,13 +17,15 @@ var (
 
 // collectReplication emits the Prometheus metrics of conntrack replication from each VIP's holder to the standby gateways.
 func collectReplication(vips []status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
-	for i, v := range vips {
+	var overrunsReported bool
+	for _, v := range vips {
 		r, vip := v.Replication, v.Addr.String()
 		if r == nil {
 			continue
 		}
-		if i == 0 { // Overruns counts for the whole gateway, and is the same for every VIP
+		if !overrunsReported { // Overruns counts for the whole gateway, and is the same for every VIP
 			total(descOverruns, r.Overruns)
+			overrunsReported = true
 		}
 		for _, s := range r.Standbys {
 			gauge(descInStep, boolValue(s.InSync), vip, s.Name)
