@@ -40,7 +40,7 @@ func NewRetries(plan cluster.Plan) Retries {
 			if box.FirstProtocol > tcp || box.LastProtocol < tcp {
 				continue
 			}
-			for _, p := range prefixesOf(box.First, box.Last) {
+			for _, p := range nf.Prefixes(box.First, box.Last) {
 				at := Destination{Class: class, Prefix: p}
 				r.Destinations[at] = append(r.Destinations[at], box.Ports)
 			}
@@ -50,32 +50,4 @@ func NewRetries(plan cluster.Plan) Retries {
 		slices.SortFunc(ports, func(a, b nf.Ports) int { return cmp.Compare(a.First, b.First) })
 	}
 	return r
-}
-
-// prefixesOf divides a range of addresses into the fewest prefixes.
-func prefixesOf(first, last netip.Addr) []netip.Prefix {
-	var out []netip.Prefix
-	for at := first; at.IsValid() && !last.Less(at); {
-		p := netip.PrefixFrom(at, at.BitLen())
-		for p.Bits() > 0 {
-			wider := netip.PrefixFrom(at, p.Bits()-1)
-			if wider.Masked().Addr() != at || last.Less(endOf(wider)) {
-				break
-			}
-			p = wider
-		}
-		out = append(out, p)
-		at = endOf(p).Next()
-	}
-	return out
-}
-
-// endOf returns the highest address of a prefix.
-func endOf(p netip.Prefix) netip.Addr {
-	raw := p.Masked().Addr().AsSlice()
-	for bit := p.Bits(); bit < 8*len(raw); bit++ {
-		raw[bit/8] |= 0x80 >> (bit % 8)
-	}
-	end, _ := netip.AddrFromSlice(raw)
-	return end
 }

@@ -3,6 +3,7 @@ package netfilter
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 )
 
@@ -17,6 +18,28 @@ func TestCover(t *testing.T) {
 	} {
 		if got := fmt.Sprint(Cover(targets)); got != want {
 			t.Errorf("%v: %s, want %s", targets, got, want)
+		}
+	}
+}
+
+func TestARangeIsTheFewestPrefixes(t *testing.T) {
+	for _, c := range []struct {
+		first, last string
+		want        []string
+	}{
+		{"10.0.0.1", "10.0.0.1", []string{"10.0.0.1/32"}},
+		{"10.0.0.1", "10.0.0.6", []string{"10.0.0.1/32", "10.0.0.2/31", "10.0.0.4/31", "10.0.0.6/32"}},
+		{"0.0.0.0", "255.255.255.255", []string{"0.0.0.0/0"}},
+		{"255.255.255.254", "255.255.255.255", []string{"255.255.255.254/31"}},
+		{"2001:db8::", "2001:db8::ffff", []string{"2001:db8::/112"}},
+		{"::", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", []string{"::/0"}},
+	} {
+		var got []string
+		for _, p := range Prefixes(netip.MustParseAddr(c.first), netip.MustParseAddr(c.last)) {
+			got = append(got, p.String())
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s to %s is %v, want %v", c.first, c.last, got, c.want)
 		}
 	}
 }
