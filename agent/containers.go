@@ -41,11 +41,11 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 // a container's address unless they come from its bridge, and replies come from the tunnel device. That rule is in prerouting,
 // where no counter of Sallyport sees it.
 func dockerDropProblems(pods []cluster.PlannedPod, device string) []cluster.Problem {
-	shielded, err := nft.BlockedAddrs(device)
+	blocked, err := nft.BlockedAddrs(device)
 	if err != nil {
 		return []cluster.Problem{{Object: doctor.HostFirewall, Reason: cluster.Unreadable, Message: err.Error()}}
 	}
-	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return shielded[p.Addr] })
+	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return blocked[p.Addr] })
 	if i < 0 {
 		return nil
 	}

@@ -26,9 +26,9 @@ func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 // dialHolder tests whether a VIP's holder is reachable, and returns nil if so. It connects from this node's VXLAN endpoint
 // address to the TCP port that the holder serves to agents. tunnelAddr is the address to which nodes tunnel for the VIP. Unlike
 // a ping, this works behind any firewall that lets Sallyport work, because the firewall must allow that port.
-func (a *Agent) dialHolder(ctx context.Context, at netip.Addr) error {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
-	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
+func (a *Agent) dialHolder(ctx context.Context, tunnelAddr netip.Addr) error {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(tunnelAddr.Is6()).AsSlice()}, Timeout: time.Second}
+	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(tunnelAddr, a.cfg.Names.Port).String())
 	if err == nil {
 		conn.Close()
 	}

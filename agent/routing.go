@@ -24,14 +24,14 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 		if !to.IsValid() {
 			continue
 		}
-		way, err := kernel.Lookup(to, w.Mark)
-		if err != nil || way.Device == device { // other checks report a missing table or device
+		kernelRoute, err := kernel.Lookup(to, w.Mark)
+		if err != nil || kernelRoute.Device == device { // other checks report a missing table or device
 			continue
 		}
 		problems = append(problems, cluster.Problem{
 			Object: cluster.KindInterface.Named(device), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 			Message: fmt.Sprintf("does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
-				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, way.Table, way.Device),
+				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, kernelRoute.Table, kernelRoute.Device),
 		})
 	}
 	return problems

@@ -10,19 +10,19 @@ import (
 // reach them from the VIP. API servers on Nodes are already excluded from d. An API server that the route also
 // lists as a single address is taken to be intended.
 func reportAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, found *problems) {
-	var taken []string
+	var covered []string
 	for _, server := range servers {
 		addr := server.Addr()
-		alone := netip.PrefixFrom(addr, addr.BitLen())
+		hostPrefix := netip.PrefixFrom(addr, addr.BitLen())
 		// d matches the server's address and port, and the route does not list that address on its own.
 		if d.Contains(addr) &&
 			portsMeet(d.Ports, []Port{{Protocol: TCP, First: server.Port(), Last: server.Port()}}) &&
-			!slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR == alone }) {
-			taken = append(taken, alone.String())
+			!slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR == hostPrefix }) {
+			covered = append(covered, hostPrefix.String())
 		}
 	}
-	if len(taken) > 0 {
+	if len(covered) > 0 {
 		found.add(routeObject(r.Name), d.field(i), Misconfigured,
-			"%s matches the cluster's API server, which is not on a Node: add %s to except, or to the destinations if this is intended", d.text(), strings.Join(taken, ", "))
+			"%s matches the cluster's API server, which is not on a Node: add %s to except, or to the destinations if this is intended", d.text(), strings.Join(covered, ", "))
 	}
 }

@@ -12,8 +12,8 @@ import (
 // use it. value returns the number that the lookup yields for a packet that matches the route. Pods with the same routes share
 // one list of destinations, called a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := groupPodsByRoutes(name, plan)
-	for _, routes := range selections {
+	c, routesOfClass := groupPodsByRoutes(name, plan)
+	for _, routes := range routesOfClass {
 		c.Classes = append(c.Classes, plainTargets(rankedTargets(plan, routes, value)))
 	}
 	return c
@@ -21,24 +21,24 @@ func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilt
 
 // groupPodsByRoutes assigns each pod a class. It returns a classifier whose field Classes the caller must still fill, and for
 // each class the indexes of its routes in plan.Routes.
-func groupPodsByRoutes(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
+func groupPodsByRoutes(name string, plan Plan) (c netfilter.Classifier, routesOfClass [][]int) {
 	c = netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
-	classOf, shared := map[string]int{}, map[sliceID]int{}
+	classOf, classOfSlice := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {
 		pod := &plan.Pods[i]
 		id := sliceID{&pod.Routes[0], len(pod.Routes)}
-		class, known := shared[id]
+		class, known := classOfSlice[id]
 		if !known {
 			key := keyOfRoutes(pod.Routes)
 			if class, known = classOf[key]; !known {
-				class = len(selections)
-				classOf[key], selections = class, append(selections, pod.Routes)
+				class = len(routesOfClass)
+				classOf[key], routesOfClass = class, append(routesOfClass, pod.Routes)
 			}
-			shared[id] = class
+			classOfSlice[id] = class
 		}
 		c.Sources[i] = netfilter.Source{Addr: pod.Addr, Class: class}
 	}
-	return c, selections
+	return c, routesOfClass
 }
 
 func keyOfRoutes(routes []int) string {

@@ -30,10 +30,10 @@ func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	for i, d := range r.Destinations {
 		v6 := d.CIDR.Addr().Is6()
 		// If the route lists a public CIDR of the other family, the user has chosen what to match there, and nothing is implied.
-		decides := func(o Destination) bool {
+		isPublicOfOtherFamily := func(o Destination) bool {
 			return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate()
 		}
-		if !d.isEverything() || slices.ContainsFunc(r.Destinations, decides) {
+		if !d.isEverything() || slices.ContainsFunc(r.Destinations, isPublicOfOtherFamily) {
 			continue
 		}
 		add := func(cidr netip.Prefix, except []netip.Prefix) {

@@ -14,17 +14,17 @@ func reportForeignLabels(routes []*Route, pods []Pod, found *problems) {
 			continue
 		}
 		for _, key := range r.PodSelector.requiredKeys() {
-			field, advice := labelOrigin(key)
+			origin, advice := labelOrigin(key)
 			if advice == "" || slices.ContainsFunc(pods, func(p Pod) bool { _, has := p.Labels[key]; return has }) {
 				continue
 			}
-			found.add(routeObject(r.Name), "spec.podSelector", Misconfigured, "no pod has the label %s, which is %s, so podSelector selects none: %s", key, field, advice)
+			found.add(routeObject(r.Name), "spec.podSelector", Misconfigured, "no pod has the label %s, which is %s, so podSelector selects none: %s", key, origin, advice)
 		}
 	}
 }
 
 // labelOrigin returns where a label comes from and what to write instead, or "" if it may be an ordinary pod label.
-func labelOrigin(key string) (of, advice string) {
+func labelOrigin(key string) (description, advice string) {
 	const byNamespace = "remove it, and select the namespace with namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NAME}}"
 	switch {
 	case key == "io.kubernetes.pod.namespace":

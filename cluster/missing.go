@@ -20,18 +20,18 @@ func (s Snapshot) Incomplete() bool {
 
 // LastValidVersions returns the older Snapshot's versions of the objects that s reports as invalid.
 func (s Snapshot) LastValidVersions(older Snapshot) Snapshot {
-	refused := map[Object]bool{}
+	invalid := map[Object]bool{}
 	for _, p := range s.Problems {
 		if p.Reason == Invalid {
-			refused[p.Object] = true
+			invalid[p.Object] = true
 		}
 	}
 	return Snapshot{
-		Routes:     filter(older.Routes, func(r *Route) bool { return refused[routeObject(r.Name)] }),
-		Pods:       filter(older.Pods, func(p *Pod) bool { return refused[podObject(p)] }),
-		Namespaces: filter(older.Namespaces, func(n *Namespace) bool { return refused[namespaceObject(n.Name)] }),
-		Nodes:      filter(older.Nodes, func(n *Node) bool { return refused[nodeObject(n.Name)] }),
-		Services:   filter(older.Services, func(s *Service) bool { return refused[serviceObject(s)] }),
+		Routes:     filter(older.Routes, func(r *Route) bool { return invalid[routeObject(r.Name)] }),
+		Pods:       filter(older.Pods, func(p *Pod) bool { return invalid[podObject(p)] }),
+		Namespaces: filter(older.Namespaces, func(n *Namespace) bool { return invalid[namespaceObject(n.Name)] }),
+		Nodes:      filter(older.Nodes, func(n *Node) bool { return invalid[nodeObject(n.Name)] }),
+		Services:   filter(older.Services, func(s *Service) bool { return invalid[serviceObject(s)] }),
 	}
 }
 

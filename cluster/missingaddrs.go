@@ -25,10 +25,10 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	// Make resolved replace each hostname by its evicted addresses. Names is keyed by VIP, but resolved merges all VIPs'
 	// entries, so any key will do.
 	view.Names = Names{{}: m.Evicted}
-	inside := view.IsInternalFunc()
+	isInternal := view.IsInternalFunc()
 	evicted := map[string][]Destination{}
 	for _, r := range view.resolved() {
-		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !inside(d.CIDR.Addr()) })
+		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !isInternal(d.CIDR.Addr()) })
 	}
 	rejecting := map[int]int{} // index of a route → index of the route added for its evicted addresses
 	for i, r := range plan.Routes {
@@ -44,8 +44,8 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	plan.Pods = slices.Clone(plan.Pods)
 	for i, pod := range plan.Pods {
 		for _, r := range pod.Routes {
-			if more, has := rejecting[r]; has {
-				plan.Pods[i].Routes = append(slices.Clip(plan.Pods[i].Routes), more)
+			if added, has := rejecting[r]; has {
+				plan.Pods[i].Routes = append(slices.Clip(plan.Pods[i].Routes), added)
 			}
 		}
 	}

@@ -54,16 +54,16 @@ func (p Plan) Hosts() (hosts []string) {
 
 // resolved returns the routes with each host name replaced by its addresses.
 func (s Snapshot) resolved() []Route {
-	has := func(r Route) bool {
+	hasHostname := func(r Route) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Host != "" })
 	}
-	if !slices.ContainsFunc(s.Routes, has) {
+	if !slices.ContainsFunc(s.Routes, hasHostname) {
 		return s.Routes
 	}
 	routes := slices.Clone(s.Routes)
 	for i := range routes {
 		r := &routes[i]
-		if !has(*r) {
+		if !hasHostname(*r) {
 			continue
 		}
 		written := r.Destinations

@@ -10,15 +10,15 @@ import (
 // (Plan.Peers). program is "agent" or "gateway".
 func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
 	var found problems
-	with := func(n Node) bool { return slices.Contains(n.Addrs, addr) }
-	own := func(n Node) bool { return n.Name == node }
+	withAddr := func(n Node) bool { return slices.Contains(n.Addrs, addr) }
+	isOwnNode := func(n Node) bool { return n.Name == node }
 	switch {
-	case slices.ContainsFunc(nodes, func(n Node) bool { return own(n) && with(n) }):
+	case slices.ContainsFunc(nodes, func(n Node) bool { return isOwnNode(n) && withAddr(n) }):
 	case slices.Contains(peers, addr):
-		other := nodes[slices.IndexFunc(nodes, with)].Name
+		other := nodes[slices.IndexFunc(nodes, withAddr)].Name
 		found.add(nodeObject(node), "--node-name", Misconfigured, "%s, the --node-ip of this %s, is an address of Node %s: give it --node-name %s, or --node-ip of Node %s",
 			addr, program, other, other, node)
-	case slices.ContainsFunc(nodes, own):
+	case slices.ContainsFunc(nodes, isOwnNode):
 		found.drop(nodeObject(node), "status.addresses", UnknownNode,
 			"%s, the --node-ip of this %s, is not among them, so other hosts drop its tunnel packets: add it as InternalIP, or correct --node-ip", addr, program)
 	// The installation has gateways outside the cluster, so this gateway is probably missing from their list.

@@ -152,9 +152,9 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 			first, routes, disputed = s.resolveDispute(claimants)
 		}
 		node := nodes[first.pod.Node]
-		end := node.tunnelEnd(first.addr)
-		if end.IsValid() && !disputed {
-			plan.Members = append(plan.Members, Member{Addr: first.addr, Node: end})
+		tunnelEnd := node.tunnelEnd(first.addr)
+		if tunnelEnd.IsValid() && !disputed {
+			plan.Members = append(plan.Members, Member{Addr: first.addr, Node: tunnelEnd})
 		}
 		if len(routes) == 0 {
 			continue
@@ -176,7 +176,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 			}
 		}
 		hasVIP := func(route int) bool { return len(addrsOfFamily(first.addr.Is6(), plan.Routes[route].VIPs)) > 0 }
-		if !end.IsValid() && slices.ContainsFunc(routes, hasVIP) { // a family without a VIP needs no tunnel
+		if !tunnelEnd.IsValid() && slices.ContainsFunc(routes, hasVIP) { // a family without a VIP needs no tunnel
 			s.reportNoTunnelEnd(first, nodes)
 		}
 	}

@@ -11,19 +11,19 @@ func Renumber(before, now []PlannedRoute) Renumbering {
 	for _, r := range now {
 		ids[r.Name] = r.ID
 	}
-	lost := Renumbering{}
+	changed := Renumbering{}
 	for _, r := range before {
 		if ids[r.Name] != r.ID {
-			lost[r.ID] = ids[r.Name]
+			changed[r.ID] = ids[r.Name]
 		}
 	}
-	return lost
+	return changed
 }
 
 // Follow returns the present ID of the route that had the given one. If the route was deleted, exists is false.
 func (r Renumbering) Follow(id uint16) (now uint16, exists bool) {
-	now, lost := r[id]
-	if !lost {
+	now, changed := r[id]
+	if !changed {
 		return id, true
 	}
 	return now, now != 0

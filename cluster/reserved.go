@@ -100,11 +100,11 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 
 // normalize returns the ranges sorted, and without those that lie inside others.
 func normalize(ps []netip.Prefix) []netip.Prefix {
-	done := true
+	alreadyNormal := true
 	for i := 1; i < len(ps); i++ {
-		done = done && ps[i-1].Addr().Less(ps[i].Addr()) && !covers(ps[i-1], ps[i])
+		alreadyNormal = alreadyNormal && ps[i-1].Addr().Less(ps[i].Addr()) && !covers(ps[i-1], ps[i])
 	}
-	if done {
+	if alreadyNormal {
 		return ps
 	}
 	return outermost(slices.SortedFunc(slices.Values(ps), netip.Prefix.Compare), func(p netip.Prefix) netip.Prefix { return p })

@@ -10,17 +10,17 @@ import (
 // inspected response may wait for the VIP's holder, which itself resolves names through those DNS pods. Inspecting their
 // responses would make each wait for the other.
 func DNSInspectedPods(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
-	serves := map[netip.Addr]bool{}
+	isDNSServer := map[netip.Addr]bool{}
 	for i := range pods {
 		p := &pods[i]
 		if isClusterDNS(p) || slices.ContainsFunc(servers, func(s netip.AddrPort) bool { return slices.Contains(p.Addrs, s.Addr()) }) {
 			for _, a := range p.Addrs {
-				serves[a] = true
+				isDNSServer[a] = true
 			}
 		}
 	}
 	for _, p := range plan.Pods {
-		if !serves[p.Addr] && slices.ContainsFunc(p.Routes, func(r int) bool { return len(plan.Routes[r].Hosts) > 0 }) {
+		if !isDNSServer[p.Addr] && slices.ContainsFunc(p.Routes, func(r int) bool { return len(plan.Routes[r].Hosts) > 0 }) {
 			addrs = append(addrs, p.Addr)
 		}
 	}

@@ -79,11 +79,11 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	for i := range pods {
 		p := &pods[i]
 		// The namespace's annotation applies, unless the pod has its own, or has a problem such as a misspelt key.
-		annotated := namespaceObject(p.Namespace)
+		annotationOwner := namespaceObject(p.Namespace)
 		if p.Annotated || wrong[podObject(p)] {
-			annotated = podObject(p)
+			annotationOwner = podObject(p)
 		}
-		if wrong[annotated] && !p.HostNetwork && !p.Ended {
+		if wrong[annotationOwner] && !p.HostNetwork && !p.Ended {
 			routeless = append(routeless, p)
 		}
 	}

@@ -43,14 +43,14 @@ func (p Plan) RouteFrom(from netip.Addr, packet Packet) (pod PlannedPod, route P
 	var narrowed Plan
 	var sender PlannedPod
 	for n, r := range p.Pods[i].Routes {
-		pool := p.Routes[r].Pool(from.Is6())
-		pool.Destinations = nil
+		narrowedRoute := p.Routes[r].Pool(from.Is6())
+		narrowedRoute.Destinations = nil
 		for _, d := range p.Routes[r].Destinations {
 			if d.Matches(packet.Dst, packet.Protocol, packet.Port) {
-				pool.Destinations = append(pool.Destinations, d)
+				narrowedRoute.Destinations = append(narrowedRoute.Destinations, d)
 			}
 		}
-		narrowed.Routes = append(narrowed.Routes, pool)
+		narrowed.Routes = append(narrowed.Routes, narrowedRoute)
 		sender.Routes = append(sender.Routes, n)
 	}
 	route, matched = narrowed.RouteOf(sender, packet)

@@ -36,10 +36,10 @@ func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes 
 	v.Pods = filter(v.Pods, func(p *Pod) bool {
 		return !p.Terminating || slices.ContainsFunc(now.Pods, func(q Pod) bool { return comparePods(p, &q) == 0 && !q.Ended })
 	})
-	successors := now.resolved() // with addresses in place of FQDNs
+	current := now.resolved() // with addresses in place of FQDNs
 	var kept []Route
 	for _, r := range v.Routes {
-		if slices.ContainsFunc(successors, r.isReplacedBy) {
+		if slices.ContainsFunc(current, r.isReplacedBy) {
 			continue
 		}
 		if !r.FailOpen && at.Sub(r.Created) >= DeletedRouteBlocksFor {

@@ -29,7 +29,7 @@ func (m *Machine) abstainReason() string {
 }
 
 // hasConfigMismatch reports whether p was heard recently and contradicts this member's configuration. p may have a slower
-// timing and so send less often. The timeout is therefore the longer of the two members' memberTimeouts, which are five leases.
+// timing and so send less often. The timeout is therefore the longer of the two members' timeouts, which are five leases each.
 func (m *Machine) hasConfigMismatch(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
 	return p.mismatch != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)

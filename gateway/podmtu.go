@@ -14,12 +14,12 @@ import (
 //
 // A cluster's network gives all pods the same MTU, so it is read from a pod of this host. If that is not possible, podMTU
 // returns its previous result. ownEndpoint is this host's VXLAN endpoint address.
-func (a *applier) podMTU(plan cluster.Plan, end netip.Addr) int {
-	for _, m := range plan.Members { // each pod's address, with the VXLAN endpoint of its node
-		if m.Node != end {
+func (a *applier) podMTU(plan cluster.Plan, ownEndpoint netip.Addr) int {
+	for _, pod := range plan.Members { // each pod's address, with the VXLAN endpoint of its node
+		if pod.Node != ownEndpoint {
 			continue
 		}
-		mtu, err := a.tunnel.MTU(m.Addr)
+		mtu, err := a.tunnel.MTU(pod.Addr)
 		device := a.tunnelMTU()
 		if err != nil || device == 0 {
 			break

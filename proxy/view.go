@@ -71,28 +71,28 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 // deniedPods returns the addresses of the pods whose namespace the selector does not match, each with that namespace. Ended and
 // hostNetwork pods are ignored. If a terminating pod and another pod list the same address, the other pod counts. starting
 // reports whether a denied pod is scheduled and has no address yet.
-func deniedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
+func deniedPods(view cluster.Snapshot, selector cluster.Selector) (denied map[netip.Addr]string, starting bool) {
 	permitted := map[string]bool{}
 	for _, n := range view.Namespaces {
 		permitted[n.Name] = selector.Matches(n.Labels)
 	}
-	excluded = map[netip.Addr]string{}
+	denied = map[netip.Addr]string{}
 	for _, terminating := range []bool{true, false} { // terminating pods first, so that the others overwrite them
 		for i := range view.Pods {
 			p := &view.Pods[i]
 			if p.HostNetwork || p.Ended || p.Terminating != terminating {
 				continue
 			}
-			may := selector.Empty() || permitted[p.Namespace]
-			starting = starting || !may && p.Node != "" && len(p.Addrs) == 0
+			isPermitted := selector.Empty() || permitted[p.Namespace]
+			starting = starting || !isPermitted && p.Node != "" && len(p.Addrs) == 0
 			for _, addr := range p.Addrs {
-				if excluded[addr] = p.Namespace; may {
-					delete(excluded, addr)
+				if denied[addr] = p.Namespace; isPermitted {
+					delete(denied, addr)
 				}
 			}
 		}
 	}
-	return excluded, starting
+	return denied, starting
 }
 
 // knownAddrs returns a map that is true for the addresses of all nodes, and of all pods that have not ended.

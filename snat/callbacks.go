@@ -27,7 +27,7 @@ const (
 type callbacks struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
-	spreads     []nf.LoadBalancer // the DNAT maps to the endpoint pods
+	balancers   []nf.LoadBalancer // the DNAT maps to the endpoint pods
 	counters    []string
 	chains      []nf.Chain
 
@@ -44,7 +44,7 @@ type callbacks struct {
 // Until the pod has answered, packets carry the VIP's mark. That gives them the VIP as the tunnel's outer source, which
 // tells the pod's node which VIP the connection belongs to. Later packets carry the replies' fwmark (down), as those
 // of outbound connections do, so that a connection survives when its pod is not ready for a moment.
-func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, routes nf.Action) (c callbacks) {
+func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
 	// down is the fwmark of the packets that arrive at a VIP and go down to a pod: replies, and the packets of callbacks.
 	noMark, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
@@ -53,27 +53,27 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		return c
 	}
 	// An allowed caller's connection gets a ct mark with the route's ID in the upper 16 bits, and with the VIP's mark.
-	in := cluster.CallerClassifier(callersClassifier, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
+	callers := cluster.CallerClassifier(callersClassifier, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
 		return uint32(b.RouteAllowing(from))<<16 | marks[b.VIP]
 	})
 	// This classifier yields 1 for a packet from any address to a callback's port.
 	anyone := nf.Target{CIDR: netip.PrefixFrom(planned[0].VIP, 0).Masked(), Value: 1}
-	at := nf.Classifier{Name: portsClassifier, Inbound: true, Classes: [][]nf.Target{{anyone}}}
+	ports := nf.Classifier{Name: portsClassifier, Inbound: true, Classes: [][]nf.Target{{anyone}}}
 	var pods []netip.Addr
-	admitted := map[uint32]string{} // by a VIP's mark, the chain for the allowed connections to that VIP
+	chainOfMark := map[uint32]string{} // by a VIP's mark, the chain for the allowed connections to that VIP
 	for _, b := range planned {
-		if mark := marks[b.VIP]; admitted[mark] == "" {
+		if mark := marks[b.VIP]; chainOfMark[mark] == "" {
 			m := nf.Masked{Value: mark, Mask: mask}
-			admitted[mark] = "call-" + b.VIP.String()
-			c.chains = append(c.chains, nf.Chain{Name: admitted[mark], Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: routes}}})
+			chainOfMark[mark] = "call-" + b.VIP.String()
+			c.chains = append(c.chains, nf.Chain{Name: chainOfMark[mark], Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: countByRoute}}})
 		}
-		at.Sources = append(at.Sources, nf.Source{Addr: b.VIP, Protocol: uint8(b.Protocol), Port: b.Port})
+		ports.Sources = append(ports.Sources, nf.Source{Addr: b.VIP, Protocol: uint8(b.Protocol), Port: b.Port})
 		for _, p := range b.Pods {
 			pods = append(pods, p.Addr())
 		}
 	}
 	c.sets = []nf.Set{{Name: endpointPods, Addrs: cluster.SortedAddrs(pods)}}
-	c.classifiers, c.spreads, c.counters = []nf.Classifier{in, at}, []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}, []string{RefusedCaller}
+	c.classifiers, c.balancers, c.counters = []nf.Classifier{callers, ports}, []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}, []string{RefusedCaller}
 	// A hairpin is a connection from one of this node's pods to a VIP. The node's agent DNATs it.
 	if h := cfg.Hairpin; len(h.Callbacks) > 0 {
 		c.sets = append(c.sets, nf.Set{Name: localPods, Addrs: h.Pods})
@@ -91,7 +91,7 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		// A packet that would create a conntrack entry (Unconfirmed) at any other port belongs to no connection.
 		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
 		// Count and pass the packets of known connections.
-		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: routes},
+		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: countByRoute},
 		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: nf.Return{}},
 	}
 	c.out = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
@@ -99,16 +99,16 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
 		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},
 	}
-	first := nf.Match{NotIn: device, NotMark: &noMark, DstSet: vipSet}
+	firstPacket := nf.Match{NotIn: device, NotMark: &noMark, DstSet: vipSet}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-			{Match: first, Action: nf.DNAT{By: endpointPods}},
-			{Match: first, Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
+			{Match: firstPacket, Action: nf.DNAT{By: endpointPods}},
+			{Match: firstPacket, Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
 		}},
 		nf.Chain{Name: callChain, Rules: []nf.Rule{
 			{Match: nf.Match{State: nf.MidStream}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "unknown TCP connection: a pod would answer with a reset"},
 			{Action: nf.Classify{By: callersClassifier}},
-			{Action: nf.GotoByConnMark{Mask: mask, To: admitted}},
+			{Action: nf.GotoByConnMark{Mask: mask, To: chainOfMark}},
 			{Count: RefusedCaller, Action: nf.Drop{}},
 		}},
 	)

@@ -16,8 +16,8 @@ type closedRules struct {
 	// Partners' packets to a VIP get the fwmark cfg.ReplyMark. restoreMark sets it again if the host has overwritten it, and
 	// toUnmatched sends the packets that have it to the chain unmatched. Both are for the prerouting chain after conntrack.
 	// forward drops health checks that the host has DNATed.
-	restore, inner, forward []nf.Rule
-	chains                  []nf.Chain
+	restoreMark, toUnmatched, forward []nf.Rule
+	chains                            []nf.Chain
 }
 
 // closedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
@@ -36,19 +36,19 @@ func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.Pol
 			Why: "the host publishes the health port too",
 		}}
 	}
-	restore := func(to nf.Match) {
+	restoreMark := func(to nf.Match) {
 		to.NotMark = &replyMark
 		to.Zone = cfg.Zone
 		to.NotIn = cfg.Tunnel.Device
-		c.restore = append(c.restore, nf.Rule{Match: to, Action: nf.SetMark(replyMark), Why: "the host has overwritten the fwmark"})
+		c.restoreMark = append(c.restoreMark, nf.Rule{Match: to, Action: nf.SetMark(replyMark), Why: "the host has overwritten the fwmark"})
 	}
-	restore(nf.Match{DstSet: vipSet})
+	restoreMark(nf.Match{DstSet: vipSet})
 	for _, v := range vips {
 		if block, has := blocks[v.VIP]; has {
-			restore(nf.Match{DstNet: block})
+			restoreMark(nf.Match{DstNet: block})
 		}
 	}
-	c.inner = []nf.Rule{{Match: nf.Match{Mark: &replyMark, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
+	c.toUnmatched = []nf.Rule{{Match: nf.Match{Mark: &replyMark, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
 	c.chains = []nf.Chain{{Name: unmatched, Rules: append(rules, nf.Rule{Count: RefusedUnmatched, Action: nf.Drop{}})}}
 	return c
 }

@@ -12,25 +12,25 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	// The gateway sets this further fwmark bit on its own ICMP errors to a partner. With only the VIP's fwmark, they would match
 	// the ip rule of an agent on this host, and enter the tunnel.
-	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
+	errorBit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
 	// mark leads to the chain that sets a VIP's fwmark before routing, and unmark to the one that clears it afterwards.
 	mark := nf.GotoByConnMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	unmark := nf.GotoByMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
 		// cfg.Outward has the VIPs with a routing table of their own, each with the interface that its packets must leave by, or
 		// "" for any.
-		only, has := cfg.Outward[v.VIP]
+		onlyInterface, has := cfg.Outward[v.VIP]
 		if !has {
 			continue
 		}
-		before := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: noMark.Mask}}}}
-		after := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(noMark)}}}
-		if only != "" {
-			after.Rules = append(after.Rules, nf.Rule{Match: nf.Match{NotOut: only}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: the VIP's route or ip rule is missing"})
+		markChain := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: noMark.Mask}}}}
+		unmarkChain := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(noMark)}}}
+		if onlyInterface != "" {
+			unmarkChain.Rules = append(unmarkChain.Rules, nf.Rule{Match: nf.Match{NotOut: onlyInterface}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: the VIP's route or ip rule is missing"})
 		}
-		mark.To[v.Mark] = before.Name
-		unmark.To[v.Mark] = after.Name
-		chains = append(chains, before, after)
+		mark.To[v.Mark] = markChain.Name
+		unmark.To[v.Mark] = unmarkChain.Name
+		chains = append(chains, markChain, unmarkChain)
 	}
 	if chains == nil {
 		return nil
@@ -54,10 +54,10 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 			{Match: nf.Match{DNATed: true}, Action: nf.Return{}},
 			{Match: nf.Match{Direction: nf.Original}, Action: toPartner, Why: "about a partner's reply"},
 		}},
-		nf.Chain{Name: toPartner.Chain, Rules: []nf.Rule{{Action: nf.SetMark(bit)}, {Action: mark}}},
+		nf.Chain{Name: toPartner.Chain, Rules: []nf.Rule{{Action: nf.SetMark(errorBit)}, {Action: mark}}},
 		nf.Chain{Name: "errors-routed", Hook: nf.OutputAfter, Rules: []nf.Rule{
-			{Match: nf.Match{Mark: &bit, Zone: cfg.Zone}, Action: nf.Goto{Chain: "error-routed"}},
+			{Match: nf.Match{Mark: &errorBit, Zone: cfg.Zone}, Action: nf.Goto{Chain: "error-routed"}},
 		}},
-		nf.Chain{Name: "error-routed", Rules: []nf.Rule{{Action: nf.SetMark(noMark)}, {Action: nf.SetMark{Mask: bit.Mask}}}},
+		nf.Chain{Name: "error-routed", Rules: []nf.Rule{{Action: nf.SetMark(noMark)}, {Action: nf.SetMark{Mask: errorBit.Mask}}}},
 	)
 }

@@ -17,20 +17,20 @@ func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (
 		return nil, nil
 	}
 	// The ct mark selects the chain that SNATs to the connection's VIP. The as- chains are part of the main table.
-	as := nf.GotoByConnMark{Mask: cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
+	toSNAT := nf.GotoByConnMark{Mask: cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
-		as.To[v.Mark] = "as-" + v.VIP.String()
+		toSNAT.To[v.Mark] = "as-" + v.VIP.String()
 		// The usual chain may SNAT to an address of the VIP's block, a CIDR of further egress IPs. Those addresses are on no
 		// interface, so a reply to one would not be delivered locally. This chain always SNATs to the VIP itself.
 		if _, hasBlock := plan.Blocks[v.VIP]; hasBlock {
-			as.To[v.Mark] = "own-as-" + v.VIP.String()
+			toSNAT.To[v.Mark] = "own-as-" + v.VIP.String()
 			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks)
-			chains = append(chains, nf.Chain{Name: as.To[v.Mark], Rules: slices.Concat(reserve, snatRules(cfg, v.Source()))})
+			chains = append(chains, nf.Chain{Name: toSNAT.To[v.Mark], Rules: slices.Concat(reserve, snatRules(cfg, v.Source()))})
 		}
 	}
 	output = []nf.Rule{{Match: nf.Match{Out: "lo", DstSet: vipSet, NotSrcSet: peers}, Action: nf.Goto{Chain: "own-reply"}}}
 	return output, append(chains,
-		nf.Chain{Name: "own-source", Hook: nf.InputNAT, Rules: []nf.Rule{{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: as}}},
+		nf.Chain{Name: "own-source", Hook: nf.InputNAT, Rules: []nf.Rule{{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: toSNAT}}},
 		nf.Chain{Name: "own-reply", Rules: []nf.Rule{
 			// The host's own echo requests and tunnel packets to a VIP are no replies.
 			{Match: nf.Match{Ping: nf.Original}, Action: nf.Return{}},

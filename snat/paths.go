@@ -55,12 +55,12 @@ func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 // innerPacket sorts marked packets after conntrack: those of pods go to admit, and replies are counted.
 func (b *builder) innerPacket() nf.Chain {
 	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
-		b.closed.restore, // sets the replies' fwmark again if the host has overwritten it
+		b.closed.restoreMark, // sets the replies' fwmark again if the host has overwritten it
 		[]nf.Rule{{Match: nf.Match{Mark: &b.noMark}, Action: nf.Return{}}},
 		b.callbackRules.down,
 		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.noMark.Mask, To: b.toAdmit}}),
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark, Direction: nf.Reply, NotConnMark: &b.noMark}, Action: countRoute}},
-		b.blocks.unmatched, b.callbackRules.atVIP, b.closed.inner,
+		b.blocks.unmatched, b.callbackRules.atVIP, b.closed.toUnmatched,
 		[]nf.Rule{
 			// What remains is neither a pod's packet to admit nor a reply on a known connection, so clear its fwmark.
 			{Match: nf.Match{Mark: &b.replyMark}, Action: nf.SetMark(b.noMark)},
@@ -93,11 +93,11 @@ func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 
 // chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
 func (b *builder) chooseSource() nf.Chain {
-	unmarked := RefusedUnmarked
+	unmarkedCounter := RefusedUnmarked
 	// Occupied: a VIP was left out because it is a machine's own address. Its packets get no mark, which is not the fault of
 	// other software.
 	if b.cfg.Occupied {
-		unmarked = RefusedVIP
+		unmarkedCounter = RefusedVIP
 	}
 	byConnMark := nf.GotoByConnMark{Mask: b.noMark.Mask, To: b.toSNAT}
 	return nf.Chain{Name: "source", Hook: nf.PostroutingNAT, Early: true, Rules: slices.Concat(
@@ -107,7 +107,7 @@ func (b *builder) chooseSource() nf.Chain {
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
 		),
 		[]nf.Rule{
-			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarked, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
+			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarkedCounter, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
 			{Match: nf.Match{Zone: b.cfg.Zone, In: b.device, NotOut: b.device}, Count: RefusedUnmarked, Action: nf.Drop{}, Why: "fail closed: the host has overwritten the ct mark"},
 		},
 	)}

@@ -169,18 +169,18 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 }
 
 // Towards returns the use of the VIP's ports for one destination, in the fullest range, or false if no port is in use.
-func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
+func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, inUse bool) {
 	for i, p := range c.portRanges {
 		used := c.used[rangeKey{vip, to, i}]
 		if used == nil {
 			continue
 		}
 		u := PortUse{Destination: to, Range: p, Used: used.all, TimeWait: used.timeWait, Usable: size(p)}
-		if !some || u.Compare(use) < 0 {
-			use, some = u, true
+		if !inUse || u.Compare(use) < 0 {
+			use, inUse = u, true
 		}
 	}
-	return use, some
+	return use, inUse
 }
 
 // Compare orders the larger share first.

@@ -12,23 +12,23 @@ import (
 // Any other pod that sends from that port number gets another one. Otherwise, if a partner also uses a fixed port, as in SIP,
 // the partner's inbound packets would be taken for replies to that pod.
 func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule, sets []nf.SocketSet) {
-	own := nf.SocketSet{Name: "endpoints-" + vip.String()}
-	taken := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are
+	endpoints := nf.SocketSet{Name: "endpoints-" + vip.String()}
+	servicePorts := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are
 	for _, c := range callbacks {
 		if c.VIP != vip {
 			continue
 		}
-		taken[c.Protocol] = append(taken[c.Protocol], c.Port)
+		servicePorts[c.Protocol] = append(servicePorts[c.Protocol], c.Port)
 		for _, pod := range c.Pods {
 			if pod.Port() == c.Port {
-				own.Sockets = append(own.Sockets, nf.Socket{Addr: pod.Addr(), Protocol: uint8(c.Protocol), Port: c.Port})
+				endpoints.Sockets = append(endpoints.Sockets, nf.Socket{Addr: pod.Addr(), Protocol: uint8(c.Protocol), Port: c.Port})
 			}
 		}
 	}
-	if len(taken) > 0 {
-		sets = []nf.SocketSet{own}
+	if len(servicePorts) > 0 {
+		sets = []nf.SocketSet{endpoints}
 	} else {
-		own.Name = "" // no set exists for a rule to name
+		endpoints.Name = "" // no set exists for a rule to name
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP, cluster.SCTP} {
 		ranges := cfg.portRangesOf(protocol)
@@ -37,12 +37,12 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 		}
 		for _, portRange := range ranges {
 			// A pod that sends from a Service's port is SNATed to a port in the widest part of the range that has no Service.
-			inside, gap := widestGap(portRange, taken[protocol])
+			inside, gap := widestGap(portRange, servicePorts[protocol])
 			if len(inside) == 0 {
 				continue
 			}
 			rule := nf.Rule{
-				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: own.Name},
+				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: endpoints.Name},
 				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
 			if gap == (nf.Ports{}) { // Services have every port of this range, so fall back to the last range

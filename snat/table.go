@@ -18,36 +18,36 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	plan.Callbacks, cfg.Crowded = atAnchors(vips, plan.Callbacks, cfg.Crowded)
 	b := newBuilder(cfg, v6, plan, vips)
 
-	var ofVIPs []nf.Chain
+	var vipChains []nf.Chain
 	var sockets []nf.SocketSet
 	for _, v := range vips {
-		pooled, pools := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.routes)
-		reserve, reserved := reservePorts(cfg, v.Source(), plan.Callbacks)
-		ofVIPs = append(append(ofVIPs, pools...), b.checkSender(v), b.admit(v, pooled), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserve)})
-		sockets = append(sockets, reserved...)
+		poolRules, poolChains := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.routes)
+		reserveRules, reserveSets := reservePorts(cfg, v.Source(), plan.Callbacks)
+		vipChains = append(append(vipChains, poolChains...), b.checkSender(v), b.admit(v, poolRules), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserveRules)})
+		sockets = append(sockets, reserveSets...)
 	}
-	ownOut, ownChains := ownAddressRules(cfg, plan, vips)
+	ownAddressOutput, ownAddressChains := ownAddressRules(cfg, plan, vips)
 	healthIn, healthOut := healthRulesOf(cfg)
-	senderSets, pairs := sendersOf(cfg, plan)
-	restrictions, restricted := restrictionChains(cfg, plan, b.marks, b.noMark, b.replyMark)
+	senderSets, senderPairs := sendersOf(cfg, plan)
+	restrictions, restrictionSets := restrictionChains(cfg, plan, b.marks, b.noMark, b.replyMark)
 
 	return nf.Table{
 		Name: TableName, IPv6: v6, VIPs: b.tunnelAddrs,
 		Sets: append([]nf.Set{
 			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs)},
-		}, slices.Concat(senderSets, b.callbackRules.sets, b.blocks.sets, restricted)...),
-		SenderSets:    []nf.SenderSet{pairs},
+		}, slices.Concat(senderSets, b.callbackRules.sets, b.blocks.sets, restrictionSets)...),
+		SenderSets:    []nf.SenderSet{senderPairs},
 		Counters:      b.counters(),
-		LoadBalancers: b.callbackRules.spreads,
+		LoadBalancers: b.callbackRules.balancers,
 		SocketSets:    sockets,
 		AddrMaps:      b.blocks.maps,
 		Classifiers:   append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.WithoutDisputed(), b.connMarkOf)}, b.callbackRules.classifiers...),
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
-			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownOut), b.forward(), b.chooseSource()},
+			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
 			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.routes}}}},
 			b.replies(),
-			b.callbackRules.chains, b.names.chains, b.blocks.chains, ofVIPs, ownChains, b.closed.chains,
+			b.callbackRules.chains, b.names.chains, b.blocks.chains, vipChains, ownAddressChains, b.closed.chains,
 			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
 		),
 	}

@@ -28,7 +28,7 @@ const (
 func (v *VIP) setBlock(value string) error {
 	block, err := netip.ParsePrefix(value)
 	first := block.Addr()
-	shortest := v.Addr.BitLen() - BlockHostBits
+	minBits := v.Addr.BitLen() - BlockHostBits
 	switch {
 	case v.Block.IsValid():
 		return errors.New("block= is given twice: a VIP carries one block, so add a VIP for the other")
@@ -36,8 +36,8 @@ func (v *VIP) setBlock(value string) error {
 		return fmt.Errorf("block=%q is not a CIDR: give one as in block=198.19.0.0/22", value)
 	case first.Is4() != v.Addr.Is4():
 		return fmt.Errorf("the VIP and block=%s are of two families: give both as IPv4 or both as IPv6", block)
-	case block.Bits() < shortest:
-		return fmt.Errorf("block=%s has more than %d addresses: give a /%d or a smaller part of it", block, 1<<BlockHostBits, shortest)
+	case block.Bits() < minBits:
+		return fmt.Errorf("block=%s has more than %d addresses: give a /%d or a smaller part of it", block, 1<<BlockHostBits, minBits)
 	case block != block.Masked():
 		return fmt.Errorf("block=%s has bits set after its prefix length: write %s", block, block.Masked())
 	case !first.IsGlobalUnicast() || block.Contains(limitedBroadcast):
@@ -109,7 +109,7 @@ func checkBlocks(vips []VIP) (errs []error) {
 // host's node IP and its routers.
 func (v VIP) CheckBlock(ifaces []Interface, taken []netip.Addr) error {
 	// Resolve fills in the VIP's interface. If there is none, that is reported elsewhere.
-	placed, _ := Resolve(v, ifaces)
+	resolved, _ := Resolve(v, ifaces)
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			switch {
@@ -117,7 +117,7 @@ func (v VIP) CheckBlock(ifaces []Interface, taken []netip.Addr) error {
 			case p.IsSingleIP():
 			case v.Block.Contains(p.Addr()):
 				return fmt.Errorf("--vip %q: the block contains %s, this host's address on %s: choose unused addresses", v, p.Addr(), i.Name)
-			case v.Block.Overlaps(p) && placed.Interface != "" && !placed.BlockIsOnLink(ifaces):
+			case v.Block.Overlaps(p) && resolved.Interface != "" && !resolved.BlockIsOnLink(ifaces):
 				return fmt.Errorf("--vip %q: the block is in the subnet of %s (%s), but the VIP is not announced there: give the block to a VIP on %[2]s, or choose another block", v, i.Name, p)
 			}
 		}
@@ -140,8 +140,8 @@ func (v VIP) BlockIsOnLink(ifaces []Interface) bool {
 func BlockLinks(vips []VIP, ifaces []Interface) map[netip.Addr]string {
 	links := map[netip.Addr]string{}
 	for _, v := range vips {
-		if placed, err := Resolve(v, ifaces); err == nil && placed.BlockIsOnLink(ifaces) {
-			links[v.Addr] = placed.Interface
+		if resolved, err := Resolve(v, ifaces); err == nil && resolved.BlockIsOnLink(ifaces) {
+			links[v.Addr] = resolved.Interface
 		}
 	}
 	return links

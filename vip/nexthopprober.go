@@ -96,19 +96,19 @@ func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 // is certain to answer that request. Otherwise its missing answers count only after it has been answered once. needed lists the
 // next hops that, if they work, answer at least one of a holder's addresses.
 func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
-	for _, o := range h.hops {
-		o.probes = slices.DeleteFunc(o.probes, func(l *probe) bool { _, stays := requests[l.Request]; return !stays })
+	for _, nextHop := range h.hops {
+		nextHop.probes = slices.DeleteFunc(nextHop.probes, func(p *probe) bool { _, stays := requests[p.Request]; return !stays })
 	}
-	h.hops = slices.DeleteFunc(h.hops, func(o *hop) bool { return len(o.probes) == 0 })
+	h.hops = slices.DeleteFunc(h.hops, func(nextHop *hop) bool { return len(nextHop.probes) == 0 })
 	for _, r := range slices.SortedFunc(maps.Keys(requests), compareRequests) {
-		o := h.hop(r.Hop)
-		if o == nil {
-			o = &hop{addr: r.Hop}
-			h.hops = append(h.hops, o)
+		nextHop := h.hop(r.Hop)
+		if nextHop == nil {
+			nextHop = &hop{addr: r.Hop}
+			h.hops = append(h.hops, nextHop)
 		}
-		o.needed = slices.Contains(needed, r.Hop)
+		nextHop.needed = slices.Contains(needed, r.Hop)
 		if h.probe(r) == nil {
-			o.probes = append(o.probes, &probe{Request: r, hop: o, expected: requests[r]})
+			nextHop.probes = append(nextHop.probes, &probe{Request: r, hop: nextHop, expected: requests[r]})
 		}
 	}
 }
@@ -121,16 +121,16 @@ func compareRequests(a, b Request) int {
 }
 
 func (h *NextHopProber) hop(addr netip.Addr) *hop {
-	if i := slices.IndexFunc(h.hops, func(o *hop) bool { return o.addr == addr }); i >= 0 {
+	if i := slices.IndexFunc(h.hops, func(nextHop *hop) bool { return nextHop.addr == addr }); i >= 0 {
 		return h.hops[i]
 	}
 	return nil
 }
 
 func (h *NextHopProber) probe(r Request) *probe {
-	if o := h.hop(r.Hop); o != nil {
-		if i := slices.IndexFunc(o.probes, func(l *probe) bool { return l.Request == r }); i >= 0 {
-			return o.probes[i]
+	if nextHop := h.hop(r.Hop); nextHop != nil {
+		if i := slices.IndexFunc(nextHop.probes, func(p *probe) bool { return p.Request == r }); i >= 0 {
+			return nextHop.probes[i]
 		}
 	}
 	return nil
@@ -139,58 +139,58 @@ func (h *NextHopProber) probe(r Request) *probe {
 // Claimed records that the caller has added a VIP and sent this request from it. If no reply comes, this request is repeated
 // first.
 func (h *NextHopProber) Claimed(r Request) {
-	if l := h.probe(r); l != nil {
-		*l = probe{Request: r, hop: l.hop, expected: l.expected}
+	if p := h.probe(r); p != nil {
+		*p = probe{Request: r, hop: p.hop, expected: p.expected}
 	}
 }
 
 // Answered notes the answer to a request, however late it is.
 func (h *NextHopProber) Answered(r Request) {
-	l := h.probe(r)
-	if l == nil || !h.usable(l) {
+	p := h.probe(r)
+	if p == nil || !h.usable(p) {
 		return
 	}
-	o := l.hop
+	nextHop := p.hop
 	// The next hop was not silent, but has missed a request from the host's own address, which it has answered before. That is
 	// packet loss.
-	if o.misses < standbyMisses && slices.ContainsFunc(o.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
-		o.lossyUntil = h.now + lossyTicks
+	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
+		nextHop.lossyUntil = h.now + lossyTicks
 	}
-	*l = probe{Request: r, hop: o, expected: true, checked: h.now, answered: true}
-	o.heard = true
+	*p = probe{Request: r, hop: nextHop, expected: true, checked: h.now, answered: true}
+	nextHop.heard = true
 	delete(h.refused, r)
-	if h.pending == l {
+	if h.pending == p {
 		h.pending = nil
 	}
 	// This answer shows that the next hop works. So each VIP that it has left unanswered gets a strike, unless the next hop was
 	// silent altogether or the path is lossy.
-	for _, other := range o.probes {
-		if other.missed && other.expected && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossyUntil {
+	for _, other := range nextHop.probes {
+		if other.missed && other.expected && other.From.IsValid() && nextHop.misses < standbyMisses && h.now >= nextHop.lossyUntil {
 			h.strike(other)
 		}
 		other.missed = false
 	}
-	if h.silent(o, standbyMisses) {
-		o.recoveringUntil = h.now + recoveryTicks
+	if h.silent(nextHop, standbyMisses) {
+		nextHop.recoveringUntil = h.now + recoveryTicks
 	}
-	o.misses = 0
+	nextHop.misses = 0
 }
 
 // HasStrikes reports whether the request has gone unanswered while the next hop answered another.
 func (h *NextHopProber) HasStrikes(r Request) bool {
-	l := h.probe(r)
-	return l != nil && l.strikes > 0
+	p := h.probe(r)
+	return p != nil && p.strikes > 0
 }
 
 // strike counts a missing answer while the next hop answers other addresses.
-func (h *NextHopProber) strike(l *probe) {
-	if l.strikes++; l.strikes < refusalStrikes {
+func (h *NextHopProber) strike(p *probe) {
+	if p.strikes++; p.strikes < refusalStrikes {
 		return
 	}
 	// Also count as refused every other held VIP that this next hop should answer and has not answered yet. A switch port that
 	// drops one VIP may drop all 30, and collecting strikes for each would take too long.
-	for _, other := range l.hop.probes {
-		if other == l || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
+	for _, other := range p.hop.probes {
+		if other == p || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
 			h.refused[other.Request] = h.now + refusalTicks
 		}
 	}
@@ -200,10 +200,10 @@ func (h *NextHopProber) strike(l *probe) {
 func (h *NextHopProber) Tick() (r Request, due bool) {
 	h.now++
 	maps.DeleteFunc(h.refused, func(_ Request, until int) bool { return until <= h.now })
-	if l := h.pending; l != nil && h.missCounts(l) && h.usable(l) {
-		l.missed = true
-		l.hop.misses++
-		l.hop.missedAt = h.now
+	if p := h.pending; p != nil && h.missCounts(p) && h.usable(p) {
+		p.missed = true
+		p.hop.misses++
+		p.hop.missedAt = h.now
 	}
 	h.pending = h.next()
 	if h.pending == nil {
@@ -218,19 +218,19 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 // then a VIP without an answer is tried again. Otherwise the next hops take turns, and so do the addresses for each of
 // them.
 func (h *NextHopProber) next() *probe {
-	inDoubt := func(l *probe) bool { return l.hop.misses > 0 && l.hop.misses < holderMisses && h.missCounts(l) }
+	inDoubt := func(p *probe) bool { return p.hop.misses > 0 && p.hop.misses < holderMisses && h.missCounts(p) }
 	for _, wanted := range []func(*probe) bool{
-		func(l *probe) bool { return inDoubt(l) && !l.missed && !l.From.IsValid() },
-		func(l *probe) bool { return inDoubt(l) && !l.missed },
+		func(p *probe) bool { return inDoubt(p) && !p.missed && !p.From.IsValid() },
+		func(p *probe) bool { return inDoubt(p) && !p.missed },
 		inDoubt,
-		func(l *probe) bool { return l.strikes > 0 && l.strikes < refusalStrikes && h.now >= l.hop.lossyUntil },
-		func(l *probe) bool { return h.now-l.checked >= steadyTicks },
+		func(p *probe) bool { return p.strikes > 0 && p.strikes < refusalStrikes && h.now >= p.hop.lossyUntil },
+		func(p *probe) bool { return h.now-p.checked >= steadyTicks },
 	} {
 		var best *probe
-		for _, o := range h.hops {
-			for _, l := range o.probes {
-				if wanted(l) && h.usable(l) && (best == nil || o.asked < best.hop.asked || (o == best.hop && l.checked < best.checked)) {
-					best = l
+		for _, nextHop := range h.hops {
+			for _, p := range nextHop.probes {
+				if wanted(p) && h.usable(p) && (best == nil || nextHop.asked < best.hop.asked || (nextHop == best.hop && p.checked < best.checked)) {
+					best = p
 				}
 			}
 		}
@@ -242,26 +242,26 @@ func (h *NextHopProber) next() *probe {
 }
 
 // missCounts reports whether a missing reply to the request counts against its next hop.
-func (h *NextHopProber) missCounts(l *probe) bool {
+func (h *NextHopProber) missCounts(p *probe) bool {
 	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
-	return l.expected || (l.hop.needed && !l.hop.heard && slices.ContainsFunc(l.hop.probes, isHeld))
+	return p.expected || (p.hop.needed && !p.hop.heard && slices.ContainsFunc(p.hop.probes, isHeld))
 }
 
 // usable reports whether this host may send from the request's source address now.
-func (h *NextHopProber) usable(l *probe) bool { return !l.From.IsValid() || h.holds(l.From) }
+func (h *NextHopProber) usable(p *probe) bool { return !p.From.IsValid() || h.holds(p.From) }
 
 // silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts. Some
 // next hops answer only VIPs, so a host that has lost its VIPs could never get the answer that clears the misses.
-func (h *NextHopProber) silent(o *hop, misses int) bool {
-	return o.misses >= misses && h.now-o.missedAt < refusalTicks
+func (h *NextHopProber) silent(nextHop *hop, misses int) bool {
+	return nextHop.misses >= misses && h.now-nextHop.missedAt < refusalTicks
 }
 
 // Verdict judges a next hop for a VIP of which this host is the holder or a standby.
 func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
-	switch o := h.hop(r.Hop); {
-	case o == nil:
+	switch nextHop := h.hop(r.Hop); {
+	case nextHop == nil:
 		return Answering
-	case h.silent(o, holderMisses), !holder && (h.silent(o, standbyMisses) || h.now < o.recoveringUntil):
+	case h.silent(nextHop, holderMisses), !holder && (h.silent(nextHop, standbyMisses) || h.now < nextHop.recoveringUntil):
 		return Silent
 	case h.refused[r] > h.now:
 		return Refused
@@ -271,8 +271,8 @@ func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 
 // InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Answering.
 func (h *NextHopProber) InDoubt(r Request) bool {
-	o := h.hop(r.Hop)
-	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.probes, func(l *probe) bool { return l.strikes > 0 && h.usable(l) }))
+	nextHop := h.hop(r.Hop)
+	return nextHop != nil && (nextHop.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(nextHop.probes, func(p *probe) bool { return p.strikes > 0 && h.usable(p) }))
 }
 
 // Undecided reports whether a next hop must answer this host's own address, but has neither answered yet nor missed

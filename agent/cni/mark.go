@@ -46,8 +46,8 @@ func (m MarkerFile) Check() error {
 	if err != nil {
 		return err
 	}
-	said, err := os.ReadFile(string(m))
-	if err == nil && !bytes.Equal(said, boot) {
+	content, err := os.ReadFile(string(m))
+	if err == nil && !bytes.Equal(content, boot) {
 		err = fmt.Errorf("%s is from an earlier boot", m)
 	}
 	return err

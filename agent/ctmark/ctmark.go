@@ -75,10 +75,10 @@ func (c *Marks) KnownMark(e *conntrack.Entry) uint32 {
 
 // Forget removes the addresses of the pods that have ended. It removes the senders for which ended is true, unless the plan
 // selects their addresses again. It removes the callees that no pod in owners has.
-func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan cluster.Plan) {
+func (c *Marks) Forget(ended func(netip.Addr) bool, owners cluster.Owners, plan cluster.Plan) {
 	m := c.Get()
 	m.Senders = slices.DeleteFunc(slices.Clone(m.Senders), ended)
-	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return now.Ended(nil, addr) })
+	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return owners.Ended(nil, addr) })
 	m = m.With(c.Layout, plan, nil)
 	c.marked.Store(&m)
 }
@@ -133,19 +133,19 @@ func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inheri
 		internal = append(internal, n.PodCIDRs...)
 	}
 	local, _ := check.LocalAddrs() // after an error, more addresses merely count as former senders
-	found := map[netip.Addr]bool{}
+	formerSenders := map[netip.Addr]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		from := e.Original.Src
-		if e.Zone != 0 || !slices.Contains(m.Values, e.Mark&c.Layout.Mask) || m.IsSender(from) || found[from] {
+		if e.Zone != 0 || !slices.Contains(m.Values, e.Mark&c.Layout.Mask) || m.IsSender(from) || formerSenders[from] {
 			return false
 		}
-		leaves := !local[e.Original.Dst] && !isAmong(e.Reply.Src, v.Plan.Peers, internal) && !isAmong(e.Reply.Src, pods, nil)
-		if leaves && e.Reply.Dst == from && !local[from] && isAmong(from, pods, ranges) {
-			found[from] = true
+		leavesCluster := !local[e.Original.Dst] && !isAmong(e.Reply.Src, v.Plan.Peers, internal) && !isAmong(e.Reply.Src, pods, nil)
+		if leavesCluster && e.Reply.Dst == from && !local[from] && isAmong(from, pods, ranges) {
+			formerSenders[from] = true
 		}
 		return false
 	})
-	earlier := slices.Collect(maps.Keys(found))
+	earlier := slices.Collect(maps.Keys(formerSenders))
 	if err != nil {
 		earlier = pods
 	}

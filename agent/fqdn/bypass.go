@@ -23,11 +23,11 @@ type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first pod with FQDN destinations
 	markOf   ctmark.Reader // returns the agent's bits of a ct mark; 0: unsteered
 
-	mu        sync.Mutex
-	inside    func() func(netip.Addr) bool // returns the test for the cluster's own addresses
-	pods      []netip.Addr                 // the pods whose DNS responses are inspected, sorted
-	sender    netip.Addr                   // one of them that has opened an unsteered external connection
-	rescanDue bool                         // observe has seen an unsteered external connection since the last scan
+	mu         sync.Mutex
+	isInternal func() func(netip.Addr) bool // returns the test for the cluster's own addresses
+	pods       []netip.Addr                 // the pods whose DNS responses are inspected, sorted
+	sender     netip.Addr                   // one of them that has opened an unsteered external connection
+	rescanDue  bool                         // observe has seen an unsteered external connection since the last scan
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
@@ -52,7 +52,7 @@ func (b *dnsBypass) setPods(view cluster.Snapshot, pods []netip.Addr) {
 		default:
 		}
 	}
-	b.inside = sync.OnceValue(view.IsInternalFunc)
+	b.isInternal = sync.OnceValue(view.IsInternalFunc)
 	b.pods = pods
 }
 
@@ -61,7 +61,7 @@ func (b *dnsBypass) observe(e *conntrack.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, inspected := slices.BinarySearchFunc(b.pods, e.Original.Src, netip.Addr.Compare); inspected && !b.rescanDue {
-		b.rescanDue = b.isUnsteered(e, b.inside())
+		b.rescanDue = b.isUnsteered(e, b.isInternal())
 	}
 }
 
@@ -85,11 +85,11 @@ func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 // watch scans conntrack until the first response has been seen, or the context ends. It skips the scans that can find
 // nothing new.
 func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
-	var before map[conntrack.Tuple]bool
+	var unsteeredBefore map[conntrack.Tuple]bool
 	var podsBefore []netip.Addr
 	for pause := firstBypassScan; !responseSeen(); {
 		b.mu.Lock()
-		inside := b.inside
+		isInternal := b.isInternal
 		pods := b.pods
 		// A new connection is worth a scan only while none of the pods is known as a sender.
 		due := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.sender))
@@ -97,20 +97,20 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 		b.mu.Unlock()
 		var next <-chan time.Time
 		if len(pods) > 0 {
-			now := before
+			unsteeredNow := unsteeredBefore
 			if due {
-				now = b.unsteeredConnections(inside(), pods)
+				unsteeredNow = b.unsteeredConnections(isInternal(), pods)
 			}
-			for connection := range now {
+			for connection := range unsteeredNow {
 				// The pod may have resolved the address before its DNS responses were inspected. So a connection counts only if
 				// it has begun since the last round, in which the pod was already inspected.
-				if !before[connection] && slices.Contains(podsBefore, connection.Src) {
+				if !unsteeredBefore[connection] && slices.Contains(podsBefore, connection.Src) {
 					b.mu.Lock()
 					b.sender = connection.Src
 					b.mu.Unlock()
 				}
 			}
-			before, next, pause = now, time.After(pause), min(2*pause, lastBypassScan)
+			unsteeredBefore, next, pause = unsteeredNow, time.After(pause), min(2*pause, lastBypassScan)
 		}
 		podsBefore = pods
 		select {
@@ -125,10 +125,10 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 
 // unsteeredConnections returns the pods' connections to external addresses that no route has matched. It ignores
 // errors, because other checks report an unreadable table.
-func (b *dnsBypass) unsteeredConnections(inside func(netip.Addr) bool, pods []netip.Addr) map[conntrack.Tuple]bool {
+func (b *dnsBypass) unsteeredConnections(isInternal func(netip.Addr) bool, pods []netip.Addr) map[conntrack.Tuple]bool {
 	found := map[conntrack.Tuple]bool{}
 	_, _ = conntrack.Filter{Sources: pods}.Dump(func(e *conntrack.Entry) bool {
-		if b.isUnsteered(e, inside) {
+		if b.isUnsteered(e, isInternal) {
 			found[e.Original] = true
 		}
 		return false
@@ -138,8 +138,8 @@ func (b *dnsBypass) unsteeredConnections(inside func(netip.Addr) bool, pods []ne
 
 // isUnsteered reports whether the entry is a connection to an external address that no route has matched. It leaves out other
 // conntrack zones, such as a gateway's, protocols without ports, DNS itself, and connections to a Service.
-func (b *dnsBypass) isUnsteered(e *conntrack.Entry, inside func(netip.Addr) bool) bool {
+func (b *dnsBypass) isUnsteered(e *conntrack.Entry, isInternal func(netip.Addr) bool) bool {
 	o := e.Original
 	toService := e.Reply.Src != o.Dst
-	return b.markOf(e) == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst)
+	return b.markOf(e) == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !isInternal(o.Dst)
 }

@@ -112,7 +112,7 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 // Prepare sets up the NFQUEUE, before the rules that need it are applied. A failure is reported in the status, and does not
 // stop the apply: the rules then drop the DNS responses for the routes' hostnames.
 func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families apply.Families) {
-	hosts := len(plan.Hosts()) > 0
+	hasHostnames := len(plan.Hosts()) > 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.routes = plan.Routes
@@ -120,16 +120,16 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	case <-s.needed:
 	default:
 		// Closing needed starts the listener. Give the inspector its routes first, or it would pass every response.
-		if hosts {
+		if hasHostnames {
 			s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 			close(s.needed)
 		}
 	}
 	s.tableErr = nil
 	for v6, family := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
-		if hosts && family != nil {
+		if hasHostnames && family != nil {
 			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
-		} else if there, known := s.queued[v6]; there || !known {
+		} else if mayExist, known := s.queued[v6]; mayExist || !known {
 			// nil removes the table. If that fails, queued stays true, and the next apply tries again.
 			s.queued[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
 		}
@@ -196,7 +196,7 @@ func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Cl
 // destinations.
 func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
-	routes, broken := s.routes, errors.Join(s.listening.Err(), s.tableErr)
+	routes, inspectErr := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
 	problems := s.inspector.Findings.Problems(s.cfg.Node, routes)
 	bypassCause := sync.OnceValue(knownBypass)
@@ -208,9 +208,9 @@ func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
 		}
 		switch {
 		case len(r.Hosts) == 0 || r.Pods == 0:
-		case broken != nil:
+		case inspectErr != nil:
 			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
-				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, escape.Brief(broken.Error(), 300))
+				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, escape.Brief(inspectErr.Error(), 300))
 		case bypassCause() != "":
 			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, bypassCause())
 		}

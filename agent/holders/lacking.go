@@ -16,7 +16,7 @@ const firstRetry = 100 * time.Millisecond
 // MissingAtHolder asks the VIP's holder which of this node's connections are missing from its conntrack table, and returns their
 // tuples. It returns none if the holder does not answer.
 func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
-	trying, cancel := context.WithTimeout(ctx, compareTimeout)
+	retryCtx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	holder := r.clientWithTicket(vip) // the ticket proves to the holder that the caller is a node, and not a pod
 	defer holder.Close()
@@ -24,16 +24,16 @@ func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []c
 	for i := range open {
 		asked[i] = connectionOf(&open[i])
 	}
-	told, err := holder.Lacking(trying, asked)
-	for pause := firstRetry; err != nil && reconcile.Pause(trying, pause); pause = min(2*pause, roundInterval) {
-		told, err = holder.Lacking(trying, asked)
+	missing, err := holder.Lacking(retryCtx, asked)
+	for pause := firstRetry; err != nil && reconcile.Pause(retryCtx, pause); pause = min(2*pause, roundInterval) {
+		missing, err = holder.Lacking(retryCtx, asked)
 	}
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn("connections of a deleted route may hang, because the holder does not tell whether it has them", "vip", vip, "error", err)
 	}
-	lacks := setOf(told)
+	isMissing := setOf(missing)
 	for i := range open {
-		if lacks[asked[i]] {
+		if isMissing[asked[i]] {
 			lacking = append(lacking, open[i].Original)
 		}
 	}

@@ -28,7 +28,7 @@ const staleVIPRemovedWithin = 500 * time.Millisecond
 // FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as
 // a missed notice. The new holder's notice comes from that address, and the kernel drops a packet whose source is one of its
 // own addresses.
-func (p *Prompter) FoundStaleVIP(inside netip.Addr) { p.stale.Store(inside, true) }
+func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.stale.Store(addr, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
 

@@ -88,12 +88,12 @@ func (t *TimeoutRefresher) Run(ctx context.Context) {
 
 // RefreshOnce refreshes the entries once, and returns the time until the next pass. beforeExit says that the agent is about to
 // stop. Busy entries are then prolonged too, because the agent may stay away for longer than the short timeouts last.
-func (t *TimeoutRefresher) RefreshOnce(last bool) time.Duration {
+func (t *TimeoutRefresher) RefreshOnce(beforeExit bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		next = timeouts.RefreshEvery()
-		err = t.refresh(timeouts, last)
+		err = t.refresh(timeouts, beforeExit)
 	}
 	if err != nil {
 		t.log.Warn("idle connections may expire early", "error", err)
@@ -104,9 +104,9 @@ func (t *TimeoutRefresher) RefreshOnce(last bool) time.Duration {
 	return next
 }
 
-func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, last bool) (err error) {
+func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, beforeExit bool) (err error) {
 	t.mu.Lock()
-	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: last}
+	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: beforeExit}
 	tuples := t.tuples
 	incomplete := t.incomplete
 	t.tuples = map[conntrack.Tuple]bool{}

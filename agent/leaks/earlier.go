@@ -51,9 +51,9 @@ type addedHosts struct {
 }
 
 // addedHostsOf returns an empty addedHosts for each of the addresses whose pod has new hostnames that no search has handled yet.
-func addedHostsOf(pods map[netip.Addr]*podHistory, unread []netip.Addr) map[netip.Addr]addedHosts {
+func addedHostsOf(pods map[netip.Addr]*podHistory, podsToScan []netip.Addr) map[netip.Addr]addedHosts {
 	gains := map[netip.Addr]addedHosts{}
-	for _, addr := range unread {
+	for _, addr := range podsToScan {
 		if h := pods[addr]; h != nil && len(h.newHosts) > 0 {
 			gains[addr] = addedHosts{hosts: h.newHosts, had: connections{}}
 		}

@@ -41,14 +41,14 @@ func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)
 	}
-	earlier := make(map[string]int, len(before.Routes))
+	indexBefore := make(map[string]int, len(before.Routes))
 	for i := range before.Routes {
-		earlier[before.Routes[i].Name] = i
+		indexBefore[before.Routes[i].Name] = i
 	}
 	unchanged := map[int]int{} // for each route with unchanged destinations, from its index in now to its index in before
 	for i := range now.Routes {
 		r := &now.Routes[i]
-		if was, had := earlier[r.Name]; had && r.Pods > 0 && sameDestinations(r, &before.Routes[was]) {
+		if was, had := indexBefore[r.Name]; had && r.Pods > 0 && sameDestinations(r, &before.Routes[was]) {
 			unchanged[i] = was
 		}
 	}

@@ -103,14 +103,14 @@ func (r *Remover) hasLeftovers() (bool, error) {
 
 // emptyPlans returns the plans that remove a gateway's routing tables and their ip rules.
 func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
-	down := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
+	toPods := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
 	for _, v6 := range []bool{false, true} {
 		if r.Tunnel.CheckOutwardRoom() == nil { // otherwise the gateway cannot have had tables for packets to partners
 			plans = append(plans, r.Tunnel.Outward(v6, nil))
 		}
 		plans = append(plans,
 			tunnel.OneTable(v6, r.Tunnel.TableBase),
-			tunnel.Plan{IPv6: v6, FirstTable: down.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
+			tunnel.Plan{IPv6: v6, FirstTable: toPods.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
 		)
 	}
 	return plans

@@ -109,12 +109,12 @@ func (t *tables) route(change uint16, r netlink.Route) {
 // neighbour applies an event of the neighbour table, or of a bridge's forwarding database.
 func (t *tables) neighbour(change uint16, n netlink.Neigh) {
 	const unresolved = netlink.NUD_INCOMPLETE | netlink.NUD_FAILED
-	there := change == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
+	exists := change == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
 	if n.Family == unix.AF_BRIDGE {
 		at := fdbKey{n.MasterIndex, string(n.HardwareAddr)}
 		switch {
 		case n.MasterIndex == 0: // an entry of a device's own address filter, not of a bridge
-		case there:
+		case exists:
 			t.ports[at] = n.LinkIndex
 		case t.ports[at] == n.LinkIndex:
 			delete(t.ports, at)
@@ -126,7 +126,7 @@ func (t *tables) neighbour(change uint16, n netlink.Neigh) {
 		return
 	}
 	at := neighbourKey{addr.Unmap(), n.LinkIndex}
-	if there {
+	if exists {
 		t.neighbours[at] = string(n.HardwareAddr)
 	} else {
 		delete(t.neighbours, at)

@@ -36,15 +36,15 @@ func newUnansweredFlows(markOf ctmark.Reader) *Flows {
 }
 
 // add counts an entry that has been idle for the duration idleFor.
-func (u *Flows) add(e *conntrack.Entry, ago time.Duration) {
+func (u *Flows) add(e *conntrack.Entry, idleFor time.Duration) {
 	mark, answered := u.markOf(e), e.Status&conntrack.SeenReply != 0
 	switch o := e.Original; {
 	case e.Zone != 0 || mark == 0: // not a pod's flow through a VIP; a gateway on this node has a zone of its own
 	case o.Protocol == unix.IPPROTO_TCP && answered:
-		if ago < answerCountsFor {
+		if idleFor < answerCountsFor {
 			u.answered[mark] = o
 		}
-	case o.Protocol == unix.IPPROTO_TCP && ago > answerWithin:
+	case o.Protocol == unix.IPPROTO_TCP && idleFor > answerWithin:
 		u.unansweredTCP[mark]++
 	case !answered && !slices.Contains(protocolsWithPorts, o.Protocol):
 		name, known := portlessNames[o.Protocol]

@@ -24,22 +24,22 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 		if e.Open() {
 			open = append(open, e)
 		}
-		switch ended := withResetMark(marks, &e); {
+		switch withMark := withResetMark(marks, &e); {
 		case !resets(&e) && isConnect(&e): // a TCP connection attempt without a reply
 			attempts = append(attempts, e)
 		case !resets(&e):
 			deleted = append(deleted, e)
 		case e.Status&conntrack.DstNAT == 0:
-			marked = append(marked, ended)
+			marked = append(marked, withMark)
 		default:
 			// On a bridge, a reset after DNAT would come from the address of the Service's endpoint (nf_send_reset), and the pod
 			// would ignore it. So an entry without DNAT takes the place of this one. Its state is established, in which conntrack
 			// accepts whichever packet the pod sends next.
-			ended.Reply = e.Original.Inverse()
-			ended.Status = conntrack.SeenReply
-			ended.TCPState = conntrack.TCPEstablished
-			ended.Timeout = max(e.Timeout, time.Minute)
-			replaced = append(replaced, ended)
+			withMark.Reply = e.Original.Inverse()
+			withMark.Status = conntrack.SeenReply
+			withMark.TCPState = conntrack.TCPEstablished
+			withMark.Timeout = max(e.Timeout, time.Minute)
+			replaced = append(replaced, withMark)
 		}
 	}
 	w, err := conntrack.NewWriter()

@@ -110,12 +110,12 @@ func New(cfg Config, saved cluster.Plan) *Sweeper {
 func (s *Sweeper) Sweep(v View) error {
 	s.follow(v)
 	c := &s.change
-	over := c.Owners.EndedAddrs(c.FormerOwners)
+	endedAddrs := c.Owners.EndedAddrs(c.FormerOwners)
 	// All entries are read in the first sweep (FormerOwners is nil), if a route may have stopped allowing a namespace, if the
 	// VIPs' policy routes have changed, and when the 5 s wait after a route's deletion is over.
 	scope := Scope{
 		Everything: c.FormerOwners == nil || s.mayRevoke || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
-		Pods:       append(c.AffectedPods(), over...),
+		Pods:       append(c.AffectedPods(), endedAddrs...),
 		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}
 	if v.RulesWereMissing {
@@ -151,7 +151,7 @@ func (s *Sweeper) Sweep(v View) error {
 	s.postpone(&s.connects, waiting, answerWithin)
 	s.postpone(&s.toRecover, toRecover, holderLag)
 	c.Routes.ForgetExpired()
-	if c.FormerOwners == nil || len(over) > 0 {
+	if c.FormerOwners == nil || len(endedAddrs) > 0 {
 		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.FormerOwners, addr) }, c.Owners, v.Plan)
 	}
 	c.Before = v.Plan
@@ -249,19 +249,19 @@ func (s *Sweeper) recoverConnections() error {
 	c := &s.change
 	for ; len(s.toRecover) > 0 && !time.Now().Before(s.toRecover[0].due); s.toRecover = s.toRecover[1:] {
 		var open []conntrack.Entry
-		doubted := map[netip.Addr][]conntrack.Entry{}
+		toAsk := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.toRecover[0].tuples, func(e *conntrack.Entry) {
 			if f := verdict.IfLost(c, e); f == verdict.Prompt && e.Promptable() {
 				open = append(open, *e)
 			} else if f != verdict.Keep {
 				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
-				doubted[vip] = append(doubted[vip], *e)
+				toAsk[vip] = append(toAsk[vip], *e)
 			}
 		}); err != nil {
 			return err
 		}
 		s.prompt(open)
-		for vip, entries := range doubted {
+		for vip, entries := range toAsk {
 			go func() {
 				for _, tuple := range s.cfg.MissingAtHolder(context.Background(), vip, entries) {
 					s.missingAtHolder.Store(tuple, true)

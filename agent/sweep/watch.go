@@ -42,11 +42,11 @@ func (s *Sweeper) pollHolders() error {
 		return nil
 	}
 	if !w.due.IsZero() { // the first call only schedules a poll
-		var left watched
+		var stillWatched watched
 		byVIP := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
 			if verdict.DependsOnHolderEntry(c, e) {
-				left.add(e.Original)
+				stillWatched.add(e.Original)
 				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
 				byVIP[vip] = append(byVIP[vip], *e)
 			}
@@ -56,7 +56,7 @@ func (s *Sweeper) pollHolders() error {
 		for vip, entries := range byVIP {
 			go s.askTwice(vip, entries)
 		}
-		if *w = left; len(w.tuples) == 0 {
+		if *w = stillWatched; len(w.tuples) == 0 {
 			return nil
 		}
 	}
@@ -70,11 +70,11 @@ func (s *Sweeper) pollHolders() error {
 func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()
-	var first watched
+	var missingAtFirst watched
 	for _, tuple := range s.cfg.MissingAtHolder(ctx, vip, entries) {
-		first.add(tuple)
+		missingAtFirst.add(tuple)
 	}
-	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !first.tuples[e.Original] })
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !missingAtFirst.tuples[e.Original] })
 	if len(entries) == 0 || !reconcile.Pause(ctx, askAgainAfter) {
 		return
 	}

@@ -94,14 +94,14 @@ func validName(name string) bool {
 	return name != "" && len(name) <= 253 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-.") == ""
 }
 
-const sealHeader = "sallyport-allowlist %d crc32c %08x\n"
+const checksumHeader = "sallyport-allowlist %d crc32c %08x\n"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // EncodeWithChecksum encodes a list for the disk, behind a header with a checksum.
 func EncodeWithChecksum(l List) []byte {
 	body := Encode(l)
-	return append(fmt.Appendf(nil, sealHeader, formatVersion, crc32.Checksum(body, castagnoli)), body...)
+	return append(fmt.Appendf(nil, checksumHeader, formatVersion, crc32.Checksum(body, castagnoli)), body...)
 }
 
 // DecodeWithChecksum parses the output of EncodeWithChecksum, and refuses it if it is damaged.
@@ -109,7 +109,7 @@ func DecodeWithChecksum(text []byte) (List, error) {
 	head, body, found := bytes.Cut(text, []byte("\n"))
 	var version int
 	var sum uint32
-	if n, err := fmt.Sscanf(string(head)+"\n", sealHeader, &version, &sum); !found || n != 2 || err != nil {
+	if n, err := fmt.Sscanf(string(head)+"\n", checksumHeader, &version, &sum); !found || n != 2 || err != nil {
 		return List{}, errors.New("not a saved list, or truncated")
 	}
 	if got := crc32.Checksum(body, castagnoli); got != sum {

@@ -36,30 +36,30 @@ var (
 // parseIPSet parses the output of `ipset save`. A set is ours if it has the comment option and every element's comment begins
 // with OwnerComment.
 func parseIPSet(s Set, text []byte) (SetState, error) {
-	var f SetState
+	var state SetState
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimRight(line, "\n")
 		if m := ipsetCreate.FindStringSubmatch(line); m != nil && m[1] == s.KernelName() {
-			f = SetState{Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{}}
+			state = SetState{Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{}}
 			continue
 		}
 		m := ipsetAdd.FindStringSubmatch(line)
-		if m == nil || m[1] != s.KernelName() || !f.Exists {
+		if m == nil || m[1] != s.KernelName() || !state.Exists {
 			return SetState{}, fmt.Errorf("not understood: %q", line)
 		}
 		comment := ""
 		if c := ipsetComment.FindStringSubmatch(m[3]); c != nil {
 			comment = c[1]
 		}
-		f.Ours = f.Ours && strings.HasPrefix(comment, OwnerComment+" ")
+		state.Ours = state.Ours && strings.HasPrefix(comment, OwnerComment+" ")
 		if a, err := netip.ParseAddr(m[2]); err == nil {
-			f.Addresses[a] = comment
+			state.Addresses[a] = comment
 		} else {
-			f.NonAddresses = append(f.NonAddresses, m[2])
+			state.NonAddresses = append(state.NonAddresses, m[2])
 		}
 	}
-	if !f.Exists {
+	if !state.Exists {
 		return SetState{}, errSetNotListed
 	}
-	return f, nil
+	return state, nil
 }

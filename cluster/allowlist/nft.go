@@ -13,14 +13,14 @@ func sortAddrs(all []netip.Addr) { slices.SortFunc(all, netip.Addr.Compare) }
 // script first creates the table and the set.
 func (s Set) nft(exists bool, want []Address) string {
 	var b strings.Builder
-	at := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.KernelName())
+	setSpec := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.KernelName())
 	if !exists {
 		fmt.Fprintf(&b, "add table %s %s\n", s.Family, s.Table)
-		fmt.Fprintf(&b, "add set %s { type %s; comment %q; }\n", at, s.kernelType(), OwnerComment)
+		fmt.Fprintf(&b, "add set %s { type %s; comment %q; }\n", setSpec, s.kernelType(), OwnerComment)
 	}
-	fmt.Fprintf(&b, "flush set %s\n", at)
+	fmt.Fprintf(&b, "flush set %s\n", setSpec)
 	for some := range slices.Chunk(want, 256) {
-		fmt.Fprintf(&b, "add element %s {", at)
+		fmt.Fprintf(&b, "add element %s {", setSpec)
 		for i, a := range some {
 			if i > 0 {
 				b.WriteByte(',')

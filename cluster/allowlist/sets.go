@@ -107,28 +107,28 @@ type Change struct {
 
 // Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that Sallyport
 // did not create, unless adopt is true.
-func (s Set) Compare(f SetState, want []Address, adopt bool) (Change, error) {
-	if f.Exists && f.Type != s.kernelType() {
-		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, f.Type, s.kernelType())
+func (s Set) Compare(have SetState, want []Address, adopt bool) (Change, error) {
+	if have.Exists && have.Type != s.kernelType() {
+		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, have.Type, s.kernelType())
 	}
-	c := Change{Needed: !f.Exists || len(f.NonAddresses) > 0}
-	left := make(map[netip.Addr]string, len(f.Addresses))
-	for a, comment := range f.Addresses {
-		left[a] = comment
+	c := Change{Needed: !have.Exists || len(have.NonAddresses) > 0}
+	unwanted := make(map[netip.Addr]string, len(have.Addresses))
+	for a, comment := range have.Addresses {
+		unwanted[a] = comment
 	}
 	for _, a := range want {
-		comment, has := left[a.Addr]
+		comment, has := unwanted[a.Addr]
 		if !has {
 			c.Added = append(c.Added, a.Addr)
 		}
 		c.Needed = c.Needed || !has || comment != s.Comment(a)
-		delete(left, a.Addr)
+		delete(unwanted, a.Addr)
 	}
-	for a := range left {
+	for a := range unwanted {
 		c.Removed, c.Needed = append(c.Removed, a), true
 	}
 	sortAddrs(c.Removed)
-	if c.Needed && f.Exists && !f.Ours && !adopt {
+	if c.Needed && have.Exists && !have.Ours && !adopt {
 		return Change{}, fmt.Errorf("%s exists and was not created by Sallyport, so it is left alone: give another name, or --adopt to replace its contents", s)
 	}
 	return c, nil

@@ -12,20 +12,20 @@ type putCallback struct {
 func (r *Store) OnPut(uid string, put func()) (stop func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	pod := &putCallback{uid, put}
-	r.putCallbacks = append(r.putCallbacks, pod)
+	callback := &putCallback{uid, put}
+	r.putCallbacks = append(r.putCallbacks, callback)
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.putCallbacks = slices.DeleteFunc(r.putCallbacks, func(other *putCallback) bool { return other == pod })
+		r.putCallbacks = slices.DeleteFunc(r.putCallbacks, func(other *putCallback) bool { return other == callback })
 	}
 }
 
 // notify calls the subscribers of the entry's UID. The caller holds r.mu.
 func (r *Store) notify(e *Entry) {
-	for _, pod := range r.putCallbacks {
-		if pod.uid == e.packed[e.uid:e.addrs] { // the entry's UID
-			pod.put()
+	for _, callback := range r.putCallbacks {
+		if callback.uid == e.packed[e.uid:e.addrs] { // the entry's UID
+			callback.put()
 		}
 	}
 }

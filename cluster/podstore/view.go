@@ -27,10 +27,10 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 			r.connected.Delete(key)
 		}
 	}
-	by := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
-	if r.filter == nil || !reflect.DeepEqual(by, r.filterInput) {
+	input := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
+	if r.filter == nil || !reflect.DeepEqual(input, r.filterInput) {
 		// The filter's input has changed, so all pods are filtered again.
-		r.filter = cluster.NewPodFilter(by, r.node)
+		r.filter = cluster.NewPodFilter(input, r.node)
 		r.examples = map[cluster.Fact]examplePod{}
 		buffer := make([]netip.Addr, 2) // reused for each pod's addresses
 		for _, e := range r.all {
@@ -38,7 +38,7 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 		}
 		r.addExamplesToView()
 	}
-	r.filterInput = by
+	r.filterInput = input
 	return slices.Clone(r.inView)
 }
 

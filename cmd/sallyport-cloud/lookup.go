@@ -51,10 +51,10 @@ func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readEr
 	}
 	for _, lookup := range p.Lookups() {
 		err := printIfWarning(lookup(ctx))
-		switch _, failed := errors.AsType[vip.APIError](err); {
-		case failed && cached:
+		switch _, requestFailed := errors.AsType[vip.APIError](err); {
+		case requestFailed && cached:
 			readErr = cmp.Or(readErr, err)
-		case failed:
+		case requestFailed:
 			return nil, err
 		// The API has answered, and its answer is not what the VIP needs. The cached IDs can no longer be trusted.
 		case err != nil:

@@ -29,7 +29,7 @@ type listFlags struct {
 	routes              []string
 	nodes               bool
 	kubeconfig, context string
-	addresses           []string
+	addressTypes        []string
 	within              []string
 }
 
@@ -40,7 +40,7 @@ func (l *listFlags) register(f *pflag.FlagSet) {
 	f.BoolVar(&l.nodes, "nodes", false, "list the addresses of the cluster's nodes, from the API server, instead of VIPs")
 	f.StringVar(&l.kubeconfig, "kubeconfig", "", "with --nodes: kubeconfig file; default: the same as kubectl's")
 	f.StringVar(&l.context, "context", "", "with --nodes: kubeconfig context; default: the current context")
-	f.StringSliceVar(&l.addresses, "node-address", []string{"InternalIP"}, "with --nodes: address types to list: InternalIP, ExternalIP or both")
+	f.StringSliceVar(&l.addressTypes, "node-address", []string{"InternalIP"}, "with --nodes: address types to list: InternalIP, ExternalIP or both")
 	f.StringSliceVar(&l.within, "within", nil, "accept only addresses in these CIDRs; default: any")
 }
 
@@ -83,7 +83,7 @@ func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) 
 	if err != nil {
 		return nil, nil, errors.Join(append(errs, err)...)
 	}
-	nodes, err := kube.NewNodes(client, l.addresses, log)
+	nodes, err := kube.NewNodes(client, l.addressTypes, log)
 	return nodes, within, errors.Join(append(errs, err)...)
 }
 
@@ -122,22 +122,22 @@ The exit status is 1 if there is no answer, or if the list is unexpectedly empty
 			if err != nil {
 				return fmt.Errorf("--set %s: %w", set, err)
 			}
-			from, within, err := l.resolve(cmd.Flags(), "allowlist", log)
+			source, within, err := l.resolve(cmd.Flags(), "allowlist", log)
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), 30*time.Second)
 			defer cancel()
-			list, err := from.Fetch(ctx)
+			list, err := source.Fetch(ctx)
 			if err != nil {
 				return err
 			}
 			if list, err = list.Only(l.routes); err != nil {
 				return err
 			}
-			list, outside := list.Within(within)
-			if outside != nil {
-				log.Warn("ignoring addresses outside --within", "error", outside)
+			list, outsideErr := list.Within(within)
+			if outsideErr != nil {
+				log.Warn("ignoring addresses outside --within", "error", outsideErr)
 			}
 			text, err := allowlist.Print(list, output, sets)
 			if err != nil {

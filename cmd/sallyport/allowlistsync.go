@@ -36,7 +36,7 @@ only with --adopt.`,
 			if err != nil {
 				return err
 			}
-			from, within, err := l.resolve(cmd.Flags(), "allowlist", log)
+			source, within, err := l.resolve(cmd.Flags(), "allowlist", log)
 			errs := []error{err}
 			var sets allowlist.Sets
 			switch {
@@ -54,7 +54,7 @@ only with --adopt.`,
 			if err := errors.Join(append(errs, err)...); err != nil {
 				return err
 			}
-			local, err := syncer.NewSets(sets, adopt)
+			firewall, err := syncer.NewSets(sets, adopt)
 			if err != nil {
 				return err
 			}
@@ -65,7 +65,7 @@ only with --adopt.`,
 			file := "allowlist-" + strings.ReplaceAll(sets.String(), " ", "-")
 			return syncer.New(syncer.Config{
 				Kind: kind, File: filepath.Join(stateDir, file), Names: l.routes, Within: within,
-			}, from, local, log).Run(cmd.Context())
+			}, source, firewall, log).Run(cmd.Context())
 		},
 	}
 	f := cmd.Flags()

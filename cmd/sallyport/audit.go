@@ -52,7 +52,7 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
   sallyport audit --at 14:03:07 --port 43211 --http ssh://n1,ssh://n2,ssh://n3`,
 		RunE: func(cmd *cobra.Command, logs []string) error {
 			now, flags := time.Now(), cmd.Flags()
-			q, err := filters.parse(now)
+			query, err := filters.parse(now)
 			if !slices.Contains([]string{"text", "json", "jsonl", excerptOutput}, output) {
 				err = errors.Join(err, fmt.Errorf("--output %s: choose text, json or jsonl", output))
 			}
@@ -72,10 +72,10 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 				logs = []string{auditLogIn(stateDir)}
 			}
 			if output == excerptOutput {
-				return journal.WriteExcerpt(cmd.OutOrStdout(), q, logs)
+				return journal.WriteExcerpt(cmd.OutOrStdout(), query, logs)
 			}
 			out := newAuditOutput(cmd.OutOrStdout(), cmd.ErrOrStderr(), output, summary)
-			s := &auditSearch{search: audit.Search{Question: q, Found: out.add}, now: now, config: access.survey}
+			s := &auditSearch{search: audit.Search{Question: query, Found: out.add}, now: now, config: access.survey}
 			switch {
 			case given("http"):
 				err = s.askHosts(cmd.Context(), hosts, logs)
@@ -121,8 +121,8 @@ func (s *auditSearch) readFiles(logs []string) error {
 	for _, log := range logs {
 		file, _ := os.Stat(log) // ReadJournal reports the error
 		if !slices.ContainsFunc(s.reading.Looked, func(l journal.Looked) bool {
-			read, err := os.Stat(l.File)
-			return file != nil && err == nil && os.SameFile(file, read)
+			readBefore, err := os.Stat(l.File)
+			return file != nil && err == nil && os.SameFile(file, readBefore)
 		}) {
 			errs = append(errs, s.reading.ReadJournal(log, s.search.Add))
 		}

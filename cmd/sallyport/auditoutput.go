@@ -97,12 +97,12 @@ func (o *auditOutput) beginElement() {
 
 // end prints the connections that were held back for sorting, the summary, and the coverage: which logs the search has read,
 // and which gaps they have.
-func (o *auditOutput) end(a auditCoverage) error {
+func (o *auditOutput) end(coverage auditCoverage) error {
 	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.time.Compare(y.time), strings.Compare(x.line, y.line)) })
 	o.printWaiting()
 	if o.format == "text" {
 		printSummary(o.w, o.summary.Rows())
-		printCoverage(o.w, a, o.count)
+		printCoverage(o.w, coverage, o.count)
 		return o.w.Flush()
 	}
 	for _, row := range o.summary.Rows() {
@@ -113,10 +113,10 @@ func (o *auditOutput) end(a auditCoverage) error {
 		o.printJSON(string(line) + "\n")
 	}
 	if o.format == "jsonl" {
-		defer printGaps(o.stderr, a)
+		defer printGaps(o.stderr, coverage)
 		return o.w.Flush()
 	}
-	rest, err := json.MarshalIndent(a, "", "  ")
+	rest, err := json.MarshalIndent(coverage, "", "  ")
 	if err != nil {
 		return err
 	}

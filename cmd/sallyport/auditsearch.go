@@ -84,11 +84,11 @@ func (s *auditSearch) askHosts(ctx context.Context, hosts, logs []string) error 
 // askCluster searches the gateways' logs. If a holder's log is still missing then, it searches through the agents of the
 // other nodes: a gateway that has moved to another node has left its files behind.
 func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, logs []string) error {
-	client, executor, err := access.connect("audit")
+	client, forwarder, err := access.connect("audit")
 	if err != nil {
 		return err
 	}
-	shells, err := survey.Shells(ctx, s.config, client, executor)
+	shells, err := survey.Shells(ctx, s.config, client, forwarder)
 	if err != nil {
 		return err
 	}

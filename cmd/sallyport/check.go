@@ -54,16 +54,16 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 			gatewayConfig.Assumed = assumed
 			gatewayConfig.TunnelPort = tunnel.DefaultConfig().Port
 			gatewayConfig.NamesPort = defaultNamesPort
-			var ask func(string) ([]netip.Addr, error)
+			var resolveName func(string) ([]netip.Addr, error)
 			if resolve {
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)
 				defer cancel()
-				ask = func(name string) ([]netip.Addr, error) {
+				resolveName = func(name string) ([]netip.Addr, error) {
 					answer, err := lookup.Resolver{}.Resolve(ctx, name, dnscache.BothFamilies)
 					return answer.Addrs, err
 				}
 			}
-			found, err := gatewayConfig.Check(args, cmd.InOrStdin(), ask)
+			found, err := gatewayConfig.Check(args, cmd.InOrStdin(), resolveName)
 			if err != nil {
 				return err
 			}

@@ -12,14 +12,14 @@ import (
 func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 	// The holder's record is best: a gateway that was cut off learns of a failover late.
 	records := map[netip.Addr]status.VIP{}
-	var watching time.Duration
-	gateways := false
+	var longestUptime time.Duration
+	hasGateway := false
 	for _, s := range programs {
 		if s.Program != "gateway" {
 			continue
 		}
-		gateways = true
-		watching = max(watching, now.Sub(s.Started))
+		hasGateway = true
+		longestUptime = max(longestUptime, now.Sub(s.Started))
 		for _, v := range s.VIPs {
 			if _, known := records[v.Addr]; v.Failover != nil && (v.Held || !known) {
 				records[v.Addr] = v
@@ -34,7 +34,7 @@ func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 	}
 	if f := last.Failover; f != nil {
 		safePrintf(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n", last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
-	} else if gateways {
-		safePrintf(w, "Last failover: none seen in %v of uptime\n", watching.Round(time.Second))
+	} else if hasGateway {
+		safePrintf(w, "Last failover: none seen in %v of uptime\n", longestUptime.Round(time.Second))
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 func handoverCommand() *cobra.Command {
 	var vip, to string
-	var o controlFlags
+	var control controlFlags
 	cmd := &cobra.Command{
 		Use:   "handover [ADDRESS]",
 		Short: "Move a VIP to another gateway without losing packets or connections",
@@ -26,34 +26,34 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
   kubectl sallyport handover 192.0.2.10`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			source := "--vip"
+			argName := "--vip"
 			if len(args) > 0 {
 				if onCommandLine(cmd.Flags(), "vip") {
 					return fmt.Errorf("%q and --vip %q: give the address once", args[0], vip)
 				}
-				source = "address"
+				argName = "address"
 				vip = args[0]
 			}
 			addr, err := netip.ParseAddr(vip)
 			if err != nil {
-				return fmt.Errorf("%s %q: give the address to hand over, such as 192.0.2.10", source, vip)
+				return fmt.Errorf("%s %q: give the address to hand over, such as 192.0.2.10", argName, vip)
 			}
-			var done status.Handover
+			var result status.Handover
 			// holder picks the gateway that gets the request.
 			holder := func(gs survey.Gateways) (survey.Member, error) { return gs.Holder(addr) }
-			if err := o.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &done); err != nil {
+			if err := control.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &result); err != nil {
 				return err
 			}
-			safePrintf(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", done.VIP, done.From, done.To, done.Milliseconds)
-			if done.Uneven {
+			safePrintf(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", result.VIP, result.From, result.To, result.Milliseconds)
+			if result.Uneven {
 				safePrintf(cmd.OutOrStdout(), "%s now holds more than its share, or a VIP that prefers another node, so spreading will move a VIP away from it. "+
-					"To keep VIPs in place, run the gateways with --spread=false.\n", done.To)
+					"To keep VIPs in place, run the gateways with --spread=false.\n", result.To)
 			}
 			return nil
 		},
 	}
 	cmd.Flags().StringVar(&vip, "vip", "", "VIP to hand over, in place of ADDRESS")
 	cmd.Flags().StringVar(&to, "to", "", "name of the new holder, or of its node; default: any eligible gateway")
-	o.register(cmd.Flags(), "current holder")
+	control.register(cmd.Flags(), "current holder")
 	return cmd
 }

@@ -118,18 +118,18 @@ func healthEndpoint(check func() error) http.HandlerFunc {
 func (p *resolvedProxy) listen(ctx context.Context) ([]server.Listener, error) {
 	var listeners []server.Listener
 	config := net.ListenConfig{KeepAliveConfig: server.KeepAlive}
-	for at, to := range p.listeners { // target is nil where each client names its own
-		listener, err := config.Listen(ctx, "tcp", at)
+	for address, target := range p.listeners { // target is nil where each client names its own
+		listener, err := config.Listen(ctx, "tcp", address)
 		if err != nil {
-			for _, d := range listeners {
-				d.Close()
+			for _, opened := range listeners {
+				opened.Close()
 			}
-			return nil, fmt.Errorf("listen on %s: %w: give another port, or stop the process that uses it", at, err)
+			return nil, fmt.Errorf("listen on %s: %w: give another port, or stop the process that uses it", address, err)
 		}
-		listeners = append(listeners, server.Listener{Listener: listener, To: to})
+		listeners = append(listeners, server.Listener{Listener: listener, To: target})
 		serves := "HTTP CONNECT and SOCKS5"
-		if to != nil {
-			serves = to.String()
+		if target != nil {
+			serves = target.String()
 		}
 		p.log.Info("listening", "address", listener.Addr().String(), "for", serves)
 	}

@@ -140,7 +140,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 // listeners returns the addresses to listen on, each with its fixed target (--forward) or nil.
 func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 	listeners := map[string]*proxy.Target{}
-	at, _, err := net.SplitHostPort(p.listen)
+	host, _, err := net.SplitHostPort(p.listen)
 	if err != nil {
 		return nil, fmt.Errorf("--listen %s: give ADDRESS:PORT, or :PORT for all addresses", p.listen)
 	}
@@ -151,12 +151,12 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 	for _, forward := range p.forwards {
 		port, to, _ := strings.Cut(forward, "=")
 		target, err := proxy.ParseTarget(to)
-		number, wrong := strconv.ParseUint(port, 10, 16)
-		if err != nil || wrong != nil || number == 0 {
+		number, portErr := strconv.ParseUint(port, 10, 16)
+		if err != nil || portErr != nil || number == 0 {
 			errs = append(errs, fmt.Errorf("--forward %s: give PORT=HOST:PORT, such as 15432=db.partner.example:5432", forward))
 			continue
 		}
-		address := net.JoinHostPort(at, port)
+		address := net.JoinHostPort(host, port)
 		if _, taken := listeners[address]; taken {
 			errs = append(errs, fmt.Errorf("--forward %s: port %s is used by another --forward or by --listen: give it a port of its own", forward, port))
 		}
@@ -167,9 +167,9 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 
 // cluster returns the source of the cluster state that --source names. internal has the CIDRs of --internal-cidr.
 func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.Source, error) {
-	path, folder := strings.CutPrefix(p.source, "dir:")
+	path, isDir := strings.CutPrefix(p.source, "dir:")
 	switch {
-	case folder && path != "":
+	case isDir && path != "":
 		return manifest.New(path, log), nil
 	case p.source != "kube":
 		return nil, errors.New("--source: give kube, or dir:PATH, a directory of YAML files")

@@ -49,14 +49,14 @@ func (a *proxyView) changed() {
 		err = allowed.CheckPodCIDRs(a.pod)
 	}
 	a.mu.Lock()
-	before, first := a.err, a.allowed == nil
+	errBefore, rejectedBefore := a.err, a.allowed == nil
 	a.allowed, a.err = allowed, err
 	a.mu.Unlock()
 	a.server.Recheck()
 	switch {
-	case err != nil && (before == nil || before.Error() != err.Error()):
+	case err != nil && (errBefore == nil || errBefore.Error() != err.Error()):
 		a.log.Error("the proxy rejects all clients", "error", err)
-	case err == nil && (first || before != nil):
+	case err == nil && (rejectedBefore || errBefore != nil):
 		a.log.Info("the proxy accepts clients", "route", a.route)
 	}
 }

@@ -48,9 +48,9 @@ func (c *nodeFlags) agentSegment(r nodeConfig, port segmentPortFlag, join []stri
 }
 
 // checkHealthPort returns an error if --health-port cannot work. namesPort is the value of --names-port.
-func checkHealthPort(port, names uint16, vips []vip.VIP) error {
+func checkHealthPort(port, namesPort uint16, vips []vip.VIP) error {
 	switch {
-	case port != 0 && port == names:
+	case port != 0 && port == namesPort:
 		return fmt.Errorf("--health-port %d is --names-port: choose another port", port)
 	case port != 0 && !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed }):
 		return fmt.Errorf("--health-port %d: it is only for routed and cloud VIPs: add ,cloud to --vip, or leave the flag out", port)

@@ -44,18 +44,18 @@ func (s statusSummary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	} else {
 		safePrintf(&top, "%s:\n", pluralize(len(s.faults), "problem"))
 	}
-	allFaults := printCauses(&top, "  ", s.faults, maxCauses)
-	allNotes := printCauses(&top, "note: ", summary.Notes(s.notes), maxNotes)
+	printedAllFaults := printCauses(&top, "  ", s.faults, maxCauses)
+	printedAllNotes := printCauses(&top, "note: ", summary.Notes(s.notes), maxNotes)
 	writeAligned(&top, s.printHolders)
 	writeAligned(&top, s.printBlocks)
 	writeAligned(&rest, tables)
-	if !allFaults {
+	if !printedAllFaults {
 		fmt.Fprintln(&rest, "\nAll problems:")
 		for _, f := range s.faults {
 			safePrintf(&rest, "  %s\n", f)
 		}
 	}
-	if !allNotes {
+	if !printedAllNotes {
 		fmt.Fprintln(&rest, "\nAll notes:")
 		for _, n := range summary.Problems(s.notes) {
 			safePrintf(&rest, "note: %s\n", n)

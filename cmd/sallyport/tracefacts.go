@@ -109,7 +109,7 @@ func (t *traceFlags) onHosts(ctx context.Context) traceSources {
 
 // inCluster returns the sources for a cluster. It asks through the API server, and probes from an ephemeral container in the
 // pod that traced names.
-func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forwarder *kube.Forwarder, of trace.Question) traceSources {
+func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forwarder *kube.Forwarder, traced trace.Question) traceSources {
 	return traceSources{
 		ask: func(q trace.Question) (trace.Facts, error) {
 			return survey.Trace(ctx, t.cluster.survey, client, forwarder, q)
@@ -118,7 +118,7 @@ func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forward
 			o, err := survey.FetchOverview(ctx, t.cluster.survey, client, forwarder)
 			return o.Names, err
 		},
-		probe: func(args ...string) (trace.Probe, error) { return t.probeFromPod(ctx, client, of, args) },
+		probe: func(args ...string) (trace.Probe, error) { return t.probeFromPod(ctx, client, traced, args) },
 	}
 }
 

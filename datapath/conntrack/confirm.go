@@ -59,13 +59,13 @@ func (x *Index) confirm() {
 	maps.DeleteFunc(found, func(_ Tuple, pod netip.Addr) bool { return x.unlisted[pod] })
 	// Look each remaining entry up again, because Forget may have deleted it meanwhile. One that still exists was missed.
 	var missed bool
-	var ours []Entry
+	var deletable []Entry
 	err = errors.Join(err, lookUp(x.Zone, slices.Collect(maps.Keys(found)), func(e *Entry) {
 		if missed = true; x.MayDelete == nil || x.MayDelete(e) {
-			ours = append(ours, *e)
+			deletable = append(deletable, *e)
 		}
 	}))
-	if errors.Join(err, deleteAll(ours)) != nil || missed {
+	if errors.Join(err, deleteAll(deletable)) != nil || missed {
 		x.drop()
 		x.restUntil = time.Now().Add(distrustFor)
 	}

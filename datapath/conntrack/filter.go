@@ -68,11 +68,11 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 	}
 	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian
 	// This loads nlmsg_type, for a comparison with deleted.
-	isDeleted := bpf.LoadAbsolute{Off: 4, Size: 2}
+	loadType := bpf.LoadAbsolute{Off: 4, Size: 2}
 	// Of the changes that this process requested, only deletions are accepted. For any other event, ifOwn skips these 3
 	// instructions.
 	program = slices.Concat(program, ifOwn(3), []bpf.Instruction{
-		isDeleted, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
+		loadType, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
 	})
 	// An event without a TCP state is accepted: it is not TCP, or not caused by a change of state.
 	program = slices.Concat(program, []bpf.Instruction{start},
@@ -82,7 +82,7 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 	return append(program,
 		// Put the TCP state into X. Unless the event is a deletion, jump to the updates below.
 		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 1}, bpf.TAX{},
-		isDeleted, isNot(deleted, 4),
+		loadType, isNot(deleted, 4),
 		// The rest matches Scope.Change. Accept the deletion of a replicated connection that has not closed,
 		bpf.TXA{},
 		bpf.JumpIf{Cond: bpf.JumpLessThan, Val: uint32(TCPEstablished), SkipTrue: 1},

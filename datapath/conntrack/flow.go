@@ -144,8 +144,8 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 		// the connection up in the middle: the entry was established from its first packet on.
 		e.TCPState = TCPEstablished
 	}
-	f, there := s.Flow(e)
-	return flows.Change{Op: flows.Put, Flow: f, Opened: opened}, there
+	f, replicated := s.Flow(e)
+	return flows.Change{Op: flows.Put, Flow: f, Opened: opened}, replicated
 }
 
 // Entry converts a flow to an entry for this host. The scope's bits of the mark get this host's value.
@@ -185,8 +185,8 @@ func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.toFl
 // returns how many it had to change.
 func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	return s.updateEach(w, func(e *Entry) (Entry, bool) {
-		changed, must := t.UpdateForHolder(*e)
-		return changed, must && s.Has(e)
+		changed, needsUpdate := t.UpdateForHolder(*e)
+		return changed, needsUpdate && s.Has(e)
 	})
 }
 
@@ -195,8 +195,8 @@ func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 func (s Scope) KeepAsStandby(w *Writer, t Timeouts) (int, error) {
 	return s.updateEach(w, func(e *Entry) (Entry, bool) {
 		_, is := s.Flow(e)
-		changed, must := t.UpdateForStandby(*e)
-		return changed, must && is
+		changed, needsUpdate := t.UpdateForStandby(*e)
+		return changed, needsUpdate && is
 	})
 }
 

@@ -106,7 +106,7 @@ func (t *Refresh) See(e *Entry) {
 	if !t.BeforeExit {
 		idle = t.Timeouts.RefreshEvery() / 10
 	}
-	if c, must := t.Timeouts.correctionFor(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
+	if c, needed := t.Timeouts.correctionFor(e, idle); needed && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
 		t.corrections = append(t.corrections, c)
 	}
 	if len(t.corrections) == chunkLen {
@@ -148,13 +148,13 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 	// passes between ending and short. Refresh sees it there and clears prolongable, so that the entry expires.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
-	marked := e.tcpFlags&prolongable != 0
+	mayProlong := e.tcpFlags&prolongable != 0
 	switch {
-	case e.Timeout > ending && !marked: // a packet has restarted the long timeout: set prolongable
+	case e.Timeout > ending && !mayProlong: // a packet has restarted the long timeout: set prolongable
 		c.change.value, c.change.mask = prolongable, c.change.mask|prolongable
-	case e.Timeout > short && e.Timeout <= ending && marked: // the long timeout is running out: clear prolongable
+	case e.Timeout > short && e.Timeout <= ending && mayProlong: // the long timeout is running out: clear prolongable
 		c.change.mask |= prolongable
-	case e.Timeout <= short && marked && normal > ending && t.hasIdled(e, idle): // conntrack has shortened the timeout
+	case e.Timeout <= short && mayProlong && normal > ending && t.hasIdled(e, idle): // conntrack has shortened the timeout
 		c.Timeout = normal
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0

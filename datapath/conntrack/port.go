@@ -44,12 +44,12 @@ func openSocket() (*netlink.Socket, error) {
 // ifOwn returns BPF instructions that fall through if this process requested the event's change, and otherwise jump
 // over skip instructions.
 func ifOwn(skip uint8) []bpf.Instruction {
-	read := func(port uint32) uint32 { // BPF loads are big-endian, but the header is in host order
+	asLoaded := func(port uint32) uint32 { // BPF loads are big-endian, but the header is in host order
 		return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, port))
 	}
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 12, Size: 4}, // nlmsg_pid
-		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^read(portsPerProcess - 1)},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: read(firstPort), SkipTrue: skip},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^asLoaded(portsPerProcess - 1)},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: asLoaded(firstPort), SkipTrue: skip},
 	}
 }

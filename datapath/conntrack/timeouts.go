@@ -101,7 +101,7 @@ func (t Timeouts) UpdateForHolder(e Entry) (Entry, bool) {
 // UpdateForStandby returns the update that turns a former holder's entry into a standby's, or false if it is one already and has
 // used up no more than an hour of its timeout.
 func (t Timeouts) UpdateForStandby(e Entry) (Entry, bool) {
-	last := t.Standby(e)
-	return Entry{Original: e.Original, Zone: e.Zone, Timeout: last},
-		e.Timeout < last-time.Hour || e.checksWindows()
+	timeout := t.Standby(e)
+	return Entry{Original: e.Original, Zone: e.Zone, Timeout: timeout},
+		e.Timeout < timeout-time.Hour || e.checksWindows()
 }

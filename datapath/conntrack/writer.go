@@ -125,7 +125,7 @@ func (e *Entry) lookupByReply(r *netlink.Request, seq uint32) error {
 
 // splitRefusals returns the entries that were refused with the expected errno, and an error for each other refusal. If expected
 // is 0, every refusal is an error. doing is the verb for the errors' texts.
-func splitRefusals(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
+func splitRefusals(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (matching []Entry, errs []error) {
 	if len(refused) == 0 {
 		return nil, nil
 	}
@@ -133,12 +133,12 @@ func splitRefusals(entries []Entry, refused map[int]error, expected unix.Errno, 
 		switch err := refused[i]; {
 		case err == nil:
 		case expected != 0 && errors.Is(err, expected):
-			as = append(as, e)
+			matching = append(matching, e)
 		default:
 			errs = append(errs, e.wrap(doing, err))
 		}
 	}
-	return as, errs
+	return matching, errs
 }
 
 // buildFunc appends the request for one entry. If it returns an error, the entry is left out.
@@ -154,7 +154,7 @@ func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, 
 	}
 	for begin := 0; begin < len(entries); begin += requestsPerSend {
 		end := min(begin+requestsPerSend, len(entries))
-		first, until := w.seq+1, uint32(0)
+		first, last := w.seq+1, uint32(0)
 		w.request.Reset()
 		for i := begin; i < end; i++ {
 			w.seq++
@@ -162,7 +162,7 @@ func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, 
 				refuse(i, err)
 				continue
 			}
-			until = w.seq
+			last = w.seq
 		}
 		if len(w.request.Bytes()) == 0 {
 			continue
@@ -172,7 +172,7 @@ func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, 
 		if err := w.sock.Send(w.request.Bytes()); err != nil {
 			return refused, socketError(err)
 		}
-		if err := w.answers(first, until, func(seq uint32, err error) { refuse(begin+int(seq-first), err) }); err != nil {
+		if err := w.answers(first, last, func(seq uint32, err error) { refuse(begin+int(seq-first), err) }); err != nil {
 			return refused, socketError(err)
 		}
 	}
@@ -198,18 +198,18 @@ func (e *Entry) wrap(doing string, err error) error {
 }
 
 // answers reads the kernel's replies to the requests with the sequence numbers first to last, and calls refuse for each error.
-func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)) error {
+func (w *Writer) answers(first, last uint32, refuse func(seq uint32, err error)) error {
 	for done := false; !done; {
 		err := w.sock.Receive(func(h netlink.Header, body []byte) error {
 			// Skip the replies that are left from an earlier call that failed half way. The range test subtracts, because
 			// sequence numbers wrap around.
-			if h.Type != unix.NLMSG_ERROR || h.Seq-first > until-first {
+			if h.Type != unix.NLMSG_ERROR || h.Seq-first > last-first {
 				return nil
 			}
 			if err := netlink.ParseError(h, body); err != nil {
 				refuse(h.Seq, err)
 			}
-			done = done || h.Seq == until
+			done = done || h.Seq == last
 			return nil
 		})
 		if err != nil {

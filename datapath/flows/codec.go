@@ -241,20 +241,20 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 
 // cutChange decodes the first change in b, as appendChange wrote it, and returns the rest of b.
 func cutChange(b []byte) (Change, []byte, error) {
-	op, callback, addr := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
+	op, callback, addrLen := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
 	if b[0]&flagIPv6 != 0 {
-		addr = 16
+		addrLen = 16
 	}
-	size := 2 + 2*addr + 4
+	size := 2 + 2*addrLen + 4
 	if op != Delete {
 		size += 8
 	}
 	if callback {
-		size += addr + 2
+		size += addrLen + 2
 	}
 	inBlock := b[0]&flagBlock != 0
 	if inBlock {
-		size += addr
+		size += addrLen
 	}
 	if op < Put || op > Replace || (op == Delete && (callback || inBlock)) || (callback && inBlock) {
 		return Change{}, nil, errFlow
@@ -264,20 +264,20 @@ func cutChange(b []byte) (Change, []byte, error) {
 	}
 	c := Change{Op: op}
 	c.Flow.Protocol = b[1]
-	c.Flow.Src, _ = netip.AddrFromSlice(b[2 : 2+addr])
-	c.Flow.Dst, _ = netip.AddrFromSlice(b[2+addr : 2+2*addr])
-	ports := b[2+2*addr:]
+	c.Flow.Src, _ = netip.AddrFromSlice(b[2 : 2+addrLen])
+	c.Flow.Dst, _ = netip.AddrFromSlice(b[2+addrLen : 2+2*addrLen])
+	ports := b[2+2*addrLen:]
 	c.Flow.SrcPort, c.Flow.DstPort = binary.BigEndian.Uint16(ports), binary.BigEndian.Uint16(ports[2:])
 	if op != Delete {
 		c.Flow.Port, c.Flow.State, c.Flow.Status = binary.BigEndian.Uint16(ports[4:]), ports[6], ports[7]
 		c.Flow.Mark = binary.BigEndian.Uint32(ports[8:])
 	}
 	if callback {
-		to, _ := netip.AddrFromSlice(ports[12 : 12+addr])
-		c.Flow.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(ports[12+addr:]))
+		to, _ := netip.AddrFromSlice(ports[12 : 12+addrLen])
+		c.Flow.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(ports[12+addrLen:]))
 	}
 	if inBlock {
-		c.Flow.BlockAddr, _ = netip.AddrFromSlice(b[size-addr : size])
+		c.Flow.BlockAddr, _ = netip.AddrFromSlice(b[size-addrLen : size])
 	}
 	return c, b[size:], nil
 }

@@ -49,8 +49,8 @@ func writesOf(program, save string) []netfilter.Writes {
 			continue
 		}
 		mark, zone := writtenBy(f[2:])
-		mutes := suppressesNewEvents(f[2:])
-		if mark == 0 && zone == 0 && !mutes {
+		suppresses := suppressesNewEvents(f[2:])
+		if mark == 0 && zone == 0 && !suppresses {
 			continue
 		}
 		where := program + " table " + table + ", chain " + f[1]
@@ -64,7 +64,7 @@ func writesOf(program, save string) []netfilter.Writes {
 		} else {
 			list[i].Mark |= mark
 		}
-		list[i].SuppressesNewEvents = list[i].SuppressesNewEvents || mutes
+		list[i].SuppressesNewEvents = list[i].SuppressesNewEvents || suppresses
 		if zone != 0 {
 			list[i].Zones = append(list[i].Zones, zone)
 		}

@@ -52,7 +52,7 @@ func NewCaught() *Caught {
 // Add adds one address family's packets: those that the rules of Table, AddHairpin and Responses.AddTo act on. podRanges has
 // the node's pod CIDRs and the pods that the agent knows. hairpin has the ports of VIPs that this node's pods may connect to,
 // and responses the pods whose DNS responses the agent inspects.
-func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r Responses) {
+func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRanges, hairpin cluster.Hairpin, responses Responses) {
 	// A classifier's targets need a value other than 0. Only a match counts here, so all get the same value.
 	const found = 1
 	// plan.Excluded has the cluster's own CIDRs, which no route matches. But some packets to VIPs must be caught: those of
@@ -86,11 +86,11 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 	}
 	// A pod that the agent does not know yet may turn out to be selected, so it gets the destinations of all fail-closed
 	// routes.
-	for _, pods := range h.Ranges {
+	for _, pods := range podRanges.Ranges {
 		c.Ranges[pods] = Sender{Class: class("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, found).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
 	}
 	unselected := class("unselected", nil)
-	for _, pod := range h.Known {
+	for _, pod := range podRanges.Known {
 		c.Pods[pod] = Sender{Class: unselected}
 	}
 	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return found })
@@ -99,7 +99,7 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, hai
 		for _, route := range pod.Routes {
 			names.WriteString(plan.Routes[route].Name + ",")
 		}
-		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(r.Pods, pod.Addr)}
+		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(responses.Pods, pod.Addr)}
 	}
 	c.NonPodAddrs = append(c.NonPodAddrs, plan.VIPs...)
 }

@@ -26,11 +26,11 @@ func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 	for i := range t.Chains {
 		switch chain := &t.Chains[i]; {
 		case chain.Hook == nf.PreroutingTranslated:
-			steering := slices.IndexFunc(chain.Rules, func(r nf.Rule) bool {
+			routeLookupIndex := slices.IndexFunc(chain.Rules, func(r nf.Rule) bool {
 				a, is := r.Action.(nf.Classify)
 				return is && a.By == routeClassifier
 			})
-			chain.Rules = slices.Insert(chain.Rules, steering+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
+			chain.Rules = slices.Insert(chain.Rules, routeLookupIndex+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
 		case chain.Name == fromIPVS: // no match on DNATed here: IPVS does not use netfilter's NAT
 			chain.Rules = append(chain.Rules, nf.Rule{Action: find})
 		}

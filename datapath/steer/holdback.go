@@ -55,8 +55,8 @@ func newUnmatchedDrops(plan cluster.Plan, h cluster.UnknownPodRanges) unmatchedD
 		}
 		set := "pods-of-" + r.Namespace
 		out.sets = append(out.sets, nf.Set{Name: set, Addrs: r.Addrs})
-		last := &out.chains[len(out.chains)-1].Rules // the chain that drop has added last
-		*last = append([]nf.Rule{{Match: nf.Match{SrcSet: set}, Count: NotSelectedOf(r.Namespace)}}, *last...)
+		notSelectedRules := &out.chains[len(out.chains)-1].Rules // the chain that drop has added last
+		*notSelectedRules = append([]nf.Rule{{Match: nf.Match{SrcSet: set}, Count: NotSelectedOf(r.Namespace)}}, *notSelectedRules...)
 	}
 	out.chains = append([]nf.Chain{{Name: "pods", Rules: append(unknown, notSelected...)}}, out.chains...)
 	return out

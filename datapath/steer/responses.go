@@ -47,7 +47,7 @@ func (r Responses) Queue(number uint16) nf.Queue {
 }
 
 // AddTo adds the rules to the agent's table. It adds none unless a route has a host name.
-func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges) {
+func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.UnknownPodRanges) {
 	hosts := plan.Hosts()
 	if len(hosts) == 0 {
 		return
@@ -65,7 +65,7 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRan
 		// Any other known pod has no FQDN destinations.
 		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
 	}}
-	for _, pods := range h.Ranges {
+	for _, pods := range unknownPods.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
 	pods := slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })
@@ -99,23 +99,23 @@ const mostOwnRules = 4096
 // that chain.
 func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 	podsOf, rules := map[string][]netip.Addr{}, 0 // podsOf is by chain name
-	nameOf := map[string]string{}                 // a pod's routes, as text → the name of their chain
+	chainOf := map[string]string{}                // a pod's routes, as text → the name of their chain
 	hostsOf := map[string][]string{}              // by chain name
 	for _, p := range plan.Pods {
 		if !slices.Contains(pods, p.Addr) {
 			continue
 		}
 		routes := fmt.Sprint(p.Routes)
-		if nameOf[routes] == "" {
+		if chainOf[routes] == "" {
 			var own cluster.Plan
 			for _, r := range p.Routes {
 				own.Routes = append(own.Routes, plan.Routes[r])
 			}
 			hosts := exactHosts(own.Hosts())
-			nameOf[routes] = fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
-			hostsOf[nameOf[routes]] = hosts
+			chainOf[routes] = fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
+			hostsOf[chainOf[routes]] = hosts
 		}
-		podsOf[nameOf[routes]] = append(podsOf[nameOf[routes]], p.Addr)
+		podsOf[chainOf[routes]] = append(podsOf[chainOf[routes]], p.Addr)
 	}
 	var dispatch []nf.Rule
 	for _, name := range slices.Sorted(maps.Keys(podsOf)) {

@@ -12,28 +12,28 @@ import (
 // Table returns the agent's nftables table for one address family's part of a plan. vips are the VIPs that this node has policy
 // routes for. unknownPods has the pod CIDRs in which packets from unknown pods are dropped. marked describes the connections
 // that earlier plans have marked.
-func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
+func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, unknownPods cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
 	b := newBuilder(cfg, v6, plan, vips, marked)
-	drops := newUnmatchedDrops(plan, h)
+	drops := newUnmatchedDrops(plan, unknownPods)
 
 	rejects := b.rejectWithoutVIP()
 	classify := b.classifyConnections(rejects.targets, drops.rules)
 	send := b.sendMarked()
 	receive := b.receiveFromTunnel()
-	calls := b.receiveCallbacks() // a callback is a partner's inbound connection to a VIP
-	errors := b.sendOwnErrors()
+	callbacks := b.receiveCallbacks() // a callback is a partner's inbound connection to a VIP
+	icmpErrors := b.sendOwnErrors()
 
 	return nf.Table{
 		Name: TableName, IPv6: v6, VIPs: b.vipTunnelAddrs,
-		Sets:        slices.Concat(b.nodeSets(h), drops.sets, b.marked.sets(v6)),
+		Sets:        slices.Concat(b.nodeSets(unknownPods), drops.sets, b.marked.sets(v6)),
 		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(routeClassifier, plan.WithChosenVIPs(), b.markOf)}, drops.classifiers...),
 		Counters:    []string{MissedTunnel, UnknownSender, UnknownPod, NoConnection, NoVIPInFamily, NotSelected, UnknownGateway, NoRoute, ByIPVS},
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
-			[]nf.Chain{receive.prerouting, receive.input, send.output, classify.prerouting, errors.output, b.filterForwarded(), calls.keepDestination, send.keepSource},
-			[]nf.Chain{calls.anyReply, calls.markedReply, receive.inner, receive.poolProbe, calls.markedIn, calls.newCall, receive.unknownSender, send.markedOut},
+			[]nf.Chain{receive.prerouting, receive.input, send.output, classify.prerouting, icmpErrors.output, b.filterForwarded(), callbacks.keepDestination, send.keepSource},
+			[]nf.Chain{callbacks.anyReply, callbacks.markedReply, receive.inner, receive.poolProbe, callbacks.markedIn, callbacks.newCall, receive.unknownSender, send.markedOut},
 			b.chainsOfVIPs(),
-			[]nf.Chain{receive.atPort, calls.called, errors.byConnVIP},
+			[]nf.Chain{receive.atPort, callbacks.called, icmpErrors.byConnVIP},
 			protectConnMarks(cfg.Device, b.noMark, b.chainForPinned),
 			rejects.chains,
 			[]nf.Chain{classify.foreignMark},
@@ -101,12 +101,12 @@ func (b *builder) markOf(r cluster.PlannedRoute) uint32 {
 }
 
 // nodeSets returns the sets of the addresses that may send and receive tunnel packets.
-func (b *builder) nodeSets(h cluster.UnknownPodRanges) []nf.Set {
+func (b *builder) nodeSets(unknownPods cluster.UnknownPodRanges) []nf.Set {
 	return []nf.Set{
 		// plan.Peers are the addresses of all nodes. The VIPs' tunnel addresses are left out of nodeSet, because a cloud
 		// provider may list a VIP as an address of the node that holds it.
 		{Name: nodeSet, Addrs: slices.DeleteFunc(slices.Clone(b.plan.Peers), func(a netip.Addr) bool { return b.chainByOuterSource[a] != "" })},
-		{Name: innerDstSet, Addrs: cluster.SortedAddrs(slices.Concat(h.Known, b.plan.Peers)), Inner: true},
+		{Name: innerDstSet, Addrs: cluster.SortedAddrs(slices.Concat(unknownPods.Known, b.plan.Peers)), Inner: true},
 		{Name: tunnelEndSet, Addrs: cluster.SortedAddrs(slices.Concat(b.vipTunnelAddrs, b.plan.Peers))},
 	}
 }

@@ -22,7 +22,7 @@ const (
 // rejoin looks for missing peers until ctx ends. memberlist does not search for members that it has declared dead, so
 // the halves of a partition would stay apart.
 func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
-	told := map[Problem]bool{}
+	logged := map[Problem]bool{}
 	var resolved time.Time
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -50,7 +50,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		// address still counted as alive, and they do not know where to look. And if an older member has the same name, that one
 		// answers, which keeps this member silent (see muted).
 		_ = g.broadcast(presence, nil)
-		g.logProblems(told)
+		g.logProblems(logged)
 		pause := g.cfg.RejoinEvery
 		timer.Reset(pause + rand.N(pause))
 	}
@@ -185,18 +185,18 @@ func (g *Gossip) SetPeers(addrs []netip.Addr) {
 
 // logProblems logs the problems that have begun or ended. logged has those that it has logged as begun, and logProblems updates
 // it.
-func (g *Gossip) logProblems(told map[Problem]bool) {
+func (g *Gossip) logProblems(logged map[Problem]bool) {
 	now := map[Problem]bool{}
 	for _, p := range g.Problems() {
 		now[p] = true
-		if !told[p] {
-			told[p] = true
+		if !logged[p] {
+			logged[p] = true
 			g.log.Warn("gossip problem", "object", p.Object, "reason", string(p.Reason), "message", p.Message)
 		}
 	}
-	for p := range told {
+	for p := range logged {
 		if !now[p] {
-			delete(told, p)
+			delete(logged, p)
 			g.log.Info("gossip problem ended", "object", p.Object, "reason", string(p.Reason))
 		}
 	}

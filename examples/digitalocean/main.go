@@ -55,8 +55,8 @@ func run(verb, vip, source, node string) (int, error) {
 	case verb == "check" && err == nil:
 		_ = os.WriteFile(file, fmt.Append(nil, id), 0o600)
 	case verb == "move" && errors.Is(err, errAPI):
-		if known, bad := strconv.ParseInt(string(saved), 10, 64); bad == nil {
-			return assign(vip, known)
+		if savedID, parseErr := strconv.ParseInt(string(saved), 10, 64); parseErr == nil {
+			return assign(vip, savedID)
 		}
 	case verb == "move" && status == elsewhere:
 		return assign(vip, id)

@@ -43,26 +43,26 @@ type hello struct {
 }
 
 // Greeted implements holderapi.Nodes. It records an agent's hello, and returns the held VIPs and the time until the next hello.
-func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcome, error) {
+func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.Welcome, error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
 	if err != nil {
 		return holderapi.Welcome{}, err
 	}
-	again := helloEvery(len(snap.Nodes))
-	h := hello{until: time.Now().Add(again + helloValidFor), vips: map[netip.Addr]uint16{}}
+	interval := helloEvery(len(snap.Nodes))
+	h := hello{until: time.Now().Add(interval + helloValidFor), vips: map[netip.Addr]uint16{}}
 	h.dropFaults = map[bool]cluster.Faults{}
-	h.dropFaultsUntil = time.Now().Add(2*again + helloDelay)
+	h.dropFaultsUntil = time.Now().Add(2*interval + helloDelay)
 	for _, v := range p.env.VIPs {
-		if faults := said.Stopped[v.Addr]; faults != 0 {
+		if faults := received.Stopped[v.Addr]; faults != 0 {
 			h.dropFaults[v.Addr.Is6()] |= faults
 		}
-		if slices.Contains(said.VIPs, v.Addr) {
-			h.vips[v.Addr] = said.Blocks.ID(v.Addr)
+		if slices.Contains(received.VIPs, v.Addr) {
+			h.vips[v.Addr] = received.Blocks.ID(v.Addr)
 		}
 	}
 	p.hellos.Store(node, h)
-	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
+	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(interval.Seconds())}, nil
 }
 
 // confirmedByHello reports whether the node's last hello has the check's VIP and, for a check of a block, one of blockIDs.

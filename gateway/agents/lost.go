@@ -89,17 +89,17 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 	if err != nil {
 		return nil, err
 	}
-	own := make(map[netip.Addr]bool, len(open))
+	isOwnPod := make(map[netip.Addr]bool, len(open))
 	for _, c := range open {
 		if !c.Pod.IsValid() || c.Partner.Addr().BitLen() != c.Pod.Addr().BitLen() {
 			return nil, fmt.Errorf("%s to %s is no connection", c.Pod, c.Partner)
 		}
-		own[c.Pod.Addr()] = true
+		isOwnPod[c.Pod.Addr()] = true
 	}
 	for i := range snap.Pods {
 		for _, addr := range snap.Pods[i].Addrs {
 			if snap.Pods[i].Node != node {
-				delete(own, addr)
+				delete(isOwnPod, addr)
 			}
 		}
 	}
@@ -113,7 +113,7 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		// Protocol 0 means TCP. An entry of a closed TCP connection counts as missing.
-		case own[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
+		case isOwnPod[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
 			lacking = append(lacking, c)
 		}
 	}

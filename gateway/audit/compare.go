@@ -22,13 +22,13 @@ type Missing struct {
 // Compare returns the connections that only the tracker has. It does not end them, because the kernel's events about their
 // deletion may still be on their way; see EndMissing.
 func (b *Tracker) Compare(out []Record, present []Observation, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
-	there := make(map[Key]bool, len(present))
+	inDump := make(map[Key]bool, len(present))
 	for i := range present {
 		s := &present[i]
 		if !b.audits(s, d) {
 			continue
 		}
-		there[s.Key] = true
+		inDump[s.Key] = true
 		e, known := b.open[s.Key]
 		if known && e.id == s.ID {
 			continue
@@ -52,7 +52,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 	}
 	var missing []Missing
 	for k, e := range b.open {
-		if !there[k] {
+		if !inDump[k] {
 			missing = append(missing, Missing{k, e.id})
 		}
 	}

@@ -25,8 +25,8 @@
 //
 //   - A router answers pings from the host's own address. No router answers a ping from the VIP, or rejects a datagram
 //     from the VIP to its UDP port 33434.
-//   - Pods send TCP SYNs from the VIP. Data counts too if the router has answered the VIP on this gateway before.
-//     Keepalives and UDP never count.
+//   - Pods send TCP SYNs from the VIP. TCP data and the datagrams of established UDP flows count too, if a router has
+//     answered the VIP on any gateway before. Keepalives never count.
 //   - None of the VIP's connections gets a reply. Retransmitted TCP data is no reply.
 //   - No TCP connection has made progress while the router was ignoring the VIP.
 package blocks

@@ -173,7 +173,7 @@ func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 	found := 0
 	for f := range connected {
 		if iface := interfaces[f.VIP]; iface != "" && found < maxFormerPartners && !f.isDestinationOf(plan.Routes) {
-			if way, err := o.env.Tunnel.Lookup(f.Partner, 0); err == nil && way.Device != iface {
+			if hostRoute, err := o.env.Tunnel.Lookup(f.Partner, 0); err == nil && hostRoute.Device != iface {
 				o.former.recovered.Store(f, iface)
 				found++
 			}

@@ -84,9 +84,9 @@ type successorChoice struct {
 }
 
 // checkAndHandOver checks that a requested handover is possible, and carries it out.
-func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, w successorChoice) (done status.Handover, err error) {
-	done = status.Handover{VIP: addr, From: o.cfg.Name}
-	fail := func(err error) (status.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
+func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, choice successorChoice) (result status.Handover, err error) {
+	result = status.Handover{VIP: addr, From: o.cfg.Name}
+	fail := func(err error) (status.Handover, error) { return result, fmt.Errorf("hand %s over: %w", addr, err) }
 	v, known := o.electionLoop.vips[addr.String()]
 	if !known {
 		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(o.cfg.VIPs)))
@@ -99,54 +99,54 @@ func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, w success
 	case s.Alone:
 		return fail(errors.New("this gateway runs alone, and no other can be elected without a quorum: start the missing gateways first"))
 	}
-	if w.to, err = o.resolveGateway(w.to); err != nil {
+	if choice.to, err = o.resolveGateway(choice.to); err != nil {
 		return fail(err)
 	}
-	if gateways := o.roster(); w.to != "" && !o.selection(gateways).Admits(addr.String(), w.to) {
-		return fail(fmt.Errorf("%s may not hold it: it is held %s", w.to, gateways.describe(v)))
+	if gateways := o.roster(); choice.to != "" && !o.selection(gateways).Admits(addr.String(), choice.to) {
+		return fail(fmt.Errorf("%s may not hold it: it is held %s", choice.to, gateways.describe(v)))
 	}
 	end, ok := o.handovers.begin(addr)
 	if !ok {
 		return fail(errors.New("it is being handed over already"))
 	}
 	defer end()
-	if done, err = o.handOver(ctx, v, w); err != nil {
+	if result, err = o.handOver(ctx, v, choice); err != nil {
 		return fail(err)
 	}
-	return done, nil
+	return result, nil
 }
 
 // handOver carries out a handover that handovers.begin has admitted.
-func (o *Owner) handOver(ctx context.Context, v vip.VIP, w successorChoice) (status.Handover, error) {
+func (o *Owner) handOver(ctx context.Context, v vip.VIP, choice successorChoice) (status.Handover, error) {
 	addr := v.Addr
-	done := status.Handover{VIP: addr, From: o.cfg.Name}
+	result := status.Handover{VIP: addr, From: o.cfg.Name}
 	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
 	defer cancel()
-	if relayed, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {
+	if stopRelay, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {
 		o.log.Warn("cannot install the handover relay: some packets will be lost while the VIP moves", "vip", addr, "error", err)
 	} else {
-		defer relayed()
+		defer stopRelay()
 	}
 	for {
-		successor, err := o.awaitSuccessor(ctx, v, w)
+		successor, err := o.awaitSuccessor(ctx, v, choice)
 		if err != nil {
-			return done, err
+			return result, err
 		}
 		began, err := o.transfer(ctx, v, successor)
 		if err == nil {
-			done.To, err = o.electionLoop.awaitHolder(ctx, addr)
-			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
+			result.To, err = o.electionLoop.awaitHolder(ctx, addr)
+			result.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
 			if err != nil {
-				return done, err
+				return result, err
 			}
 			// Uneven warns the user that the gateways will move a VIP again, to even out the load.
-			done.Uneven = o.wouldSpread(done.To, o.electionLoop.State(addr).Voters)
-			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
-			return done, nil
+			result.Uneven = o.wouldSpread(result.To, o.electionLoop.State(addr).Voters)
+			o.log.Info("VIP handed over", "vip", addr, "to", result.To, "took_ms", result.Milliseconds)
+			return result, nil
 		}
 		o.log.Warn("handover failed, will retry", "vip", addr, "to", successor, "error", err)
 		if ctx.Err() != nil {
-			return done, err
+			return result, err
 		}
 	}
 }
@@ -156,17 +156,17 @@ func (o *Owner) resolveGateway(to string) (string, error) {
 	if to == "" {
 		return "", nil
 	}
-	var at []netip.Addr
+	var nodeAddrs []netip.Addr
 	_, snap := o.cfg.View()
 	for _, n := range snap.Nodes {
 		if n.Name == to {
-			at = n.Addrs
+			nodeAddrs = n.Addrs
 		}
 	}
 	var names []string
 	for _, m := range o.cfg.Gossip.Members() {
 		switch {
-		case m.Name == to || slices.Contains(at, m.Addr.Addr()):
+		case m.Name == to || slices.Contains(nodeAddrs, m.Addr.Addr()):
 			if m.Self {
 				return "", fmt.Errorf("%s holds it already", to)
 			}
@@ -197,7 +197,7 @@ func (o *Owner) OtherGateways() []netip.Addr {
 }
 
 // awaitSuccessor waits for a gateway that is willing to take the VIP and has its connections.
-func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice) (string, error) {
+func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorChoice) (string, error) {
 	began, selection := o.electionLoop.now(), o.selection(o.roster())
 	for {
 		o.electionLoop.offer(v.Addr)
@@ -215,19 +215,19 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice
 		// Consider the voters, and also those that have accepted an offer: while the list of voters changes, such a gateway may
 		// have no vote here.
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
-			if name == o.cfg.Name || (w.to != "" && name != w.to) {
+			if name == o.cfg.Name || (choice.to != "" && name != choice.to) {
 				continue
 			}
 			_, accepts := willing[name]
-			impaired := w.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
-			switch lack := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
+			impaired := choice.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
+			switch whyNotSynced := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
 			case !accepts && !selection.Admits(v.Addr.String(), name): // the VIP's node= excludes it, which needs no mention
 			case !accepts:
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
 			case impaired != "":
 				why = append(why, name+" "+impaired)
-			case lack != "":
-				why = append(why, name+" "+lack)
+			case whyNotSynced != "":
+				why = append(why, name+" "+whyNotSynced)
 			default:
 				suitable = append(suitable, name)
 			}
@@ -251,9 +251,9 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, w successorChoice
 func (o *Owner) transfer(ctx context.Context, v vip.VIP, successor string) (since time.Time, err error) {
 	// Let the successor work off its present backlog of replicated connections before packets have to wait. Mirror.Finish waits
 	// until the successor has them all.
-	before, cancel := context.WithTimeout(ctx, prepareTimeout)
+	prepareCtx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
-	if err := o.cfg.Mirror.Finish(before, v.Addr, successor); err != nil {
+	if err := o.cfg.Mirror.Finish(prepareCtx, v.Addr, successor); err != nil {
 		return since, err
 	}
 	ctx, cancel = context.WithTimeout(ctx, pauseTimeout)

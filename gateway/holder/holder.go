@@ -193,9 +193,9 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
 	// Gossip and lease applier outlive the election, which needs both to resign. The announcers outlive the lease applier.
-	elected, endElection := context.WithCancel(context.WithoutCancel(ctx))
+	untilElectionEnds, endElection := context.WithCancel(context.WithoutCancel(ctx))
 	defer endElection()
-	kept, endLeaseApplier := context.WithCancel(context.WithoutCancel(ctx))
+	untilApplierEnds, endLeaseApplier := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLeaseApplier()
 	tasks := []task.Task{
 		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
@@ -213,15 +213,15 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "gossip", Priority: priority.Urgent, Run: func(context.Context) error {
 			// If the port is in use, the error names the process that has it.
-			return portowner.PortTaken(portowner.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
+			return portowner.PortTaken(portowner.PortTaken(o.cfg.Gossip.Run(untilElectionEnds), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
 		}},
 		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
 			defer endLeaseApplier()
-			return o.leaseApplier.run(elected)
+			return o.leaseApplier.run(untilElectionEnds)
 		}},
-		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
+		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(untilElectionEnds, o.log) }},
 		{Name: "addresses", Priority: priority.Urgent, Run: func(context.Context) error {
-			return o.cfg.Host.WatchRemovals(elected, o.watch.fencedAddrs(), o.log, o.leaseApplier.reclaimMissing)
+			return o.cfg.Host.WatchRemovals(untilElectionEnds, o.watch.fencedAddrs(), o.log, o.leaseApplier.reclaimMissing)
 		}},
 		{Name: "interfaces", Priority: priority.Ordinary, Run: func(ctx context.Context) error {
 			if o.cfg.VoteOnly {
@@ -248,7 +248,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		})},
 	}
 	for _, a := range o.announcers.all {
-		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
+		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(untilApplierEnds) }})
 	}
 	err := task.RunTasks(ctx, tasks)
 	// Wait before the process ends, if it has promised a lease that is longer than the shortest one. The next process may not

@@ -89,9 +89,9 @@ func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
 func (k *leaseApplier) open(p *vipState, until time.Duration) {
 	err := k.fence.RenewUntil(p.vip.Addrs(), until)
 	k.mu.Lock()
-	fresh := p.noteRenewal(k.now(), until, err)
+	newError := p.noteRenewal(k.now(), until, err)
 	k.mu.Unlock()
-	if fresh {
+	if newError {
 		k.log.Error("cannot renew the fence: the VIP will stop answering on this gateway", "vip", p.vip.Addr, "error", err)
 	}
 }
@@ -141,9 +141,9 @@ func (k *leaseApplier) reconcile() (busy bool) {
 			p.begin(now)
 			k.jobs.Go(func() { k.claim(p) })
 		case p.until <= now && p.claimed:
-			off := p.withdrawn
+			alreadyWithdrawn := p.withdrawn
 			p.begin(now)
-			k.jobs.Go(func() { k.release(p, off) })
+			k.jobs.Go(func() { k.release(p, alreadyWithdrawn) })
 		}
 		busy = busy || p.busy
 	}
@@ -167,13 +167,13 @@ func (k *leaseApplier) claim(p *vipState) {
 	defer k.kick()
 	err := k.claimer.Claim(p.vip)
 	k.mu.Lock()
-	fresh, recovered, pause := p.noteClaim(k.now(), err)
+	newError, recovered, pause := p.noteClaim(k.now(), err)
 	if err == nil || p.withheld { // withheld: left out on purpose, as another host may have the address
 		k.noteProgress()
 	}
 	k.mu.Unlock()
 	switch {
-	case fresh:
+	case newError:
 		k.log.Error("cannot claim the VIP, will retry", "vip", p.vip.Addr, "error", err)
 	case recovered:
 		k.log.Info("claimed the VIP after a retry", "vip", p.vip.Addr)
@@ -185,7 +185,7 @@ func (k *leaseApplier) claim(p *vipState) {
 
 // release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the meantime.
 // If alreadyWithdrawn is set, withdraw has removed the address before.
-func (k *leaseApplier) release(p *vipState, off bool) {
+func (k *leaseApplier) release(p *vipState, alreadyWithdrawn bool) {
 	defer k.kick()
 	k.fenceMu.Lock()
 	k.mu.Lock()
@@ -196,7 +196,7 @@ func (k *leaseApplier) release(p *vipState, off bool) {
 	}
 	k.fenceMu.Unlock()
 	var err error
-	if !leased && !off {
+	if !leased && !alreadyWithdrawn {
 		err = k.claimer.Release(p.vip)
 	}
 	k.mu.Lock()

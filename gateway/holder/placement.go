@@ -23,14 +23,14 @@ func (w *watch) followHost(ctx context.Context) {
 	addresses := w.host.Changes(ctx, layer2.Addresses)
 	var retry <-chan time.Time
 	for {
-		var linked bool
+		var linksChanged bool
 		select {
 		case <-ctx.Done():
 			return
 		case <-retry:
 		case <-addresses:
 		case <-links:
-			if linked = w.readLinks(ctx); !linked {
+			if linksChanged = w.readLinks(ctx); !linksChanged {
 				continue // the event is about another interface, such as a new pod's
 			}
 		}
@@ -39,7 +39,7 @@ func (w *watch) followHost(ctx context.Context) {
 			w.log.Warn("cannot read the host's interfaces", "error", err)
 			retry = time.After(time.Second)
 		}
-		if w.readLinks(ctx) || linked || moved {
+		if w.readLinks(ctx) || linksChanged || moved {
 			w.changed()
 			for _, tell := range w.moved {
 				tell()
@@ -51,13 +51,13 @@ func (w *watch) followHost(ctx context.Context) {
 // readLinks reads the state of the VIPs' interfaces, and reports whether it has changed.
 func (w *watch) readLinks(ctx context.Context) (changed bool) {
 	var names []string
-	guarded := map[string]bool{}
+	needsFence := map[string]bool{}
 	for _, v := range w.vips() {
 		// Interface has the VIP, and ViaInterface the separate address that nodes tunnel to, if any. Both are announced, and so
 		// need the fence: nftables rules that stop announcements without a lease. Uplink only carries a routed VIP's packets.
 		names = append(names, v.Interface, v.ViaInterface, v.Uplink)
-		guarded[v.Interface] = true
-		guarded[v.ViaInterface] = true
+		needsFence[v.Interface] = true
+		needsFence[v.ViaInterface] = true
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -72,7 +72,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 			continue
 		}
 		// Fence the interface before the election can grant a VIP: it may have been recreated since it was last up.
-		if now.Fault == "" && guarded[name] {
+		if now.Fault == "" && needsFence[name] {
 			w.tryFenceInterface(ctx, name)
 		}
 		w.mu.Lock()
@@ -110,19 +110,19 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 			w.setIneligibleFor(now, "its subnet has moved to another interface", minIneligible)
 		}
 		w.mu.Lock()
-		faulted := (w.misconfigured[name] == "") != (fault == "")
+		faultChanged := (w.misconfigured[name] == "") != (fault == "")
 		w.resolved[name] = now
 		w.misconfigured[name] = fault
 		w.absent[name] = !now.OnInterfaces(seen)
 		w.mu.Unlock()
 		switch {
-		case w.exclusions.of(configured): // node= excludes this gateway, so there is nothing to report
-		case faulted && err != nil:
+		case w.exclusions.excludes(configured): // node= excludes this gateway, so there is nothing to report
+		case faultChanged && err != nil:
 			w.log.Error("VIP cannot be held here", "vip", configured.String(), "error", err)
-		case faulted:
+		case faultChanged:
 			w.log.Info("VIP can now be held here", "vip", now.String())
 		}
-		changed = changed || moved || faulted
+		changed = changed || moved || faultChanged
 	}
 	return changed, nil
 }
@@ -183,7 +183,7 @@ func (w *watch) holdable() (vips []vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
-		if v := w.resolved[name]; v.InterfacesKnown() && !w.absent[name] && !w.exclusions.of(v) {
+		if v := w.resolved[name]; v.InterfacesKnown() && !w.absent[name] && !w.exclusions.excludes(v) {
 			vips = append(vips, v)
 		}
 	}
@@ -195,7 +195,7 @@ func (w *watch) problems() (problems []cluster.Problem) {
 	defer w.mu.Unlock()
 	for _, v := range w.configured {
 		name := v.Addr.String()
-		if fault := w.misconfigured[name]; fault != "" && !w.exclusions.of(v) {
+		if fault := w.misconfigured[name]; fault != "" && !w.exclusions.excludes(v) {
 			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(name), Field: "--vip", Reason: cluster.Misconfigured, Message: fault})
 		}
 	}

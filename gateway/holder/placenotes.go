@@ -22,13 +22,13 @@ func (o *Owner) placementNotes() (notes []cluster.Problem) {
 	for _, m := range o.cfg.Gossip.Members() {
 		gateways = append(gateways, m.Addr.Addr())
 	}
-	all, seen := o.roster(), o.watch.interfaces()
+	candidates, ifaces := o.roster(), o.watch.interfaces()
 	for _, v := range o.cfg.VIPs {
 		switch {
 		case v.Prefer == nil || o.State(v.Addr).Role != election.Holder:
-		case len(all.preferred(v)) == 0:
+		case len(candidates.preferred(v)) == 0:
 			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
-		case o.spreadSlot == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name): // spreading is off
+		case o.spreadSlot == 0 && !slices.Contains(candidates.preferred(v).names(), o.cfg.Name): // spreading is off
 			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread on", v.Prefer)
 		}
 		// Distrusted means that this gateway has had a fault as the VIP's holder. The note is needed only while no fault is
@@ -37,7 +37,7 @@ func (o *Owner) placementNotes() (notes []cluster.Problem) {
 			note(v, "it does not return to gateway %s by itself, because that host's firewall or switch port has dropped its traffic: after the repair, run `sallyport handover --vip %s --to %[1]s`",
 				o.cfg.Name, v.Addr)
 		}
-		if v.MayBeElsewhere(seen, gateways) {
+		if v.MayBeElsewhere(ifaces, gateways) {
 			note(v, "it is in no subnet of %s on Node %s, and the gateways are in several subnets: if only some of them are on the VIP's network, name their nodes with node=",
 				v.Interface, o.cfg.NodeName)
 		}

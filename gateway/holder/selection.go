@@ -39,7 +39,7 @@ func newExclusions(vips []vip.VIP, node string) *exclusions {
 }
 
 // excludes reports whether this gateway may not hold the VIP.
-func (x *exclusions) of(v vip.VIP) bool {
+func (x *exclusions) excludes(v vip.VIP) bool {
 	if v.Nodes == nil {
 		return false
 	}
@@ -64,7 +64,7 @@ func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip
 	before, heldLast := map[netip.Addr]bool{}, map[netip.Addr]bool{}
 	for _, v := range x.restricted {
 		name := holder(v.Addr)
-		before[v.Addr], heldLast[v.Addr] = x.of(v), name == self || name == "" && x.heldLast[v.Addr]
+		before[v.Addr], heldLast[v.Addr] = x.excludes(v), name == self || name == "" && x.heldLast[v.Addr]
 	}
 	x.mu.Lock()
 	x.heldLast = heldLast
@@ -72,12 +72,12 @@ func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip
 		x.node, x.seen = nodes[i], true
 	}
 	x.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.of(v) == before[v.Addr] })
+	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.excludes(v) == before[v.Addr] })
 }
 
 // ExcludedByNodeSelector reports whether node= keeps this gateway from the VIP.
 func (o *Owner) ExcludedByNodeSelector(addr netip.Addr) bool {
-	return o.watch.exclusions.of(o.electionLoop.vips[addr.String()])
+	return o.watch.exclusions.excludes(o.electionLoop.vips[addr.String()])
 }
 
 // KnowsLabels reports whether the cluster state has ever included this gateway's Node. Until then, only its name can match a
@@ -91,7 +91,7 @@ func (o *Owner) KnowsLabels() bool {
 func (o *Owner) updateExclusions(nodes []cluster.Node) {
 	changed := o.watch.exclusions.update(nodes, o.cfg.Name, func(addr netip.Addr) string { return o.State(addr).Holder })
 	for _, v := range changed {
-		o.log.Info("node= has changed whether this gateway may hold the VIP", "vip", v.Addr, "excluded", o.watch.exclusions.of(v))
+		o.log.Info("node= has changed whether this gateway may hold the VIP", "vip", v.Addr, "excluded", o.watch.exclusions.excludes(v))
 	}
 	if len(changed) > 0 {
 		o.watch.changed()
@@ -167,7 +167,7 @@ func (o *Owner) selection(all roster) election.Selection {
 			continue
 		}
 		names := all.matching(v.Nodes).names()
-		if !o.watch.exclusions.of(v) && !slices.Contains(names, o.cfg.Name) && !o.cfg.VoteOnly {
+		if !o.watch.exclusions.excludes(v) && !slices.Contains(names, o.cfg.Name) && !o.cfg.VoteOnly {
 			names = append(names, o.cfg.Name)
 		}
 		selection[v.Addr.String()] = names

@@ -24,7 +24,7 @@ func TestALostLabelExcludesAHolderOnlyOnceItHasASuccessor(t *testing.T) {
 	byLabel := vip.VIP{Addr: netip.MustParseAddr("192.0.2.10"), Nodes: cluster.NodeTerms{"egress=pci"}}
 	byName := vip.VIP{Addr: netip.MustParseAddr("192.0.2.11"), Nodes: cluster.NodeTerms{"n4"}}
 	x := newExclusions([]vip.VIP{byLabel, byName}, "n4")
-	if !x.of(byLabel) || x.of(byName) || x.of(vip.VIP{}) {
+	if !x.excludes(byLabel) || x.excludes(byName) || x.excludes(vip.VIP{}) {
 		t.Fatal("before the first view, only a label must exclude the gateway")
 	}
 	for _, step := range []struct {
@@ -42,10 +42,10 @@ func TestALostLabelExcludesAHolderOnlyOnceItHasASuccessor(t *testing.T) {
 		{"its lease lapses", nil, "", false},
 		{"it has a successor", nil, "other", true},
 	} {
-		before := x.of(byLabel)
+		before := x.excludes(byLabel)
 		changed := x.update(step.nodes, "self", func(netip.Addr) string { return step.holder })
-		if x.of(byLabel) != step.excluded || (len(changed) == 1) != (before != step.excluded) {
-			t.Errorf("%s: excluded is %t, and the changed VIPs are %v", step.name, x.of(byLabel), changed)
+		if x.excludes(byLabel) != step.excluded || (len(changed) == 1) != (before != step.excluded) {
+			t.Errorf("%s: excluded is %t, and the changed VIPs are %v", step.name, x.excludes(byLabel), changed)
 		}
 	}
 }

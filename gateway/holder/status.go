@@ -90,8 +90,8 @@ const stuckAfter = 10 * time.Second
 
 // Healthy returns an error if the election or the loop of an announcer hangs.
 func (o *Owner) Healthy() error {
-	if _, _, turned := o.electionLoop.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
-		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
+	if _, _, lastStep := o.electionLoop.status(); lastStep != 0 && boottime.Now()-lastStep > stuckAfter {
+		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-lastStep)
 	}
 	for _, a := range o.announcers.all {
 		if loop, has := a.(interface{ Stuck() error }); has && loop.Stuck() != nil {
@@ -107,7 +107,7 @@ func (o *Owner) Describe(s *status.Status) {
 	lease := o.electionLoop.machine.Lease()
 	o.electionLoop.mu.Unlock()
 	s.Lease = status.Lease{Seconds: lease.Length.Seconds(), Reason: lease.Reason, PauseSeconds: lease.Pause.Seconds()}
-	unclaimed := o.leaseApplier.failures()
+	assignErrors := o.leaseApplier.failures()
 	now, boot := time.Now(), boottime.Now()
 	states, transitions, _ := o.electionLoop.status()
 	gateways := o.roster()
@@ -117,7 +117,7 @@ func (o *Owner) Describe(s *status.Status) {
 			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
 			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
-			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: unclaimed[state.VIP], Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.of(v),
+			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: assignErrors[state.VIP], Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.excludes(v),
 		}
 		if out.Since.Before(o.started) { // nothing was known before
 			out.Since = o.started

@@ -37,7 +37,7 @@ type vipState struct {
 }
 
 // noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
-func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool) {
+func (p *vipState) noteRenewal(now, until time.Duration, err error) (newError bool) {
 	switch {
 	case err == nil:
 		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
@@ -118,7 +118,7 @@ func (p *vipState) begin(now time.Duration) {
 
 // noteClaim records the result of a claim. It returns whether the error is a new one, whether the claim succeeded after
 // failures, and how long to leave the VIP to other gateways.
-func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered bool, pause time.Duration) {
+func (p *vipState) noteClaim(now time.Duration, err error) (newError, recovered bool, pause time.Duration) {
 	p.busy = false
 	p.withheld = errors.Is(err, ErrWithheld)
 	if err == nil || p.withheld {
@@ -126,12 +126,12 @@ func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered boo
 		p.tries, p.failed = nil, ""
 		return false, recovered, 0
 	}
-	fresh = p.failed != err.Error()
+	newError = p.failed != err.Error()
 	p.failed = err.Error()
 	if p.tries == nil {
 		p.tries = &claimBackoff{}
 	}
-	return fresh, false, p.tries.fail(now)
+	return newError, false, p.tries.fail(now)
 }
 
 // failureReason returns why the VIP is leased but not in place, or "".

@@ -163,7 +163,7 @@ func (w *watch) eligibilityOf(name string) eligibility {
 	v := w.resolved[name]
 	barred := w.misconfigured[name]
 	w.mu.Unlock()
-	if w.exclusions.of(v) {
+	if w.exclusions.excludes(v) {
 		barred = "only gateways on nodes that match " + v.Nodes.String() + " may hold it"
 	} else if w.voteOnly {
 		barred = status.VoteOnly

@@ -26,8 +26,8 @@ func New(env part.Env, egressMark func(vip netip.Addr) uint32) part.Part {
 	}
 	// A nearly full conntrack table is always reported, but moves the VIPs away only once the kernel has dropped packets for
 	// it.
-	table := &fullTable{drops: conntrack.Drops}
-	obstacles := func() []cluster.Problem { return table.ignoreUnlessDropping(check.Obstacles("gateway", nil)) }
+	conntrackTable := &fullTable{drops: conntrack.Drops}
+	obstacles := func() []cluster.Problem { return conntrackTable.ignoreUnlessDropping(check.Obstacles("gateway", nil)) }
 	arpIgnored := func() []cluster.Problem { return arpIgnoreProblems(env) }
 	forwarding := func() []cluster.Problem {
 		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Owner.Interfaces())

@@ -56,9 +56,9 @@ func (b *Board) Edit(change func(*News)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	change(&b.own)
-	for told := b.own; ; told.Failing = told.Failing[:len(told.Failing)*3/4] {
-		encoded, _ := cbor.Marshal(told) // all its types can be encoded
-		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= maxAdvertBytes || len(told.Failing) == 0 {
+	for shortened := b.own; ; shortened.Failing = shortened.Failing[:len(shortened.Failing)*3/4] {
+		encoded, _ := cbor.Marshal(shortened) // all its types can be encoded
+		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= maxAdvertBytes || len(shortened.Failing) == 0 {
 			b.publish(advert)
 			return
 		}

@@ -43,10 +43,10 @@ type link struct {
 // itself, or the second address to which nodes tunnel (via=). areRouters is false for partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
-	sendsItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
+	usesVIPItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
 	// The block is a CIDR of further egress IPs that moves with the VIP. A switch port may pass the block's addresses and drop
 	// the VIP's, so the block's connections are proof only if no route uses the VIP itself.
-	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, sendsItself) {
+	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, usesVIPItself) {
 		sources = append(sources, v.Block)
 	}
 	for _, hop := range hops {

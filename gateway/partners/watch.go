@@ -53,12 +53,12 @@ type Watch struct {
 }
 
 // Answered records a connection that a partner has just accepted from this holder.
-func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.note(&w.answers, vip, f) }
+func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.count(&w.answers, vip, f) }
 
 // Replicated records a connection that a partner has accepted from another holder.
-func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.note(&w.replicated, vip, f) }
+func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.count(&w.replicated, vip, f) }
 
-func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
+func (w *Watch) count(in *tally, vip netip.Addr, f flows.Flow) {
 	// A callback is an inbound connection, which says nothing about the partner.
 	if f.Protocol != unix.IPPROTO_TCP || f.Callback() {
 		return
@@ -75,11 +75,11 @@ func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
 // Part returns the watch's task, problems and status, for the gateway to run and report. board publishes this gateway's failing
 // partners by gossip, and members has those of the other gateways.
 func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
-	j := &evaluator{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
+	ev := &evaluator{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
 	return part.Part{
 		Tasks: []task.Task{{Name: "partners", Priority: priority.Ordinary, Run: task.Infallible(func(ctx context.Context) {
-			defer j.attempts.Close()
-			reconcile.Every(ctx, evaluateEvery, func(context.Context) { j.evaluate(time.Now()) })
+			defer ev.attempts.Close()
+			reconcile.Every(ctx, evaluateEvery, func(context.Context) { ev.evaluate(time.Now()) })
 		})}},
 		Problems: []status.ProblemSource{w.problems},
 		Describe: w.describe,
@@ -128,24 +128,24 @@ type evaluator struct {
 }
 
 // evaluate feeds the connection attempts and answers of the past period to the ledger, and publishes the failing partners.
-func (j *evaluator) evaluate(now time.Time) {
-	held := j.env.Held()
-	holds := func(source netip.Addr) bool { return held[j.env.Blocks.VIP(source)] }
-	tried := j.drain(len(held) > 0)
-	j.mu.Lock()
-	answers, replicated := j.answers, j.replicated
-	j.answers, j.replicated = nil, nil
-	j.mu.Unlock()
+func (ev *evaluator) evaluate(now time.Time) {
+	held := ev.env.Held()
+	holds := func(source netip.Addr) bool { return held[ev.env.Blocks.VIP(source)] }
+	tried := ev.drain(len(held) > 0)
+	ev.mu.Lock()
+	answers, replicated := ev.answers, ev.replicated
+	ev.answers, ev.replicated = nil, nil
+	ev.mu.Unlock()
 
-	l := &j.ledger
-	l.setRoutes(j.env.Plan().Routes)
+	l := &ev.ledger
+	l.setRoutes(ev.env.Plan().Routes)
 	for t := range replicated {
 		l.recordKnown(t, now)
 	}
 	for t := range answers {
 		l.recordAnswer(t, now)
 	}
-	j.adopt(now)
+	ev.adopt(now)
 	l.markFailing(now)
 	for t, n := range tried {
 		if holds(t.source) {
@@ -153,13 +153,13 @@ func (j *evaluator) evaluate(now time.Time) {
 		}
 	}
 	failures, answered := l.verdicts(now)
-	j.advertise(failures, holds)
+	ev.advertise(failures, holds)
 
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.failures, j.answered = failures, answered
-	totals := make(map[uint16]status.Connects, len(j.totals))
-	for id, total := range j.totals {
+	ev.mu.Lock()
+	defer ev.mu.Unlock()
+	ev.failures, ev.answered = failures, answered
+	totals := make(map[uint16]status.Connects, len(ev.totals))
+	for id, total := range ev.totals {
 		if l.routes[id] != nil { // drop the totals of deleted routes
 			totals[id] = total
 		}
@@ -170,48 +170,48 @@ func (j *evaluator) evaluate(now time.Time) {
 	for t, n := range answers {
 		totals[t.route] = totals[t.route].Plus(0, n) // n answers
 	}
-	j.totals = totals
+	ev.totals = totals
 }
 
 // drain returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
-func (j *evaluator) drain(holder bool) tally {
+func (ev *evaluator) drain(isHolder bool) tally {
 	tried := tally{}
-	if !holder {
-		j.attempts.Close()
-	} else if err := j.attempts.Drain(j.env.SNAT.Zone, func(e *conntrack.Entry) {
-		tried.add(target{snat.RouteOf(e.Mark), j.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
+	if !isHolder {
+		ev.attempts.Close()
+	} else if err := ev.attempts.Drain(ev.env.SNAT.Zone, func(e *conntrack.Entry) {
+		tried.add(target{snat.RouteOf(e.Mark), ev.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
 	}); err != nil {
-		j.env.Log.Warn("cannot follow the partners' health", "error", err)
+		ev.env.Log.Warn("cannot follow the partners' health", "error", err)
 	}
 	return tried
 }
 
 // adopt copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's report only for
 // the VIPs which that gateway holds.
-func (j *evaluator) adopt(now time.Time) {
+func (ev *evaluator) adopt(now time.Time) {
 	holders := map[netip.Addr]string{}
-	for _, s := range j.env.States() {
+	for _, s := range ev.env.States() {
 		if s.Role != election.Holder {
 			holders[netip.MustParseAddr(s.VIP)] = s.Holder
 		}
 	}
-	for _, m := range j.members() {
+	for _, m := range ev.members() {
 		if !m.Self && m.Name != "" {
-			j.ledger.adopt(func(source netip.Addr) bool { return holders[j.env.Blocks.VIP(source)] == m.Name }, news.Of(m).Failing, now)
+			ev.ledger.adopt(func(source netip.Addr) bool { return holders[ev.env.Blocks.VIP(source)] == m.Name }, news.Of(m).Failing, now)
 		}
 	}
 }
 
 // advertise advertises the failing partners of the held VIPs to the other gateways.
-func (j *evaluator) advertise(failures []failure, holds func(netip.Addr) bool) {
+func (ev *evaluator) advertise(failures []failure, holds func(netip.Addr) bool) {
 	var own []news.Failing
 	for _, f := range failures {
 		if holds(f.Source) {
 			own = append(own, f.Failing)
 		}
 	}
-	if !slices.Equal(own, j.advertised) {
-		j.advertised = own
-		j.board.Edit(func(n *news.News) { n.Failing = own })
+	if !slices.Equal(own, ev.advertised) {
+		ev.advertised = own
+		ev.board.Edit(func(n *news.News) { n.Failing = own })
 	}
 }

@@ -115,12 +115,12 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 		recorded.Blocks = cfg.Blocks
 		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
 	}
-	for _, w := range cfg.PolicyRoutes {
+	for _, policyRoute := range cfg.PolicyRoutes {
 		p := &replicator{
-			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
-			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Block: cfg.Blocks[w.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
+			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", policyRoute.VIP.String()),
+			scope: conntrack.Scope{VIP: policyRoute.VIP, Anchor: policyRoute.Anchor, Block: cfg.Blocks[policyRoute.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: policyRoute.Mark, Mask: cfg.Mask}},
 		}
-		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
+		m.replicators, m.byVIP[policyRoute.VIP] = append(m.replicators, p), p
 	}
 	return m, nil
 }

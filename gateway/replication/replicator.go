@@ -60,7 +60,7 @@ type role struct {
 
 // run follows the election until the context ends.
 func (p *replicator) run(ctx context.Context) error {
-	var now role           // the role whose goroutines are running
+	var current role       // the role whose goroutines are running
 	holderUnknown := false // this gateway knew a holder, and knows none now
 	end := func() {}       // stops the goroutines of that role
 	defer func() { end() }()
@@ -75,28 +75,28 @@ func (p *replicator) run(ctx context.Context) error {
 		case !sure:
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
 			// This gateway knows no holder now.
-			if now.holder != "" && !holderUnknown {
+			if current.holder != "" && !holderUnknown {
 				holderUnknown = true
 				p.mirror.audit.HolderUnknown(p.scope.VIP)
 			}
-		case elected.holder != now.holder || elected.excluded != now.excluded:
+		case elected.holder != current.holder || elected.excluded != current.excluded:
 			end()
-			failed := now.holder != "" && elected.holder == p.mirror.Name && p.mirror.Election.TookOver(p.scope.VIP)
-			end, now, holderUnknown = p.begin(ctx, elected), elected, false
+			failed := current.holder != "" && elected.holder == p.mirror.Name && p.mirror.Election.TookOver(p.scope.VIP)
+			end, current, holderUnknown = p.begin(ctx, elected), elected, false
 			if failed {
 				p.mirror.audit.TookOver()
 			}
 		// Only a holder has a feed, so this gateway was elected again.
-		case elected.term > now.term && feed != nil:
+		case elected.term > current.term && feed != nil:
 			feed.RaiseTerm(elected.term)
-			now = elected
+			current = elected
 			select {
 			case p.reelected <- struct{}{}:
 			default:
 			}
 		}
 		// The previous holder is back. No case above has told the audit log.
-		if holderUnknown && elected.holder == now.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
+		if holderUnknown && elected.holder == current.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
 			holderUnknown = false
 			p.mirror.audit.SetHolder(p.scope.VIP, elected.holder)
 		}

@@ -17,30 +17,30 @@ type Period struct {
 // The pauses must be in order, and must not overlap. A period's To is zero while the period lasts.
 func history(periods []election.Period, pauses []status.Pause) []Period {
 	all := make([]Period, 0, len(periods))
-	for _, s := range periods {
-		endsBy := func(p status.Pause) bool { return !s.To.IsZero() && !s.To.After(p.To) }
+	for _, period := range periods {
+		endsDuring := func(pause status.Pause) bool { return !period.To.IsZero() && !period.To.After(pause.To) }
 		hidden := false // the rest of the period lies within a pause
-		for _, p := range pauses {
-			if !p.To.After(s.From) || !s.To.IsZero() && !s.To.After(p.From) {
+		for _, pause := range pauses {
+			if !pause.To.After(period.From) || !period.To.IsZero() && !period.To.After(pause.From) {
 				continue // the pause does not overlap the period
 			}
-			if s.From.Before(p.From) { // keep the part of the period before the pause
-				before := s
-				before.To = p.From
+			if period.From.Before(pause.From) { // keep the part of the period before the pause
+				before := period
+				before.To = pause.From
 				all = append(all, Period{Period: before})
-				s.Reason = "this gateway continued"
+				period.Reason = "this gateway continued"
 			}
 			// Add the pause, unless it also overlapped the previous period and was added then.
-			if len(all) == 0 || !all[len(all)-1].Unknown || !all[len(all)-1].From.Equal(p.From) {
-				all = append(all, Period{Period: election.Period{Reason: "this gateway was paused", From: p.From, To: p.To}, Unknown: true})
+			if len(all) == 0 || !all[len(all)-1].Unknown || !all[len(all)-1].From.Equal(pause.From) {
+				all = append(all, Period{Period: election.Period{Reason: "this gateway was paused", From: pause.From, To: pause.To}, Unknown: true})
 			}
-			if hidden = endsBy(p); hidden {
+			if hidden = endsDuring(pause); hidden {
 				break
 			}
-			s.From = p.To // go on with the part after the pause
+			period.From = pause.To // go on with the part after the pause
 		}
 		if !hidden {
-			all = append(all, Period{Period: s})
+			all = append(all, Period{Period: period})
 		}
 	}
 	return all

@@ -41,9 +41,9 @@ func routes(s status.Status) List[Route] {
 		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes
 		out.Connections, out.Fullest = r.Connections, r.Fullest
 	}
-	users := map[cluster.Object][]string{}
+	routesOfVIP := map[cluster.Object][]string{}
 	for _, v := range s.VIPs {
-		users[cluster.KindVIP.Named(v.Addr.String())] = v.Routes
+		routesOfVIP[cluster.KindVIP.Named(v.Addr.String())] = v.Routes
 		for _, name := range v.Routes {
 			if v.Holder == "" {
 				include(&route(name).Faults, noHolder)
@@ -56,7 +56,7 @@ func routes(s status.Status) List[Route] {
 		if p.Object.Kind == cluster.KindRoute {
 			include(&route(p.Object.Name).Faults, string(p.Reason))
 		} else if p.Effect == cluster.Drop {
-			for _, name := range users[p.Object] {
+			for _, name := range routesOfVIP[p.Object] {
 				include(&route(name).Faults, string(p.Reason))
 			}
 		}
@@ -65,11 +65,11 @@ func routes(s status.Status) List[Route] {
 	for _, r := range byName {
 		all = append(all, *r)
 	}
-	alphabet := func(a, b Route) int { return strings.Compare(a.Name, b.Name) }
+	compareNames := func(a, b Route) int { return strings.Compare(a.Name, b.Name) }
 	// Routes with any fault sort first, so that truncate keeps them.
-	slices.SortFunc(all, func(a, b Route) int { return cmp.Or(min(len(b.Faults), 1)-min(len(a.Faults), 1), alphabet(a, b)) })
+	slices.SortFunc(all, func(a, b Route) int { return cmp.Or(min(len(b.Faults), 1)-min(len(a.Faults), 1), compareNames(a, b)) })
 	list := truncate(all, mostRoutes)
-	slices.SortFunc(list.First, alphabet)
+	slices.SortFunc(list.First, compareNames)
 	return list
 }
 

@@ -23,18 +23,18 @@ func (f freedPorts) add(e *conntrack.Entry) {
 
 // reassign deletes the unreplied flows that SNAT had to move away from one of the freed ports, and adds their pods to
 // affectedPods. The next datagram of such a flow then gets the port.
-func (f freedPorts) reassign(zone uint16, moved map[netip.Addr]bool) error {
+func (f freedPorts) reassign(zone uint16, affectedPods map[netip.Addr]bool) error {
 	if len(f) == 0 {
 		return nil
 	}
 	_, err := conntrack.Filter{Zone: zone}.Forget(func(e *conntrack.Entry) bool {
 		wanted := e.Reply
 		wanted.DstPort = e.Original.SrcPort
-		waits := e.Zone == zone && e.Status&conntrack.SeenReply == 0 && wanted != e.Reply && f[wanted]
-		if waits {
-			moved[e.Pod()] = true
+		wantsFreedPort := e.Zone == zone && e.Status&conntrack.SeenReply == 0 && wanted != e.Reply && f[wanted]
+		if wantsFreedPort {
+			affectedPods[e.Pod()] = true
 		}
-		return waits
+		return wantsFreedPort
 	})
 	return err
 }

@@ -54,25 +54,25 @@ func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 // restoreRemapped writes the remembered entries back to the kernel if a route of the plan allows them again, and their VIP is
 // in held. It forgets the entries that are too old, or whose address has passed to another pod.
 func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) error {
-	var admitted []conntrack.Entry
+	var restored []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
 		if time.Since(r.deleted) > returnsWithin || s.change.Owners[r.entry.Pod()] != r.pod {
 			return true
 		}
 		// public is the entry as the partner sees it: with the VIP in place of a private address that a cloud maps to the VIP.
 		public := s.anchors.Public(&r.entry)
-		route, returned := plan.Successor(connectionOf(&public))
-		if e := r.entry; returned && held[plan.Blocks.VIP(public.VIP())] {
-			admitted = append(admitted, conntrack.Entry{ // without the ID of the deleted entry
+		route, allowed := plan.Successor(connectionOf(&public))
+		if e := r.entry; allowed && held[plan.Blocks.VIP(public.VIP())] {
+			restored = append(restored, conntrack.Entry{ // without the ID of the deleted entry
 				Original: e.Original, Reply: e.Reply, Zone: e.Zone, Status: e.Status, TCPState: e.TCPState, Timeout: e.Timeout, Mark: snat.WithRoute(e.Mark, route),
 			})
 		}
-		return returned
+		return allowed
 	})
 	if len(s.remapped) == 0 {
 		s.remapped = nil // frees the memory
 	}
-	if len(admitted) == 0 {
+	if len(restored) == 0 {
 		return nil
 	}
 	table, err := conntrack.NewWriter()
@@ -81,7 +81,7 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 	}
 	defer table.Close()
 	defer s.mirror.Resync() // replication ignores this process's own writes, so the standbys need a snapshot
-	return table.Put(admitted)
+	return table.Put(restored)
 }
 
 // A connection on which the pod only reads sends no packet that would recreate its entry. An agent makes the pod send one
@@ -124,7 +124,7 @@ func (s *Sweeper) saveDeletedRoutes() {
 
 // recordDeletedRoutes records the deleted routes that had open connections. orphaned has their IDs.
 func (s *Sweeper) recordDeletedRoutes(orphaned map[uint16]bool) {
-	maps.DeleteFunc(s.deletedRoutes, func(_ string, g deletedRoute) bool { return time.Since(g.Deleted) > deletedRouteKeptFor })
+	maps.DeleteFunc(s.deletedRoutes, func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor })
 	for _, r := range s.routes {
 		if !orphaned[r.ID] {
 			continue
@@ -140,12 +140,12 @@ func (s *Sweeper) recordDeletedRoutes(orphaned map[uint16]bool) {
 // reportReturns notifies the agents of each deleted route that is back unchanged, so that they prompt its connections.
 func (s *Sweeper) reportReturns(plan cluster.Plan) {
 	for _, r := range plan.Routes {
-		g, was := s.deletedRoutes[r.Name]
+		record, was := s.deletedRoutes[r.Name]
 		delete(s.deletedRoutes, r.Name)
-		if was && g.Created.Equal(r.Created) {
+		if was && record.Created.Equal(r.Created) {
 			for _, vip := range r.VIPs {
 				// The VIP must be one of this gateway's, and held here now or when the route was deleted.
-				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
+				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(record.Held, vip)) {
 					s.notify(vip)
 				}
 			}

@@ -80,21 +80,21 @@ func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntra
 	plan := t.plan
 	t.stale = false
 	t.mu.Unlock()
-	v := countResult{shareRoom: math.MaxInt}
-	v.namespaces, v.pods = usage.Users(plan)
+	result := countResult{shareRoom: math.MaxInt}
+	result.namespaces, result.pods = usage.Users(plan)
 	if t.fair {
-		v.restrictions, v.shareRoom = usage.Shares(cfg, plan, table)
-		v.hidesGrowth = table.ReusesPorts && usage.MayGrowUnnoticed(cfg, plan)
+		result.restrictions, result.shareRoom = usage.Shares(cfg, plan, table)
+		result.hidesGrowth = table.ReusesPorts && usage.MayGrowUnnoticed(cfg, plan)
 	}
 	limits, room := usage.Limits(plan)
-	v.restrictions = append(v.restrictions, limits...)
-	v.limitRoom = room
+	result.restrictions = append(result.restrictions, limits...)
+	result.limitRoom = room
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v.restricts = t.last.restricts || len(v.restrictions) > 0
+	result.restricts = t.last.restricts || len(result.restrictions) > 0
 	// Scope leaves out the figures that only describe a restriction, and do not affect its rules.
-	changed = !slices.EqualFunc(v.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
-	t.last = v
+	changed = !slices.EqualFunc(result.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
+	t.last = result
 	return changed
 }
 

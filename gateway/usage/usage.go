@@ -236,10 +236,10 @@ func (c *Census) count(now time.Duration) error {
 		return nil
 	}
 	c.nextRegular = now + countEvery
-	for alike, n := range usage {
-		f := partner{alike.Route, alike.VIP, alike.To}
+	for conn, n := range usage {
+		f := partner{conn.Route, conn.VIP, conn.To}
 		flows[f] += n
-		if alike.Connecting {
+		if conn.Connecting {
 			unanswered[f] += n
 		}
 	}

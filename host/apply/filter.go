@@ -39,7 +39,7 @@ type Filter struct {
 }
 
 // OpenFilter returns a Filter for the named table. holderAPIPort is the TCP port at which holders answer agents (--names-port).
-func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
+func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *slog.Logger) (*Filter, error) {
 	applier, err := nft.New(log)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 	}
 	return &Filter{
 		table: table, applier: applier, guard: guard, log: log, noFallback: map[bool]bool{},
-		hostFirewall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, HolderAPIPort: names}, applier, log),
+		hostFirewall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, HolderAPIPort: holderAPIPort}, applier, log),
 	}, nil
 }
 

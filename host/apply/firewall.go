@@ -323,7 +323,7 @@ func (l *losses) forwardKind() int {
 
 // dropped returns the recent losses, with the chains that may have caused them. With onlyIfAllDropped, it leaves out the kinds
 // of which some packets pass.
-func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Dropped) {
+func (w *firewall) dropped(ctx context.Context, onlyIfAllDropped bool) (found []doctor.Dropped) {
 	w.count(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -332,7 +332,7 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 		if of <= fromPods && of != all.forwardKind() {
 			return false // forwarded, inZone and fromPods count the same drops
 		}
-		return l.total != l.baseline && (!whole || l.dropsAll()) // drops up to baseline are no longer reported
+		return l.total != l.baseline && (!onlyIfAllDropped || l.dropsAll()) // drops up to baseline are no longer reported
 	})
 }
 

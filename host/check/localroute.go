@@ -29,8 +29,8 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 		for _, r := range routes {
 			// A holder's own VIP has up to two local routes. The kernel adds one. For IPv6 the kernel's can be slow to appear,
 			// so Sallyport adds one in advance, with its own protocol number, and that one may remain.
-			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol
-			if !v.Cloud || ofClaim || !r.Dst.Contains(v.Addr) {
+			addedByHolder := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol
+			if !v.Cloud || addedByHolder || !r.Dst.Contains(v.Addr) {
 				continue
 			}
 			problems = append(problems, cluster.Problem{

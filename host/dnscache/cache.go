@@ -104,8 +104,8 @@ func (b *Cache) SetHosts(hosts []string) (changed bool) {
 	for _, wildcard := range wild {
 		namesUnder := b.namesUnder(wildcard)
 		dropped := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].dropped })
-		held := len(namesUnder) - len(dropped)
-		changed = b.trim(dropped, max(mostOfWildcard, 2*mostOfWildcard-held)) || changed
+		atHolder := len(namesUnder) - len(dropped)
+		changed = b.trim(dropped, max(mostOfWildcard, 2*mostOfWildcard-atHolder)) || changed
 	}
 	return changed
 }

@@ -28,7 +28,7 @@ type Eviction struct {
 // Next returns the evicted addresses after the caches, one for each VIP, have changed from before to after. hosts are the
 // hostnames and wildcards of all routes.
 func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now time.Time) Evicted {
-	var fresh Evicted
+	var newlyEvicted Evicted
 	for vip, cache := range before {
 		for name, n := range cache.Names {
 			routed := func(host string) bool { return cluster.HostMatches(host, name) }
@@ -37,12 +37,12 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 					// An address expires keptFor after DNS last returned it, or after a pod last queried its wildcard name,
 					// whichever is earlier. A zero time means that the limit has not begun to run.
 					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.LastQueried, now)}, time.Time.Compare)
-					fresh = append(fresh, Eviction{name, a.Addr, last.Add(keptFor)})
+					newlyEvicted = append(newlyEvicted, Eviction{name, a.Addr, last.Add(keptFor)})
 				}
 			}
 		}
 	}
-	next := slices.DeleteFunc(append(fresh, e...), func(old Eviction) bool {
+	next := slices.DeleteFunc(append(newlyEvicted, e...), func(old Eviction) bool {
 		for _, cache := range after {
 			if _, isBack := cache.Names[old.Name].Find(old.Addr); isBack {
 				return true

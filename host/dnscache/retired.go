@@ -37,11 +37,11 @@ func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGate
 	}
 	// Merge the caches, because the holders of two VIPs may have found different addresses for one name. All their names are
 	// retired at first, and the loop over after takes back those that are still in use.
-	var left Cache
+	var previous Cache
 	for _, cache := range before {
-		left.Merge(*cache, now)
+		previous.Merge(*cache, now)
 	}
-	for name, n := range left.Names {
+	for name, n := range previous.Names {
 		if len(n.Addresses) > 0 {
 			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, LastQueried: n.LastQueried, Targets: n.Targets}, At: now}
 		}

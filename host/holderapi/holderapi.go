@@ -149,19 +149,19 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
 	tag := r.Header.Get("If-None-Match")
-	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole cache
+	clientVersion, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole cache
 	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
 		cache, version, updated := s.AppliedCache(vip)
 		// A standby acknowledges a version by polling for the next one. A version later than ours is from another holder.
-		if standby != "" && s.Standbys != nil && known <= version {
-			s.standbyVersionsOf(vip).acknowledge(standby, known)
+		if standby != "" && s.Standbys != nil && clientVersion <= version {
+			s.standbyVersionsOf(vip).acknowledge(standby, clientVersion)
 		}
 		if tag != tagOf(version) {
 			var since uint64
 			// A client with this header needs only the changes since its version. Otherwise since is 0, for the whole cache.
 			if r.Header.Get(changesHeader) != "" {
-				since = known
+				since = clientVersion
 			}
 			parts, version := s.encoded.encode(vip, cache, version, since)
 			if r.UserAgent() == Agent && s.Standbys != nil {

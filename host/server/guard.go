@@ -28,11 +28,11 @@ type guard string
 const minTokenLength = 16
 
 // maxTokenFileSize is the size limit of the token file, in bytes.
-const mostToken = 64 << 10
+const maxTokenFileSize = 64 << 10
 
 // token reads the token. It is called for every remote request, so that a new token takes effect immediately.
 func (g guard) token() (string, error) {
-	text, err := safefile.Read(string(g), mostToken)
+	text, err := safefile.Read(string(g), maxTokenFileSize)
 	if err != nil {
 		return "", fmt.Errorf("--http-token-file: %w", err)
 	}
@@ -69,11 +69,11 @@ func TokenProblems(file string) []cluster.Problem {
 
 // Reasons for refusing a request.
 var (
-	errNoToken = errors.New("this path shows pods and partners, so only its own host may read it: use kubectl sallyport or --http ssh://HOST, or give both sides --http-token-file")
-	errUnread  = errors.New("the gateway cannot read --http-token-file, so it rejects requests from other hosts: run sallyport status on its host for the cause")
-	errToken   = errors.New("give the token of --http-token-file: Authorization: Bearer TOKEN")
-	errName    = errors.New("use an IP address or localhost in the URL, or give the token of --http-token-file: other hostnames are rejected to prevent DNS rebinding")
-	errSite    = errors.New("cross-site requests are not allowed")
+	errNoTokenFile     = errors.New("this path shows pods and partners, so only its own host may read it: use kubectl sallyport or --http ssh://HOST, or give both sides --http-token-file")
+	errTokenUnreadable = errors.New("the gateway cannot read --http-token-file, so it rejects requests from other hosts: run sallyport status on its host for the cause")
+	errToken           = errors.New("give the token of --http-token-file: Authorization: Bearer TOKEN")
+	errHostname        = errors.New("use an IP address or localhost in the URL, or give the token of --http-token-file: other hostnames are rejected to prevent DNS rebinding")
+	errCrossSite       = errors.New("cross-site requests are not allowed")
 )
 
 // admit returns an error if the request must be refused.
@@ -83,14 +83,14 @@ func (g guard) admit(r *http.Request) error {
 		// A browser on this host also runs other sites' scripts. They must not read this endpoint through a name of
 		// theirs that resolves to loopback (DNS rebinding).
 		case !isSafeHostHeader(r.Host) && g.checkToken(r) != nil:
-			return errName
+			return errHostname
 		case r.Header.Get("Sec-Fetch-Site") == "cross-site":
-			return errSite
+			return errCrossSite
 		}
 		return nil
 	}
 	if g == "" {
-		return errNoToken
+		return errNoTokenFile
 	}
 	return g.checkToken(r)
 }
@@ -102,7 +102,7 @@ func (g guard) checkToken(r *http.Request) error {
 	}
 	want, err := g.token()
 	if err != nil {
-		return errUnread // err would reveal the file's path
+		return errTokenUnreadable // err would reveal the file's path
 	}
 	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want)) // equal lengths hide the token's length
@@ -134,7 +134,7 @@ func localProgramOnly(next http.Handler) http.HandlerFunc {
 func refuseRebinding(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if fromThisHost(r) && !isSafeHostHeader(r.Host) {
-			http.Error(w, errName.Error(), http.StatusForbidden)
+			http.Error(w, errHostname.Error(), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -199,7 +199,7 @@ func (g guard) protectStream(next http.Handler) http.HandlerFunc {
 func (g guard) protectPage(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !fromThisHost(r) && g == "" {
-			http.Error(w, errNoToken.Error(), http.StatusForbidden)
+			http.Error(w, errNoTokenFile.Error(), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

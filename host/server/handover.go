@@ -33,13 +33,13 @@ func serveHandover(p handoverProgram) http.HandlerFunc {
 			http.Error(w, fmt.Sprintf("--vip %q: give the address to hand over, such as 192.0.2.10", r.FormValue("vip")), http.StatusBadRequest)
 			return
 		}
-		done, err := p.HandOver(r.Context(), vip, r.FormValue("to"))
+		result, err := p.HandOver(r.Context(), vip, r.FormValue("to"))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(done) // fails only if the client went away
+		_ = json.NewEncoder(w).Encode(result) // fails only if the client went away
 	}
 }
 
@@ -47,10 +47,10 @@ func serveHandover(p handoverProgram) http.HandlerFunc {
 // which no other host can have.
 func local(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if err != nil || !ok {
 		return false
 	}
-	to, err := netip.ParseAddrPort(at.String())
+	to, err := netip.ParseAddrPort(localAddr.String())
 	return err == nil && (from.Addr().Unmap().IsLoopback() || from.Addr().Unmap() == to.Addr().Unmap())
 }

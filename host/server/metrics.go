@@ -146,7 +146,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, kind, v, labels...)
 	}
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) { emit(d, prometheus.GaugeValue, v, labels) }
-	total := func(d *prometheus.Desc, v uint64, labels ...string) {
+	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
 		emit(d, prometheus.CounterValue, float64(v), labels)
 	}
 	gauge(descInfo, 1, s.Program, s.Version, s.Node, s.Netfilter, s.Priority)
@@ -174,9 +174,9 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			gauge(descReplicas, float64(v.Replicas), vip)
 			gauge(descVoters, float64(len(v.Voters)), vip)
 			collectPorts(v, gauge)
-			collectRelay(v, gauge, total)
+			collectRelay(v, gauge, counter)
 			ch <- prometheus.MustNewConstMetric(descWithout, prometheus.CounterValue, v.WithoutHolderSeconds, vip)
-			total(descDuplicates, v.DuplicateOwners, vip)
+			counter(descDuplicates, v.DuplicateOwners, vip)
 			if f := v.Failover; f != nil {
 				gauge(descFailover, f.Seconds, vip, f.Reason)
 				gauge(descFailoverAt, float64(f.At.UnixMilli())/1000, vip)
@@ -184,34 +184,34 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			// Export zeros, because a counter that first appears at 1 shows no increase.
 			for _, reason := range election.Reasons() {
 				if v.Transitions[reason] == 0 {
-					total(descTransitions, 0, vip, reason)
+					counter(descTransitions, 0, vip, reason)
 				}
 			}
 			for reason, n := range v.Transitions {
-				total(descTransitions, n, vip, reason)
+				counter(descTransitions, n, vip, reason)
 			}
 		}
-		collectReplication(s.VIPs, gauge, total)
-		collectCloud(s.VIPs, gauge, total)
-		collectAudit(s.Audit, total)
+		collectReplication(s.VIPs, gauge, counter)
+		collectCloud(s.VIPs, gauge, counter)
+		collectAudit(s.Audit, counter)
 		collectUsage(&s, gauge)
-		collectRouteHealth(&s, gauge, total)
+		collectRouteHealth(&s, gauge, counter)
 		collectNames(s.VIPs, s.Names, gauge)
 		for _, r := range s.Routes {
-			total(descPackets, r.Sent.Packets, r.Name, r.VIP.String())
-			total(descBytes, r.Sent.Bytes, r.Name, r.VIP.String())
+			counter(descPackets, r.Sent.Packets, r.Name, r.VIP.String())
+			counter(descBytes, r.Sent.Bytes, r.Name, r.VIP.String())
 		}
 	}
 	if s.Program == "agent" {
-		collectRetries(&s, gauge, total)
-		collectWrongSources(&s, gauge, total)
+		collectRetries(&s, gauge, counter)
+		collectWrongSources(&s, gauge, counter)
 	}
-	collectFastPath(s.FastPath, gauge, total)
+	collectFastPath(s.FastPath, gauge, counter)
 	for reason, n := range s.Dropped {
-		total(descDropped, n.Packets, reason)
+		counter(descDropped, n.Packets, reason)
 	}
 	for namespace, n := range s.ExclusiveDrops {
-		total(descExclusiveDrops, n.Packets, namespace)
+		counter(descExclusiveDrops, n.Packets, namespace)
 	}
 	problems := map[string]int{}
 	for _, p := range s.Problems {

@@ -105,8 +105,8 @@ func listen(flag, addr string) (net.Listener, error) {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		hint = "give another address and port, or stop the process that uses it, and restart"
 	}
-	if _, port, wrong := net.SplitHostPort(addr); wrong == nil {
-		if number, wrong := strconv.ParseUint(port, 10, 16); wrong == nil {
+	if _, port, parseErr := net.SplitHostPort(addr); parseErr == nil {
+		if number, parseErr := strconv.ParseUint(port, 10, 16); parseErr == nil {
 			err = portowner.PortTaken(err, "tcp", uint16(number))
 		}
 	}

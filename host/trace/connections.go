@@ -19,15 +19,15 @@ import (
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
 	w.beginStep("connections", w.Agent.Node)
-	old := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
+	unsteered := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
 	switch {
-	case old < 0:
+	case unsteered < 0:
 	// Dialled is set if the pod has connected to a Service's address.
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
-		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[old].From.Port()),
+		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[unsteered].From.Port()),
 			vip.String(), doctor.IPVSAdvice)
 	default:
-		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[old].From.Port()),
+		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[unsteered].From.Port()),
 			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")
 	}
 	var unanswered []netip.AddrPort // connections that entered the tunnel correctly, but got no reply
@@ -88,20 +88,20 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 // detect that alone.
 func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	// Remote is the address to which the node tunnels the VIP's packets.
-	node, to := w.Agent.Node, w.Agent.Remote
-	from, at := node, to.String()
+	node, remote := w.Agent.Node, w.Agent.Remote
+	sender, receiver := node, remote.String()
 	var found string
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
-		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), to)
+		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), remote)
 	// The agent's probes of the tunnel ran without an error, but neither a ping nor a TCP connection got through.
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
-		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", to)
+		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
-		found, from, at = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
+		found, sender, receiver = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
 	default:
 		return
 	}
 	w.add(Wrong, found, "tunnel packets arrive at the other end",
-		fmt.Sprintf("allow the tunnel's UDP port (4793 by default) from %s to %s in both hosts' firewalls and in the network, which must also carry the VIP; then make the pod reconnect", from, at))
+		fmt.Sprintf("allow the tunnel's UDP port (4793 by default) from %s to %s in both hosts' firewalls and in the network, which must also carry the VIP; then make the pod reconnect", sender, receiver))
 }

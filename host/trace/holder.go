@@ -47,10 +47,10 @@ func (w *walk) noGatewayAnswered(vip netip.Addr) {
 
 // findHolder returns the VIP's holder. It returns false unless exactly one gateway answered that it holds the VIP.
 func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
-	var holders, known []Gateway
+	var holders, configured []Gateway
 	for _, g := range w.Gateways {
 		if g.Configured {
-			known = append(known, g)
+			configured = append(configured, g)
 		}
 		if g.Held {
 			holders = append(holders, g)
@@ -62,24 +62,24 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 		w.noGatewayAnswered(vip)
 		return h, false
 	// The address is no VIP, but one of the further egress IPs that move with a VIP (its block).
-	case len(known) == 0 && w.Gateways[0].Blocks.VIP(vip) != vip:
+	case len(configured) == 0 && w.Gateways[0].Blocks.VIP(vip) != vip:
 		w.notAVIP(vip, w.Gateways[0].Blocks)
 		return h, false
-	case len(known) == 0:
+	case len(configured) == 0:
 		w.add(Wrong, "no gateway is configured to hold "+vip.String(), "one that holds it", "add it to the gateways' --vip, or correct the route's spec.vip")
 		return h, false
 	case len(holders) == 0:
-		if holder := w.silentHolder(known); holder != "" {
+		if holder := w.silentHolder(configured); holder != "" {
 			but := "was not queried"
 			cure := "query its host too, with --http ssh://HOST,ssh://HOST"
 			if len(w.Silent) > 0 {
 				but = "is not among the gateways that answered"
 				cure = "check why it does not answer, or " + cure
 			}
-			w.add(Unknown, fmt.Sprintf("%s holds %s according to %s, but %s", holder, vip, known[0].Name, but), "an answer from the holder", cure+"; the remaining steps need its answer")
+			w.add(Unknown, fmt.Sprintf("%s holds %s according to %s, but %s", holder, vip, configured[0].Name, but), "an answer from the holder", cure+"; the remaining steps need its answer")
 			return h, false
 		}
-		w.add(Wrong, "no gateway holds "+vip.String()+": "+w.whyNoHolder(known), "one holder",
+		w.add(Wrong, "no gateway holds "+vip.String()+": "+w.whyNoHolder(configured), "one holder",
 			"fix the reported cause: more than half of the gateways must reach each other, and one of them must be eligible")
 		return h, false
 	case len(holders) > 1:
@@ -109,8 +109,8 @@ func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
 
 // silentHolder returns the holder that all answering gateways name, if that holder gave no answer itself, and otherwise
 // "". It may be down, or not have been asked, as when only one host's gateway is asked.
-func (w *walk) silentHolder(known []Gateway) string {
-	holder := known[0].Holder
+func (w *walk) silentHolder(configured []Gateway) string {
+	holder := configured[0].Holder
 	for _, g := range w.Gateways {
 		if g.Name == holder || g.Configured && g.Holder != holder {
 			return ""
@@ -140,16 +140,16 @@ func (w *walk) mtu() {
 
 // whyNoHolder explains why the VIP has no holder. configured are the gateways that have the VIP in their --vip. The explanation
 // comes mainly from the response of the gateway that reaches the most voters.
-func (w *walk) whyNoHolder(known []Gateway) string {
-	best := slices.MaxFunc(known, func(a, b Gateway) int { return len(a.Voters) - len(b.Voters) })
-	for _, g := range known {
+func (w *walk) whyNoHolder(configured []Gateway) string {
+	best := slices.MaxFunc(configured, func(a, b Gateway) int { return len(a.Voters) - len(b.Voters) })
+	for _, g := range configured {
 		if g.Holder != "" {
 			return fmt.Sprintf("%s reports %s as the holder, but that gateway did not confirm it", g.Name, g.Holder)
 		}
 	}
 	// If the VIP's node= excludes that gateway, one that may hold the VIP and has a quorum knows more about the cause.
-	if i := slices.IndexFunc(known, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
-		best = known[i]
+	if i := slices.IndexFunc(configured, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
+		best = configured[i]
 	}
 	switch {
 	case len(best.Voters) < best.Quorum:

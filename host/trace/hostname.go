@@ -15,12 +15,12 @@ func (w *walk) hostnameShadowed() {
 	view, name := w.Agent.View, w.Question.Host
 	// view is the agent's explanation of the packet: view.Route wins it, and view.Candidates has a verdict for each route. Keep
 	// the routes that list the hostname and that match the packet too (Refuses is empty).
-	listing := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
+	routesWithName := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
 	// All is well if one of them has the same egress IP as the winner.
-	if len(listing) == 0 || slices.ContainsFunc(listing, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
+	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
 		return
 	}
-	meant := listing[0]
+	meant := routesWithName[0]
 	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s", meant.Route, name, view.Route, w.Question.Packet.Dst, view.EgressIP()),
 		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }

@@ -55,7 +55,7 @@ func (w *walk) applied(c Common) {
 
 // filter checks the packet filter in two steps, one for the nftables sets and one for the rules. setsStep and rulesStep are the
 // steps' names, and setsOK is the text for the first step if it passes.
-func (w *walk) filter(c Common, sets, rules, foundSets string) {
+func (w *walk) filter(c Common, setsStep, rulesStep, setsOK string) {
 	var inSets, inRules []string
 	for _, p := range c.PendingFilter {
 		if p.Set {
@@ -64,8 +64,8 @@ func (w *walk) filter(c Common, sets, rules, foundSets string) {
 			inRules = append(inRules, p.String())
 		}
 	}
-	w.checkPresent(sets, inSets, foundSets)
-	w.checkPresent(rules, inRules, "all of Sallyport's rules are present")
+	w.checkPresent(setsStep, inSets, setsOK)
+	w.checkPresent(rulesStep, inRules, "all of Sallyport's rules are present")
 }
 
 // checkPresent adds a step with the given name. The step fails if missing lists anything, and otherwise passes with the text

@@ -38,31 +38,31 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	for _, r := range view.Routes {
 		routes[r.Name] = r
 	}
-	var foreign []string
+	var notAllowing []string
 	selected := false
-	cure := "ask the platform team for a route that allows namespace " + pod.Namespace
+	fix := "ask the platform team for a route that allows namespace " + pod.Namespace
 	// The empty Packet does not matter, because only the selection is read. Admits: the route allows the pod's namespace.
-	for _, c := range cluster.Verdicts(view, pod, cluster.Packet{}) {
+	for _, verdict := range cluster.Verdicts(view, pod, cluster.Packet{}) {
 		switch {
-		case !c.Exists:
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", c.SelectedBy, c.Route), "", "correct the annotation sallyport.dev/egress-routes")
-		case !c.Admits && c.SelectedBy != "":
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", c.SelectedBy, c.Route, pod.Namespace), "", "remove the route from the annotation")
-		case !c.Admits:
-			foreign = append(foreign, c.Route)
-		case c.SelectedBy == "":
-			w.missedBy(routes[c.Route], pod)
-			cure = "if a route that allows the namespace is meant for the pod, list it in the pod's annotation sallyport.dev/egress-routes"
+		case !verdict.Exists:
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", verdict.SelectedBy, verdict.Route), "", "correct the annotation sallyport.dev/egress-routes")
+		case !verdict.Admits && verdict.SelectedBy != "":
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", verdict.SelectedBy, verdict.Route, pod.Namespace), "", "remove the route from the annotation")
+		case !verdict.Admits:
+			notAllowing = append(notAllowing, verdict.Route)
+		case verdict.SelectedBy == "":
+			w.missedBy(routes[verdict.Route], pod)
+			fix = "if a route that allows the namespace is meant for the pod, list it in the pod's annotation sallyport.dev/egress-routes"
 		default:
-			w.selectedBy(routes[c.Route], c.SelectedBy)
+			w.selectedBy(routes[verdict.Route], verdict.SelectedBy)
 			selected = true
 		}
 	}
-	if len(foreign) > 0 {
-		w.add(Note, fmt.Sprintf("these EgressRoutes do not allow namespace %s: %s", pod.Namespace, strings.Join(foreign, ", ")), "", "")
+	if len(notAllowing) > 0 {
+		w.add(Note, fmt.Sprintf("these EgressRoutes do not allow namespace %s: %s", pod.Namespace, strings.Join(notAllowing, ", ")), "", "")
 	}
 	if !selected {
-		w.add(Wrong, "no route selects the pod", "", cure)
+		w.add(Wrong, "no route selects the pod", "", fix)
 	}
 }
 

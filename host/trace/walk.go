@@ -195,30 +195,30 @@ func (w *walk) selection() bool {
 	//   - admitted select the pod and allow its namespace, but lack the destination;
 	//   - annotated are named by an annotation, but do not exist or do not allow the namespace;
 	//   - usable allow the namespace, but do not select the pod.
-	var selected, admitted []cluster.RouteVerdict
-	var candidates []string
+	var annotated, admitted []cluster.RouteVerdict
+	var usable []string
 	for _, c := range view.Candidates {
 		switch {
 		case c.SelectedBy != "" && c.Exists && c.Admits:
 			admitted = append(admitted, c)
 		// Older agents report a matching podSelector even if the route is for another namespace. Ignore those routes.
 		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector:
-			selected = append(selected, c)
+			annotated = append(annotated, c)
 		case c.Admits:
-			candidates = append(candidates, c.Route)
+			usable = append(usable, c.Route)
 		}
 	}
 	// A route that does not allow the namespace has another team's egress IP, so no advice may lead to it.
 	instead := "ask the platform team for a route that allows namespace " + w.Question.Namespace + " and has the destination"
-	if len(candidates) > 0 {
-		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(candidates, ", ")
+	if len(usable) > 0 {
+		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(usable, ", ")
 	}
 	// Among the annotated routes, those that have the destination are most likely the ones that were meant. Refuses says why
 	// none of a route's destinations matches, so "" means that one does.
-	slices.SortStableFunc(selected, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(annotated, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
 	switch {
-	case len(selected) > 0 && (len(admitted) == 0 || selected[0].Exists && selected[0].Refuses == ""):
-		c := selected[0]
+	case len(annotated) > 0 && (len(admitted) == 0 || annotated[0].Exists && annotated[0].Refuses == ""):
+		c := annotated[0]
 		if !c.Exists {
 			w.beginStep("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route),
 				"the name of an existing route", "create it, or correct the annotation sallyport.dev/egress-routes")
@@ -239,7 +239,7 @@ func (w *walk) selection() bool {
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
 		cure := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + instead
 		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(admitted), cure))
-	case len(candidates) == 0:
+	case len(usable) == 0:
 		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
 			"a route that selects the pod", instead)
 	default:

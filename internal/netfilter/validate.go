@@ -57,9 +57,9 @@ func (t Table) Validate() error {
 			}
 		}
 	}
-	spreads := map[string]bool{}
+	balancers := map[string]bool{}
 	for _, s := range t.LoadBalancers {
-		spreads[s.Name] = true
+		balancers[s.Name] = true
 	}
 	for _, name := range t.CounterNames() {
 		if strings.HasPrefix(name, "_") {
@@ -100,7 +100,7 @@ func (t Table) Validate() error {
 			}
 			switch a := r.Action.(type) {
 			case DNAT:
-				if !spreads[a.By] {
+				if !balancers[a.By] {
 					bad("%s: there is no spread %s", at, a.By)
 				}
 			case Classify:

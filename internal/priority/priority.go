@@ -114,7 +114,7 @@ func raise(to schedClass) (inEffect string, raised bool) {
 
 // setAll sets the class of every thread except those in skip. sched_setattr(2) changes only one thread, and a new thread
 // inherits its creator's class, so setAll lists the threads again until it finds no new one.
-func setAll(to schedClass, but map[int]schedClass) error {
+func setAll(to schedClass, skip map[int]schedClass) error {
 	done := map[int]bool{}
 	for {
 		tids, err := threads()
@@ -123,7 +123,7 @@ func setAll(to schedClass, but map[int]schedClass) error {
 		}
 		found := false
 		for _, tid := range tids {
-			if _, not := but[tid]; not || done[tid] {
+			if _, skipped := skip[tid]; skipped || done[tid] {
 				continue
 			}
 			found = true

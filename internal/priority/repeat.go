@@ -31,9 +31,9 @@ func Repeat(step func() (work int, err error)) (err error) {
 	}
 	for err == nil {
 		// Under light load, step on a new goroutine, which is not locked to a thread. Under heavy load, step on this one.
-		var plain sync.WaitGroup
-		plain.Go(func() { stepWhile(true) })
-		plain.Wait()
+		var unlocked sync.WaitGroup
+		unlocked.Go(func() { stepWhile(true) })
+		unlocked.Wait()
 		stepWhile(false)
 	}
 	return err

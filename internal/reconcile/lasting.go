@@ -25,18 +25,18 @@ func AwaitPersistent(ctx context.Context, changes <-chan struct{}, log *slog.Log
 	l.Failure = "cannot read the host's interfaces"
 	l.FailureLevel = slog.LevelWarn
 	l.Do = func(context.Context) error {
-		now, err := read()
-		if now.What != before {
-			before = now.What
+		current, err := read()
+		if current.What != before {
+			before = current.What
 			since = time.Now()
 		}
 		// Read again when the condition will have lasted long enough.
-		l.Resync = now.MinDuration - time.Since(since)
+		l.Resync = current.MinDuration - time.Since(since)
 		switch {
-		case now.What == "":
+		case current.What == "":
 			l.Resync = time.Hour
 		case l.Resync <= 0:
-			what = now.What
+			what = current.What
 			end()
 		}
 		return err

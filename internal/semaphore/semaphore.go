@@ -11,15 +11,15 @@ import (
 type Semaphore struct {
 	total, perClient int
 
-	mu    sync.Mutex
-	taken int
-	from  map[netip.Addr]int
-	freed chan struct{} // closed when a slot becomes free
+	mu      sync.Mutex
+	taken   int
+	takenBy map[netip.Addr]int
+	freed   chan struct{} // closed when a slot becomes free
 }
 
 // New returns a Semaphore with total slots, of which one address can have at most perClient.
 func New(total, perClient int) *Semaphore {
-	return &Semaphore{total: total, perClient: perClient, from: map[netip.Addr]int{}, freed: make(chan struct{})}
+	return &Semaphore{total: total, perClient: perClient, takenBy: map[netip.Addr]int{}, freed: make(chan struct{})}
 }
 
 // Acquire takes a slot until release is called. It returns nil if no slot is free. Calling release again has no effect.
@@ -46,11 +46,11 @@ func (p *Semaphore) Wait(ctx context.Context, client netip.Addr) (release func()
 func (p *Semaphore) acquire(client netip.Addr) (release func(), freed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.taken >= p.total || p.from[client] >= p.perClient {
+	if p.taken >= p.total || p.takenBy[client] >= p.perClient {
 		return nil, p.freed
 	}
 	p.taken++
-	p.from[client]++
+	p.takenBy[client]++
 	return sync.OnceFunc(func() { p.release(client) }), nil
 }
 
@@ -58,8 +58,8 @@ func (p *Semaphore) release(client netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken--
-	if p.from[client]--; p.from[client] == 0 {
-		delete(p.from, client)
+	if p.takenBy[client]--; p.takenBy[client] == 0 {
+		delete(p.takenBy, client)
 	}
 	close(p.freed)
 	p.freed = make(chan struct{})

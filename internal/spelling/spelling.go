@@ -20,22 +20,22 @@ func Nearest(word string, known []string) string {
 // swaps of adjacent letters, with no letter swapped twice.
 func distance(a, b string) int {
 	// row[j] is the distance between a[:i] and b[:j]. The two earlier rows are those for i-2 and i-1.
-	var before, last []int
+	var secondLastRow, lastRow []int
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
 	for i := 1; i <= len(a); i++ {
-		before, last, row = last, row, make([]int, len(b)+1)
+		secondLastRow, lastRow, row = lastRow, row, make([]int, len(b)+1)
 		row[0] = i
 		for j := 1; j <= len(b); j++ {
-			changed := last[j-1]
+			substitution := lastRow[j-1]
 			if a[i-1] != b[j-1] {
-				changed++
+				substitution++
 			}
-			row[j] = min(changed, last[j]+1, row[j-1]+1)
+			row[j] = min(substitution, lastRow[j]+1, row[j-1]+1)
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
+				row[j] = min(row[j], secondLastRow[j-2]+1)
 			}
 		}
 	}

@@ -62,7 +62,7 @@ func WithTimeout(ctx context.Context, call func() error) error {
 	defer runtime.UnlockOSThread()
 	thread := fmt.Sprintf("/proc/self/task/%d", unix.Gettid())
 	others := childrenOf(thread) // started by other goroutines that used this thread before; they must not be killed
-	running, returned := context.WithCancel(context.Background())
+	running, stopKiller := context.WithCancel(context.Background())
 	var killer sync.WaitGroup
 	killer.Go(func() {
 		reconcile.Every(running, 100*time.Millisecond, func(context.Context) {
@@ -72,7 +72,7 @@ func WithTimeout(ctx context.Context, call func() error) error {
 		})
 	})
 	err := call()
-	returned()
+	stopKiller()
 	killer.Wait() // before another goroutine gets the thread
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)

@@ -11,9 +11,9 @@ import (
 type Certificate struct{ cache *cache[tls.Certificate] }
 
 // OpenCertificate loads tls.crt and tls.key from a directory, such as a mounted Secret of type kubernetes.io/tls.
-func OpenCertificate(folder string, log *slog.Logger) (*Certificate, error) {
-	c, err := newCache(folder, func(folder string) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(folder, "tls.crt"), filepath.Join(folder, "tls.key"))
+func OpenCertificate(dir string, log *slog.Logger) (*Certificate, error) {
+	c, err := newCache(dir, func(dir string) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"))
 		if err != nil {
 			return nil, fmt.Errorf("read the certificate: %w: give a directory with tls.crt and tls.key", err)
 		}

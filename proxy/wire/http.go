@@ -27,13 +27,13 @@ type request struct {
 // http reads a CONNECT request, or a request for an http:// URL. If the request lacks credentials, http answers 407 and reads
 // another request. Many clients send credentials only after that challenge, on the same connection (RFC 9110, 9.3.6 and 11.7).
 func (c client) http(admit Admit) (*ClientRequest, error) {
-	var asked error // the refusal that was sent as a 407, if any
+	var challenge error // the refusal that was sent as a 407, if any
 	for {
 		r, err := c.readRequest()
 		if err != nil {
 			// The client has left or stalled after the challenge, so report the missing credentials.
-			if asked != nil && !isSyntax(err) {
-				return nil, errors.Join(err, asked)
+			if challenge != nil && !isSyntax(err) {
+				return nil, errors.Join(err, challenge)
 			}
 			return nil, c.readError(err)
 		}
@@ -43,13 +43,13 @@ func (c client) http(admit Admit) (*ClientRequest, error) {
 			return nil, refuse(proxy.Refuse(proxy.Unsupported,
 				"%s: the request has no http:// URL: configure this address as the client's proxy, and use CONNECT or SOCKS5 for other schemes", escape.Brief(r.method, longestPrinted)))
 		}
-		user, password, given := (&http.Request{Header: http.Header{"Authorization": r.fields.values("Proxy-Authorization")}}).BasicAuth()
+		user, password, hasCredentials := (&http.Request{Header: http.Header{"Authorization": r.fields.values("Proxy-Authorization")}}).BasicAuth()
 		if refusal := admit(user, password); refusal != nil {
-			again := refusal.Reason == proxy.BadCredentials && !given && r.keepsAlive()
-			if err := r.writeRefusal(c, refusal.Reason.HTTP(), refusal, again); err != nil || !again {
+			keepOpen := refusal.Reason == proxy.BadCredentials && !hasCredentials && r.keepsAlive()
+			if err := r.writeRefusal(c, refusal.Reason.HTTP(), refusal, keepOpen); err != nil || !keepOpen {
 				return nil, errors.Join(err, refusal)
 			}
-			asked = refusal
+			challenge = refusal
 			continue
 		}
 		if r.method != http.MethodConnect {
@@ -124,7 +124,7 @@ func (r *request) refuse(w io.Writer, why *proxy.Refusal) error {
 
 // writeRefusal puts the message in the status line, which is what clients show, and in the body. keepOpen keeps the connection
 // open for another request.
-func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, again bool) error {
+func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, keepOpen bool) error {
 	header := ""
 	if why.Reason == proxy.BadCredentials {
 		header = "Proxy-Authenticate: Basic realm=\"sallyport\", charset=\"UTF-8\"\r\n"
@@ -132,7 +132,7 @@ func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, agai
 	if why.Reason == proxy.Unsupported {
 		header = "Allow: CONNECT\r\n"
 	}
-	if !again {
+	if !keepOpen {
 		header += "Connection: close\r\n"
 	}
 	text := escape.Text(why.Message)

@@ -164,9 +164,9 @@ func (b *Block) listen(context.Context) error {
 		return err
 	}
 	// The last address is the VIP itself, on whose interface the block is.
-	if outside := interfaceAddrs[len(interfaceAddrs)-1]; b.listener == nil || !b.listener.Listens(outside) {
+	if vipAddr := interfaceAddrs[len(interfaceAddrs)-1]; b.listener == nil || !b.listener.Listens(vipAddr) {
 		b.stopListening()
-		listener, err := host.ListenBlock(outside, v.Block)
+		listener, err := host.ListenBlock(vipAddr, v.Block)
 		if err != nil {
 			return err
 		}

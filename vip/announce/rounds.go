@@ -41,10 +41,10 @@ func (b *Block) announce(ctx context.Context, e layer2.InterfaceAddr) {
 		if round < len(roundPauses) {
 			pause = roundPauses[round]
 		}
-		paused, cancel := context.WithTimeout(ctx, pause)
-		for paused.Err() == nil {
+		pauseCtx, cancel := context.WithTimeout(ctx, pause)
+		for pauseCtx.Err() == nil {
 			select {
-			case <-paused.Done():
+			case <-pauseCtx.Done():
 			case <-b.changed:
 				announced = b.announceNew(ctx, e, round, announced)
 			}

@@ -27,12 +27,12 @@ func (f *Fence) SetBypass(p Bypass) error {
 // AllowBypass sets whether packets of the addresses may use the Bypass while the fence is open. Allow it only while the
 // addresses are on their interfaces: during a handover, the packets for a removed address must go through the kernel, which
 // queues them for the next holder.
-func (f *Fence) AllowBypass(addrs []netip.Addr, may bool) error {
+func (f *Fence) AllowBypass(addrs []netip.Addr, allowed bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var errs []error
 	for _, a := range addrs {
-		f.bypassAllowed[a] = may
+		f.bypassAllowed[a] = allowed
 		errs = append(errs, f.updateBypass(a))
 	}
 	return errors.Join(errs...)

@@ -57,17 +57,17 @@ func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 // missingFrom is closedEarly for one set.
 func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending) {
 	f.mu.Lock()
-	sure := maps.Clone(f.sureUntil) // until when each address's element must exist
+	expected := maps.Clone(f.sureUntil) // until when each address's element must exist
 	f.mu.Unlock()
 	if f.nft.Elements(t, set, func(e wire.Element) {
 		a, _ := netip.AddrFromSlice([]byte(e.Key))
-		delete(sure, a)
+		delete(expected, a)
 	}) != nil {
 		return nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for a, until := range sure {
+	for a, until := range expected {
 		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a, boottime.Now()) {
 			found = append(found, netfilter.Pending{Object: fmt.Sprintf("set %s %s", t, set), Text: "lacks " + a.String()})
 		}

@@ -21,18 +21,18 @@ import (
 // Solicit sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source, from, is an address of this
 // host, which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). If from is the zero
 // Addr, ARP uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to dstMAC, or is broadcast if that is nil.
-func (h *Host) Solicit(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
+func (h *Host) Solicit(index int, from, neighbour netip.Addr, dstMAC net.HardwareAddr) error {
 	// Read the MAC each time: the neighbour learns it, and an outdated one would misdirect the neighbour's packets.
 	link, err := h.links.LinkByIndex(index)
 	if err != nil {
 		return err
 	}
-	own := link.Attrs().HardwareAddr
+	ownMAC := link.Attrs().HardwareAddr
 	if neighbour.Is6() {
-		return icmpv6{from: from, to: solicitedNode(neighbour), body: ndpBody(solicitation, 0, neighbour, sourceMAC, own)}.send(h, index)
+		return icmpv6{from: from, to: solicitedNode(neighbour), body: ndpBody(solicitation, 0, neighbour, sourceMAC, ownMAC)}.send(h, index)
 	}
-	frame := ARP(Request, own, from, nil, neighbour)
-	copy(frame, at)
+	frame := ARP(Request, ownMAC, from, nil, neighbour)
+	copy(frame, dstMAC)
 	return arpFrame(frame).send(h, index)
 }
 

@@ -31,7 +31,7 @@ func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 		return nil, fmt.Errorf("find lo: %w", err)
 	}
 	var own []netip.Addr
-	numbered := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
+	hasEarlierAddr := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
 		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.addedBySallyport(a, addrs) {
 			continue
@@ -39,10 +39,10 @@ func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 		of := onInterface{FamilyOf(a.addr), a.index}
 		// An address is primary if it has a subnet. A /32 or /128 is primary too in two cases: it is the interface's first
 		// address, as clouds assign it, or it is an IPv6 address that expires, as one from DHCPv6 does.
-		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !numbered[of] || a.addr.Is6() && a.expires) {
+		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !hasEarlierAddr[of] || a.addr.Is6() && a.expires) {
 			own = append(own, a.addr)
 		}
-		numbered[of] = true
+		hasEarlierAddr[of] = true
 	}
 	return own, nil
 }

@@ -85,13 +85,13 @@ func (s *TCPSampler) Read() (all []Acknowledgement) {
 		if err != nil {
 			break
 		}
-		source, destination, start := b[12:16], b[16:20], int(b[0]&0xf)*4
+		source, destination, tcpOffset := b[12:16], b[16:20], int(b[0]&0xf)*4
 		if b[0]>>4 == 6 {
-			source, destination, start = b[8:24], b[24:40], 40
+			source, destination, tcpOffset = b[8:24], b[24:40], 40
 		}
 		const ack, reset = 0x10, 0x04
-		tcp := b[start:]
-		if link, is := from.(*unix.SockaddrLinklayer); is && link.Pkttype == unix.PACKET_HOST && n >= start+20 && tcp[13]&(ack|reset) == ack {
+		tcp := b[tcpOffset:]
+		if link, is := from.(*unix.SockaddrLinklayer); is && link.Pkttype == unix.PACKET_HOST && n >= tcpOffset+20 && tcp[13]&(ack|reset) == ack {
 			all = append(all, Acknowledgement{
 				Index: link.Ifindex, From: addrPort(source, tcp), To: addrPort(destination, tcp[2:]),
 				Seq: binary.BigEndian.Uint32(tcp[4:]), Ack: binary.BigEndian.Uint32(tcp[8:]),

@@ -236,13 +236,13 @@ func (f *familyRelay) clear() error {
 }
 
 func (f *familyRelay) remove() error {
-	restored := f.restoreQueues()
+	errRestore := f.restoreQueues()
 	if err := f.nft.Remove(f.table()); err != nil {
-		return errors.Join(restored, fmt.Errorf("remove the relay: %w", err))
+		return errors.Join(errRestore, fmt.Errorf("remove the relay: %w", err))
 	}
 	clear(f.leaving)
 	f.gateways = nil
-	return restored
+	return errRestore
 }
 
 func (f *familyRelay) table() wire.Table { return wire.Table{Family: wire.Netdev, Name: f.name} }

@@ -70,22 +70,22 @@ func (f *familyRelay) enlargeQueues(sizes map[int]uint32) {
 
 // restoreQueues restores the queue sizes that this process enlarged, or that an earlier process recorded in the table.
 func (f *familyRelay) restoreQueues() error {
-	before := maps.Clone(f.savedSizes)
+	originalSizes := maps.Clone(f.savedSizes)
 	clear(f.savedSizes)
-	if err := f.nft.Elements(f.table(), queuesMap.Name, func(e wire.Element) { recordQueue(before, e) }); err != nil {
+	if err := f.nft.Elements(f.table(), queuesMap.Name, func(e wire.Element) { recordQueue(originalSizes, e) }); err != nil {
 		return fmt.Errorf("read map %s of the relay: %w", queuesMap.Name, err)
 	}
 	var errs []error
-	for index, bytes := range before {
+	for index, bytes := range originalSizes {
 		errs = append(errs, setQueue(f.host, f.family, index, bytes))
 	}
 	return errors.Join(errs...)
 }
 
 // recordQueue decodes an element that saveQueues has written, and adds it to originalSizes.
-func recordQueue(before map[int]uint32, e wire.Element) {
+func recordQueue(originalSizes map[int]uint32, e wire.Element) {
 	if len(e.Key) == 4 && len(e.Data) == 4 {
-		before[int(binary.NativeEndian.Uint32([]byte(e.Key)))] = binary.NativeEndian.Uint32([]byte(e.Data))
+		originalSizes[int(binary.NativeEndian.Uint32([]byte(e.Key)))] = binary.NativeEndian.Uint32([]byte(e.Data))
 	}
 }
 

@@ -84,7 +84,7 @@ func (s *RoutedRelay) Watch(ctx context.Context, log *slog.Logger, changed func(
 func (s *RoutedRelay) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareLaterPerNode || !reflect.DeepEqual(l, s.applied) {
+	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareIntervalPerNode || !reflect.DeepEqual(l, s.applied) {
 		if err := s.syncTable(l); err != nil {
 			s.stale.Store(true)
 			return err
@@ -98,7 +98,7 @@ func (s *RoutedRelay) Apply(l Layout) error {
 
 // Apply compares an unchanged Layout with the kernel at most once in compareIntervalPerNode times the number of nodes. The
 // interval grows with the cluster, because each comparison reads a set element for every node.
-const compareLaterPerNode = 5 * time.Millisecond
+const compareIntervalPerNode = 5 * time.Millisecond
 
 // syncTable writes the table for the layout, with the current set elements, unless the kernel has it already.
 func (s *RoutedRelay) syncTable(l Layout) error {

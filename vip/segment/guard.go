@@ -72,9 +72,9 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	local := wire.Addr(s.cfg.Local)
 	// On a host that runs both programs, the agent's chains come after the gateway's. The gateway then counts the packets that
 	// both would drop.
-	var later int32
+	var agentOffset int32
 	if s.cfg.Program == Agent {
-		later = 1
+		agentOffset = 1
 	}
 
 	// Priority -300 (raw) is before conntrack, which the members' packets bypass.
@@ -82,7 +82,7 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	tx.AddRule(t, "prerouting", "", toPort, ip.Dst().Is(local), members.Has(ip.Src()), wire.NoTrack)
 	tx.AddChain(t, "output", wire.Filter(unix.NF_INET_LOCAL_OUT, -300))
 	tx.AddRule(t, "output", "", toPort, ip.Src().Is(local), members.Has(ip.Dst()), wire.NoTrack)
-	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160+later))
+	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160+agentOffset))
 	tx.AddRule(t, "forward", "a pod's packet would look like this node's after masquerading", toPort, members.Has(ip.Dst()), refuse)
 
 	// This chain gets the packets that arrive at the segment's port.
@@ -98,7 +98,7 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 		tx.AddRule(t, "at-port", "", wire.In(name), wire.Return)
 	}
 	tx.AddRule(t, "at-port", "a pod's packet with a forged source", refuse)
-	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -145+later)) // before the gateway drops all other packets to a VIP
+	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -145+agentOffset)) // before the gateway drops all other packets to a VIP
 	tx.AddRule(t, "input", "", toPort, wire.Goto("at-port"))
 }
 

@@ -39,8 +39,8 @@ func (h *Hello) Exchange(d Device) (heard []net.HardwareAddr, err error) {
 	// flooding such frames.
 	const maxFramesPerCall = 256
 	for range maxFramesPerCall {
-		_, sender, empty := unix.Recvfrom(h.socket, frame, 0)
-		if empty != nil {
+		_, sender, recvErr := unix.Recvfrom(h.socket, frame, 0)
+		if recvErr != nil {
 			break // the socket does not block, so an error normally means that it is empty
 		}
 		if from, is := sender.(*unix.SockaddrLinklayer); is && from.Ifindex == d.Index {

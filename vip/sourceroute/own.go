@@ -191,7 +191,7 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 func withoutNeedlessThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {
-		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Route) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
+		return w.Interface == "" && !slices.ContainsFunc(wide, func(wider Route) bool { return wider.Dst.Bits() < w.Dst.Bits() && wider.Dst.Overlaps(w.Dst) })
 	})
 }
 

@@ -49,14 +49,14 @@ type VIPTable struct {
 
 // VIPTableRoutes is like Routes, for the VIPs' own tables, which vipTables has by VIP. If it is empty, the plan removes all
 // such tables from the kernel.
-func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own map[netip.Addr]VIPTable) tunnel.Plan {
-	if len(own) == 0 {
+func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, vipTables map[netip.Addr]VIPTable) tunnel.Plan {
+	if len(vipTables) == 0 {
 		return cfg.Outward(v6, nil)
 	}
 	p := cfg.Outward(v6, vips) // the ip rules, without routes
 	for _, v := range vips {
-		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Routes)...)
-		if own[v.VIP].Prohibit {
+		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), vipTables[v.VIP].Routes)...)
+		if vipTables[v.VIP].Prohibit {
 			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: defaultPrefix(v.VIP), Type: tunnel.Prohibit})
 		}
 	}
@@ -64,12 +64,12 @@ func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, own m
 }
 
 func routesOf(table int, planned []Route) (routes []tunnel.Route) {
-	for _, w := range planned {
-		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface}
-		if !w.Via.IsUnspecified() {
-			r.Via = w.Via
+	for _, wanted := range planned {
+		r := tunnel.Route{Table: table, Dst: wanted.Dst.Masked(), Device: wanted.Interface}
+		if !wanted.Via.IsUnspecified() {
+			r.Via = wanted.Via
 		}
-		if w.Interface != "" {
+		if wanted.Interface != "" {
 			r.Type = tunnel.Unicast
 		}
 		routes = append(routes, r)

@@ -61,7 +61,7 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 	// unconfirmed is the last address that was not steered. usable counts the records that are not removed for their family,
 	// and kept counts those that stay or are replaced.
 	var unconfirmed netip.Addr
-	var kept, wanted int
+	var kept, usable int
 	signed := c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		addr, _ := lookup.AddressOf(rr)
@@ -71,7 +71,7 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		if !c.hasVIPForFamily(set.matches, addr) && !(signed && steered(addr)) {
 			return nil
 		}
-		wanted++
+		usable++
 		if longest := uint32(dnscache.LongestTTL / time.Second); rr.Header().Ttl > longest {
 			rr.Header().Ttl, c.changed = longest, true // a signature stays valid (RFC 4035, 5.3.3)
 		}
@@ -88,7 +88,7 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		kept++
 		return addressRecord(*rr.Header(), addr)
 	})
-	if wanted == 0 {
+	if usable == 0 {
 		return
 	}
 	// If no address is left for the queried name in either family, answer SERVFAIL. If the other family has addresses, leave

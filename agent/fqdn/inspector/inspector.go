@@ -46,8 +46,8 @@ type Inspector struct {
 }
 
 // New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
-func New(all Names, newAlias func()) *Inspector {
-	in := &Inspector{names: all, held: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
+func New(names Names, newAlias func()) *Inspector {
+	in := &Inspector{names: names, held: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
 	in.view.Store(&view{})
 	return in
 }
@@ -79,11 +79,11 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	c := inspection{Inspector: in, response: r, hosts: hosts, known: known, from: source{pod, server}}
 	sets := c.addressSets()
 	if claims := c.unconfirmed(sets); len(claims) > 0 {
-		leave := in.held.Acquire(pod)
-		if leave == nil {
+		release := in.held.Acquire(pod)
+		if release == nil {
 			return Verdict{Unsafe: true} // the pod will ask again
 		}
-		defer leave()
+		defer release()
 		// ctx ends only when the agent stops. The pod will ask again, and the agent's next run then gets the holder's answer.
 		if c.confirm(ctx, claims); ctx.Err() != nil {
 			return Verdict{Unsafe: true}

@@ -89,18 +89,18 @@ func (p packet) withPayload(payload []byte) []byte {
 		be.PutUint16(raw[4:], uint16(len(raw)-ipv6Header))
 	}
 	segment := raw[p.transport:]
-	field := segment[6:8]
+	checksumField := segment[6:8]
 	if p.protocol == unix.IPPROTO_TCP {
-		field = segment[16:18]
+		checksumField = segment[16:18]
 	} else {
 		be.PutUint16(segment[4:], uint16(len(segment)))
 	}
-	clear(field)
+	clear(checksumField)
 	pseudoHeader := be.AppendUint16(slices.Concat(p.src.Addr().AsSlice(), p.dst.Addr().AsSlice(), []byte{0, p.protocol}), uint16(len(segment)))
 	sum := checksum.Of(append(pseudoHeader, segment...))
 	if sum == 0 && p.protocol == unix.IPPROTO_UDP { // zero means that there is no checksum (RFC 768)
 		sum = 0xffff
 	}
-	be.PutUint16(field, sum)
+	be.PutUint16(checksumField, sum)
 	return raw
 }

@@ -85,9 +85,9 @@ func (all *streams) of(p packet) *stream {
 		delete(own, slices.MinFunc(slices.Collect(maps.Keys(own)), func(a, b streamKey) int { return own[a].used.Compare(own[b].used) }))
 	}
 	if s == nil || p.syn() && p.seq() != s.synSeq {
-		nothing := make(chan struct{})
-		close(nothing)
-		s = &stream{lastDone: nothing, synSeq: p.seq(), next: p.dataSeq(), first: p.dataSeq(), synced: p.syn()}
+		alreadyDone := make(chan struct{})
+		close(alreadyDone)
+		s = &stream{lastDone: alreadyDone, synSeq: p.seq(), next: p.dataSeq(), first: p.dataSeq(), synced: p.syn()}
 		own[key] = s
 	}
 	s.used = now

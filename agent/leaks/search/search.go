@@ -137,18 +137,18 @@ func (l *Searcher) Search(also sweep.Scope) error {
 			return err
 		}
 	}
-	end := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
+	toEnd := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
 	for _, r := range l.NewReports() {
 		// Make the next search dump all entries. Whatever caused this leak may have cleared the ct mark of older connections
 		// too.
 		l.suspects.incomplete = true
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
-	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] })
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !toEnd[uint64(e.ID())] })
 	// Open TCP connections get a reset, and the other entries are deleted.
 	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
 	for _, b := range bypassing {
-		if err == nil && end[b.Opened] { // the opening time is such a connection's ID
+		if err == nil && toEnd[b.Opened] { // the opening time is such a connection's ID
 			err = l.catch.Divert(b)
 		}
 	}

@@ -100,10 +100,10 @@ func (s *suspects) checkMarks() {
 // read returns the search's suspects: those in the table, and those that have come and gone since the last search. The same pass
 // serves package sweep: it covers the entries that sweepScope selects too, and deletes those for which sweepScope.Stale returns
 // true. It examines each entry before it deletes it.
-func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone []conntrack.Entry, err error) {
+func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
-	take := func(e *conntrack.Entry) {
+	keepIfSuspect := func(e *conntrack.Entry) {
 		if s.markOf(e) == 0 && search.MaySuspect(connectionOf(e)) {
 			found[e.ID()] = *e
 		} else {
@@ -115,7 +115,7 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 		tuples = append(tuples, e.Original)
 	}
 	sources := search.PodsToScan()
-	if s.incomplete || conntrack.LookUp(tuples, take) != nil {
+	if s.incomplete || conntrack.LookUp(tuples, keepIfSuspect) != nil {
 		sources = search.Selected()
 	}
 	// stale visits each dumped entry, and returns true to have it deleted.
@@ -124,19 +124,19 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 			return false
 		}
 		s.observe(e)
-		take(e)
+		keepIfSuspect(e)
 		if s.markOf(e) == 0 && !e.Over() {
 			search.RecordExisting(connectionOf(e))
 		}
-		return also.Stale != nil && also.Stale(e)
+		return sweepScope.Stale != nil && sweepScope.Stale(e)
 	}
-	if also.Callbacks {
+	if sweepScope.Callbacks {
 		s.index.ExpectCallbacks()
 	}
-	if also.Everything {
+	if sweepScope.Everything {
 		_, err = conntrack.Filter{}.Forget(stale)
 	} else {
-		_, err = s.index.Forget(slices.Concat(sources, also.Pods), stale)
+		_, err = s.index.Forget(slices.Concat(sources, sweepScope.Pods), stale)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -151,6 +151,6 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 	if s.incomplete = len(found) > mostSuspects; s.incomplete {
 		s.known = nil
 	}
-	unclaimed := func(e conntrack.Entry) bool { return !search.ShouldBeSteered(connectionOf(&e)) }
-	return slices.DeleteFunc(slices.Collect(maps.Values(found)), unclaimed), slices.DeleteFunc(gone, unclaimed), nil
+	matchesNoRoute := func(e conntrack.Entry) bool { return !search.ShouldBeSteered(connectionOf(&e)) }
+	return slices.DeleteFunc(slices.Collect(maps.Values(found)), matchesNoRoute), slices.DeleteFunc(gone, matchesNoRoute), nil
 }

@@ -119,7 +119,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	known := r.Header.Get("If-None-Match")
 	ctx, cancel := context.WithTimeout(r.Context(), q.wait)
 	defer cancel()
-	waits := false
+	hasSlot := false
 	for {
 		next := e.next()
 		body, status, err := e.body(q)
@@ -133,7 +133,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			answer(w, q.format, tag, body)
 			return
 		}
-		if q.wait > 0 && !waits {
+		if q.wait > 0 && !hasSlot {
 			from, _ := netip.ParseAddrPort(r.RemoteAddr)
 			leave := e.waiting.Acquire(from.Addr())
 			if leave == nil {
@@ -141,7 +141,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				http.Error(w, fmt.Sprintf("too many long polls (the limit is %d, or %d from one address): use another gateway", maxWaiting, maxWaitingPerAddr), http.StatusServiceUnavailable)
 				return
 			}
-			waits = true
+			hasSlot = true
 			defer leave()
 		}
 		select {

@@ -115,10 +115,10 @@ func (k *Keeper) restore() {
 }
 
 // deliver accepts a list from the source, if it can be trusted.
-func (k *Keeper) deliver(came allowlist.List) {
+func (k *Keeper) deliver(received allowlist.List) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	list, err := allowlist.Accept(k.trusted, came)
+	list, err := allowlist.Accept(k.trusted, received)
 	k.logChange("rejected the received list, the previous list stays in effect", err)
 	if err == nil {
 		k.trusted, k.unsaved = list, true
@@ -128,13 +128,13 @@ func (k *Keeper) deliver(came allowlist.List) {
 
 // logChange logs an error once, and again when it changes or clears. The caller must have locked k.mu.
 func (k *Keeper) logChange(what string, err error) {
-	now := ""
+	current := ""
 	if err != nil {
-		now = err.Error()
+		current = err.Error()
 	}
 	before := k.logged[what]
-	k.logged[what] = now
-	switch now {
+	k.logged[what] = current
+	switch current {
 	case before:
 	case "":
 		k.log.Info("error resolved", "what", what)
@@ -161,15 +161,15 @@ func (k *Keeper) apply(ctx context.Context) error {
 			k.mu.Unlock()
 		}
 	}
-	selected, missing := list.Only(k.cfg.Names)
-	selected, outside := selected.Within(k.cfg.Within)
-	nothing := selected.CheckNotEmpty()
+	selected, missingErr := list.Only(k.cfg.Names)
+	selected, outsideErr := selected.Within(k.cfg.Within)
+	emptyErr := selected.CheckNotEmpty()
 	k.mu.Lock()
-	k.logChange("some requested entries are not in the list", missing)
-	k.logChange("ignoring addresses outside --within", outside)
-	k.logChange("the list is unexpectedly empty, leaving the sets unchanged", nothing)
+	k.logChange("some requested entries are not in the list", missingErr)
+	k.logChange("ignoring addresses outside --within", outsideErr)
+	k.logChange("the list is unexpectedly empty, leaving the sets unchanged", emptyErr)
 	k.mu.Unlock()
-	if nothing == nil {
+	if emptyErr == nil {
 		added, removed, err := k.firewall.Apply(ctx, selected.Addresses())
 		if len(added)+len(removed) > 0 {
 			k.log.Info("the sets have changed", "added", added, "removed", removed)

@@ -28,8 +28,8 @@ const rejectWindow = 2 * time.Second
 func ReadSource(conn net.Conn, wait time.Duration) (netip.Addr, error) {
 	start := time.Now()
 	_ = conn.SetReadDeadline(start.Add(wait)) // if this fails, so does the read
-	from := bufio.NewReader(conn)
-	line, err := from.ReadSlice('\n')
+	reader := bufio.NewReader(conn)
+	line, err := reader.ReadSlice('\n')
 	said := string(line)
 	if seen := ParseSource(said); seen.IsValid() {
 		return seen.Addr(), nil
@@ -37,7 +37,7 @@ func ReadSource(conn net.Conn, wait time.Duration) (netip.Addr, error) {
 	// This is another kind of server. Read on, to see whether it closes the connection within rejectWindow.
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = conn.SetReadDeadline(start.Add(min(wait, rejectWindow)))
-		_, err = io.Copy(io.Discard, from)
+		_, err = io.Copy(io.Discard, reader)
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) > rejectWindow:

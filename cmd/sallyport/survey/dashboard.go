@@ -53,10 +53,10 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 		return Member{}, err
 	}
 	// A gateway outside the cluster has no pod to connect to.
-	outside := slices.ContainsFunc(members, func(m Member) bool { return m.Outside })
-	named := slices.ContainsFunc(members, func(m Member) bool { return m.Outside && m.Node == d.Gateway })
+	anyOutside := slices.ContainsFunc(members, func(m Member) bool { return m.Outside })
+	wantsOutside := slices.ContainsFunc(members, func(m Member) bool { return m.Outside && m.Node == d.Gateway })
 	members = slices.DeleteFunc(members, func(m Member) bool { return m.Outside || m.Program != "gateway" })
-	if named || (outside && len(members) == 0) {
+	if wantsOutside || (anyOutside && len(members) == 0) {
 		return Member{}, errors.New("the page of an outside gateway cannot be forwarded: open http://HOST:9871/ in a browser, and give the token of the Helm value http.tokenSecret")
 	}
 	var names []string
@@ -147,8 +147,8 @@ func (d *Dashboard) forward(w http.ResponseWriter, r *http.Request) {
 	proxy := httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", m.Pod
-			for _, from := range []string{"Forwarded", "X-Forwarded-For"} { // keep them, so that the gateway treats a proxied request as remote
-				r.Out.Header[from] = r.In.Header[from]
+			for _, header := range []string{"Forwarded", "X-Forwarded-For"} { // keep them, so that the gateway treats a proxied request as remote
+				r.Out.Header[header] = r.In.Header[header]
 			}
 		},
 		Transport: roundTrip(func(r *http.Request) (*http.Response, error) { return d.ask(r, m) }),

@@ -90,11 +90,11 @@ func (r release) cleanupDaemonSet() *metav1.ObjectMeta {
 func (r release) unfinishedUninstall() []doctor.Finding {
 	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
 		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
-	switch _, cleaning := r.workload("cleanup"); {
+	switch _, cleanupPods := r.workload("cleanup"); {
 	case r.lastRevision().status == uninstalling:
 		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
 			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
-	case cleaning > 0:
+	case cleanupPods > 0:
 		return finding(doctor.Warning, "the cleanup pods of an uninstall keep agents and gateways from starting",
 			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanupDaemonSet().Name)
 	}
@@ -118,7 +118,7 @@ func (r release) whyHooksWait() string {
 }
 
 // whyNoPods explains why an installation has no pod, and what to do. searched is the namespace in which no pod was found.
-func (r release) whyNoPods(asked string) string {
+func (r release) whyNoPods(searched string) string {
 	var causes []string
 	for _, f := range r.causes() {
 		causes = append(causes, f.Found+": "+f.Cure)
@@ -130,7 +130,7 @@ func (r release) whyNoPods(asked string) string {
 	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
 	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
-	case asked != r.namespace && !removed:
+	case searched != r.namespace && !removed:
 		return "according to the CRD, the Helm release is in namespace " + r.namespace + ": leave out --namespace"
 	case len(causes) > 0:
 		return strings.Join(causes, "\n")
@@ -139,9 +139,9 @@ func (r release) whyNoPods(asked string) string {
 	case orphaned:
 		return "namespace " + r.namespace + " or its workloads were deleted without helm uninstall, so the nodes may still drop the routes' traffic, and block pods: " +
 			"install again in that namespace, with the same release name and values. After that, helm uninstall removes everything"
-	case asked == r.namespace:
-		asked = "NAMESPACE" // a placeholder in the advice below
+	case searched == r.namespace:
+		searched = "NAMESPACE" // a placeholder in the advice below
 	}
 	return "Sallyport is not installed, unless it has other labels (--selector). Its CRD remains from a release in namespace " + r.namespace +
-		". Before you install in another namespace, run: kubectl annotate --overwrite crd egressroutes.sallyport.dev meta.helm.sh/release-namespace=" + asked
+		". Before you install in another namespace, run: kubectl annotate --overwrite crd egressroutes.sallyport.dev meta.helm.sh/release-namespace=" + searched
 }

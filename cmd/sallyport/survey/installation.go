@@ -52,13 +52,13 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	if len(pods) == 0 {
 		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
 	}
-	var in []string
+	var namespaces []string
 	for _, p := range pods {
-		in = append(in, p.Namespace)
+		namespaces = append(namespaces, p.Namespace)
 	}
-	slices.Sort(in)
-	if in = slices.Compact(in); len(in) > 1 {
-		return nil, fmt.Errorf("the namespaces %s all have pods with Sallyport's labels, and the release's namespace cannot be read from the CRD: give --namespace", strings.Join(in, ", "))
+	slices.Sort(namespaces)
+	if namespaces = slices.Compact(namespaces); len(namespaces) > 1 {
+		return nil, fmt.Errorf("the namespaces %s all have pods with Sallyport's labels, and the release's namespace cannot be read from the CRD: give --namespace", strings.Join(namespaces, ", "))
 	}
 	return pods, nil
 }

@@ -105,12 +105,12 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	})
 	o.VIPs, o.Names = mergeVIPs(o.Gateways), mergeDNSEntries(o.Gateways)
 	// The routes' statuses may be stale unless some gateway is in contact with the API server.
-	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
+	statusIsCurrent := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
 	partners := partnersOf(o.Gateways)
 	for i := range routes {
 		r := summarizeRoute(&routes[i])
 		r.Partner = partners[r.Name]
-		if !current {
+		if !statusIsCurrent {
 			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
 		}
 		o.Routes = append(o.Routes, r)
@@ -160,23 +160,23 @@ func mergeVIPs(gateways []Member) []VIP {
 			continue
 		}
 		for _, v := range m.Status.VIPs {
-			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.WhyIneligible}
-			seen.Nodes = v.Nodes
-			seen.Block = v.Block
-			seen.BlockUsed = v.BlockUsed
+			record := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.WhyIneligible}
+			record.Nodes = v.Nodes
+			record.Block = v.Block
+			record.BlockUsed = v.BlockUsed
 			if v.ExcludedByNode { // node= keeps this gateway from the VIP, which is no fault
-				seen.Note = ""
+				record.Note = ""
 			}
 			if v.Held {
-				seen.Node, seen.Note = m.Node, ""
+				record.Node, record.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
-			before, have := best[v.Addr]
+			bestSoFar, have := best[v.Addr]
 			// The holder's record, which has a Node, always wins. Among the others, more voters win. In a tie for a VIP that
 			// selects its nodes, a record without a Note is replaced: it may be from an excluded gateway, and a later one may
 			// say why a matching gateway is ineligible.
-			if !have || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
-				best[v.Addr] = seen
+			if !have || bestSoFar.Node == "" && (v.Held || len(record.Voters) > len(bestSoFar.Voters) || len(record.Voters) == len(bestSoFar.Voters) && bestSoFar.Note == "" && v.Nodes != nil) {
+				best[v.Addr] = record
 			}
 		}
 	}

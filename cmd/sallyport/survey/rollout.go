@@ -56,10 +56,10 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	// votersSince is the Helm revision that last changed the voters, or 0. working is the last successful revision before the
 	// current one, or 0.
 	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
-	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
+	voterCounts := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
 	switch working := r.lastWorkingRevision(); {
-	case change != nil && (votersSince == 0 || working < votersSince):
-		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", change[2], change[1])
+	case voterCounts != nil && (votersSince == 0 || working < votersSince):
+		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", voterCounts[2], voterCounts[1])
 	case working > 0 && working < votersSince:
 		return ". Do not roll back: earlier revisions have other voters, so a VIP could get two holders"
 	case working > 0:

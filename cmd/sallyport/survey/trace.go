@@ -145,10 +145,10 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 	}
 	if facts.Agent == nil {
 		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Why: "none of " + strings.Join(addrs, ", ") + " is an agent that answers"})
-	} else if on := facts.Agent.View.Node; facts.Agent.View.Found && on != facts.Agent.Node {
+	} else if podNode := facts.Agent.View.Node; facts.Agent.View.Found && podNode != facts.Agent.Node {
 		// The pod is on another node than the agent that has answered.
 		facts.Agent = nil
-		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: on, Why: "its address is not among " + strings.Join(addrs, ", ")})
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: podNode, Why: "its address is not among " + strings.Join(addrs, ", ")})
 	}
 	return facts
 }

@@ -20,7 +20,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 		// cluster.Unsteered writes the problems' messages. It takes a plan, so build one with the pods on nodes without an
 		// agent, and their routes.
 		var plan cluster.Plan
-		routes, agentless := map[string]int{}, map[string]bool{}
+		routeIndex, agentless := map[string]int{}, map[string]bool{}
 		for _, p := range status.Distinct(g.Status.Pods) {
 			if hasAgent[p.Node] {
 				continue
@@ -28,11 +28,11 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 			agentless[p.Node] = true
 			pod := cluster.PlannedPod{Node: p.Node}
 			for _, name := range p.Routes {
-				if _, known := routes[name]; !known {
-					routes[name] = len(plan.Routes)
+				if _, known := routeIndex[name]; !known {
+					routeIndex[name] = len(plan.Routes)
 					plan.Routes = append(plan.Routes, cluster.PlannedRoute{Name: name})
 				}
-				pod.Routes = append(pod.Routes, routes[name])
+				pod.Routes = append(pod.Routes, routeIndex[name])
 			}
 			plan.Pods = append(plan.Pods, pod)
 		}

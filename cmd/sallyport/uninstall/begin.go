@@ -34,7 +34,7 @@ func (u *Uninstall) checkIsHook(ctx context.Context) error {
 
 // startCleanupPods removes gateLabel from the DaemonSet's nodeSelector, which starts the cleaning pods. It reports whether the
 // label was already gone.
-func (u *Uninstall) startCleanupPods(ctx context.Context, set *appsv1.DaemonSet) (started bool, err error) {
+func (u *Uninstall) startCleanupPods(ctx context.Context, set *appsv1.DaemonSet) (alreadyStarted bool, err error) {
 	if set.Spec.Template.Spec.NodeSelector[gateLabel] == "" {
 		return true, nil
 	}

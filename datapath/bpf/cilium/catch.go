@@ -126,10 +126,10 @@ func (c *Catcher) load() error {
 			_ = have.Close()
 		}
 	}
-	kernel, limited := &catchObjects{}, liftMemlock() != nil
+	kernel, memlockLimited := &catchObjects{}, liftMemlock() != nil
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
 		err = bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
-		if limited && errors.Is(err, unix.EPERM) {
+		if memlockLimited && errors.Is(err, unix.EPERM) {
 			return fmt.Errorf("%w; on Linux 5.10 it also needs SYS_RESOURCE (Helm: agent.liftMemlock=true)", err)
 		}
 		return err
@@ -176,11 +176,11 @@ func (c *Catcher) relistAndSync() error { return c.syncKernel(true) }
 // of the devices and their addresses unless relist is set.
 func (c *Catcher) syncKernel(relist bool) (err error) {
 	defer func() { c.devicesSynced = err == nil }()
-	in, err := ensureInlets(c.dir)
+	inletDevices, err := ensureInlets(c.dir)
 	if err != nil {
 		return err
 	}
-	if err := c.kernel.SallyInlets.Put(uint32(0), in); err != nil {
+	if err := c.kernel.SallyInlets.Put(uint32(0), inletDevices); err != nil {
 		return fmt.Errorf("write the inlets to their BPF map: %w", err)
 	}
 	before := c.host.uplinks
@@ -225,7 +225,7 @@ func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, failed func(
 		defer c.mu.Unlock()
 		// There is nothing to sync before the first Apply. List the devices again if they have changed or the last sync failed.
 		// Call failed only for the first failure in a row.
-		if was := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !was) != nil && was {
+		if wasSynced := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !wasSynced) != nil && wasSynced {
 			failed()
 		}
 		return nil

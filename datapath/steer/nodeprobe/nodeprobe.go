@@ -88,15 +88,15 @@ func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node net
 		return false, fmt.Errorf("open a socket for pings: %w", err)
 	}
 	defer pings.Close()
-	port, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outer, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
+	tunnelSocket, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outer, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
 	if err != nil {
 		return false, fmt.Errorf("open a socket to %s: %w", node, err)
 	}
-	defer port.Close()
+	defer tunnelSocket.Close()
 	id := uint16(rand.Uint32())
 	ask := func() error {
 		for _, sequence := range sequences {
-			if _, err := port.Write(packet(cfg.VNI, from, node, id, sequence)); err != nil {
+			if _, err := tunnelSocket.Write(packet(cfg.VNI, from, node, id, sequence)); err != nil {
 				return err
 			}
 		}
@@ -150,16 +150,16 @@ const (
 
 // packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
 func packet(vni uint32, from, to netip.Addr, id, sequence uint16, data ...byte) []byte {
-	text := echo.Request{From: from, To: to, ID: id, Sequence: sequence, Data: data}.Marshal()
+	request := echo.Request{From: from, To: to, ID: id, Sequence: sequence, Data: data}.Marshal()
 	// The header has the flags I and P. Its next protocol is 1 for IPv4, and 2 for IPv6.
 	gpe := []byte{0x0c, 0, 0, 1, byte(vni >> 16), byte(vni >> 8), byte(vni), 0}
 	if to.Is6() {
 		gpe[3] = 2
-		ip := []byte{0x60, 0, 0, 0, 0, byte(len(text)), unix.IPPROTO_ICMPV6, 64}
-		return slices.Concat(gpe, ip, from.AsSlice(), to.AsSlice(), text)
+		ip := []byte{0x60, 0, 0, 0, 0, byte(len(request)), unix.IPPROTO_ICMPV6, 64}
+		return slices.Concat(gpe, ip, from.AsSlice(), to.AsSlice(), request)
 	}
-	ip := []byte{0x45, 0, 0, byte(20 + len(text)), 0, 0, 0x40, 0, 64, unix.IPPROTO_ICMP, 0, 0}
+	ip := []byte{0x45, 0, 0, byte(20 + len(request)), 0, 0, 0x40, 0, 64, unix.IPPROTO_ICMP, 0, 0}
 	ip = append(append(ip, from.AsSlice()...), to.AsSlice()...)
 	binary.BigEndian.PutUint16(ip[10:], checksum.Of(ip))
-	return slices.Concat(gpe, ip, text)
+	return slices.Concat(gpe, ip, request)
 }

@@ -22,10 +22,10 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 		return p, nil
 	}
 	family := netlink.FAMILY_V4
-	nobody := netip.IPv4Unspecified()
+	unspecified := netip.IPv4Unspecified()
 	if v6 {
 		family = netlink.FAMILY_V6
-		nobody = netip.IPv6Unspecified()
+		unspecified = netip.IPv6Unspecified()
 	}
 	addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, family) })
 	links, linksErr := listwatch.RetryDump(netlink.LinkList)
@@ -36,7 +36,7 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 	exempt, blocked, after := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
 	// The kernel ignores a rule that skips to a priority without a rule. So this placeholder, which no packet matches, occupies
 	// the priority after.
-	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(nobody, nobody.BitLen()), InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
 	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: cfg.Device})
 	// The rp_filter check of a packet to a pod looks up the reverse direction, and must not be blocked.
 	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: tunnel.CiliumHost})

@@ -35,15 +35,15 @@ func (a *Applier) Check() []cluster.Problem {
 	var problems []cluster.Problem
 	// A Harm tells the election whose traffic a problem breaks, so that another gateway can take those VIPs. report adds a
 	// problem without one, and reportOutage a problem that stops all IPv4 forwarding (OfFamily's argument is true for IPv6).
-	with := func(harm cluster.Harm) reporter {
+	reporterFor := func(harm cluster.Harm) reporter {
 		return func(object cluster.Object, format string, args ...any) {
 			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
 		}
 	}
-	report := with(cluster.Harm{})
-	reportOutage := with(cluster.Forwarding.OfFamily(false))
+	report := reporterFor(cluster.Harm{})
+	reportOutage := reporterFor(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
-		a.checkIPv6(report, with(cluster.Forwarding.OfFamily(true)))
+		a.checkIPv6(report, reporterFor(cluster.Forwarding.OfFamily(true)))
 		// No IPv4 routing table is in use, which means that there is no IPv4 VIP.
 		if a.mirrors[unix.AF_INET].last == 0 {
 			return problems
@@ -110,11 +110,11 @@ func (a *Applier) checkIPv6(report, reportOutage reporter) {
 	if underlay.loopback {
 		_, underlay, outerMTU, err = a.underlayOf(a.localIPv6)
 	}
-	switch left := outerMTU - tunnel.OverheadIPv6; {
+	switch innerMTU := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
 		report(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
-	case left < minMTU:
-		reportOutage(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
+	case innerMTU < minMTU:
+		reportOutage(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", innerMTU, minMTU+tunnel.OverheadIPv6)
 	}
 }
 

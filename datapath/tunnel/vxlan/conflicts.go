@@ -31,9 +31,9 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		}
 	}
 	// This map has the address families in use, each with the words for its tables in a message.
-	kind := map[uint8]string{unix.AF_INET: "routing table"}
+	tableNoun := map[uint8]string{unix.AF_INET: "routing table"}
 	if a.localIPv6.IsValid() {
-		kind[unix.AF_INET6] = "IPv6 routing table"
+		tableNoun[unix.AF_INET6] = "IPv6 routing table"
 	}
 	rules, err := a.conn.allRules(unix.AF_UNSPEC)
 	if err != nil {
@@ -41,25 +41,25 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	}
 	// From TableBase on, each value of our fwmark bits has one routing table. The highest value is for the gateways' replies to
 	// pods. These tables are always Sallyport's.
-	down, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
-	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
+	replyTable, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
+	firstTable, lastTable, priorities := a.cfg.TableBase, replyTable, []int{a.cfg.RulePriority}
 	// Further tables and priorities count only while one of our ip rules uses them: TableBase itself for routing by source
 	// address, the "outward" tables for each VIP's routes to partners, and the tables after replyTable for inbound connections.
 	outward := a.cfg.Outward(false, nil)
 	for _, r := range rules {
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
-		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.ReplySlot()) {
-			last, priorities = max(last, r.Table), append(priorities, r.Priority)
+		if r.protocol == tunnel.Protocol && (r.Table == firstTable || isOutward || replyTable < r.Table && r.Table <= replyTable+a.cfg.Marks.ReplySlot()) {
+			lastTable, priorities = max(lastTable, r.Table), append(priorities, r.Priority)
 		}
 	}
 	for _, r := range rules {
-		if r.protocol == tunnel.Protocol || kind[familyOf(r.IPv6)] == "" {
+		if r.protocol == tunnel.Protocol || tableNoun[familyOf(r.IPv6)] == "" {
 			continue
 		}
 		r.Src = netip.Prefix{} // earlier releases name the rule without its source, so the problem's name stays the same
 		object := cluster.Object{Name: ruleString(r.Rule)}
-		if first <= r.Table && r.Table <= last {
-			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", first, last)
+		if firstTable <= r.Table && r.Table <= lastTable {
+			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", firstTable, lastTable)
 		}
 		if slices.Contains(priorities, r.Priority) {
 			found(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
@@ -69,7 +69,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 			found(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&mask)
 		}
 	}
-	for _, family := range slices.Sorted(maps.Keys(kind)) {
+	for _, family := range slices.Sorted(maps.Keys(tableNoun)) {
 		// List the routes of all tables and protocols.
 		routes, err := a.conn.routes(family, 0, 0, 0)
 		if err != nil {
@@ -77,13 +77,13 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		}
 		foreign := map[int]int{}
 		for _, e := range routes {
-			if e.protocol != tunnel.Protocol && first <= e.table && e.table <= last {
+			if e.protocol != tunnel.Protocol && firstTable <= e.table && e.table <= lastTable {
 				foreign[e.table]++
 			}
 		}
 		for _, table := range slices.Sorted(maps.Keys(foreign)) {
-			found(cluster.Object{Name: fmt.Sprintf("%s %d", kind[family], table)}, "--table-base",
-				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreign[table], first, last)
+			found(cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
+				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreign[table], firstTable, lastTable)
 		}
 	}
 	return problems, nil

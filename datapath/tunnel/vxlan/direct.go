@@ -24,12 +24,12 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.routeOnly = slices.DeleteFunc(a.routeOnly, func(p *routeOnlyPlan) bool { return p.IPv6 == plan.IPv6 && p.FirstTable == plan.FirstTable })
-	plan, refused := usablePart(plan)
+	plan, errUnusable := usablePart(plan)
 	p := &routeOnlyPlan{Plan: plan}
 	if len(plan.Routes)+len(plan.Rules) > 0 {
 		a.routeOnly = append(a.routeOnly, p)
 	}
-	return errors.Join(refused, a.applyRouteOnly(ctx, p))
+	return errors.Join(errUnusable, a.applyRouteOnly(ctx, p))
 }
 
 // Repair applies again the route-only plans of one address family that need it: their last apply has failed, or Watch has found

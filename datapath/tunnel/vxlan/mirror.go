@@ -136,18 +136,18 @@ func (m *mirror) takeEvent(h netlink.Header, b []byte) {
 
 // takeRoute processes the event of a route that was added or deleted.
 func (m *mirror) takeRoute(e *kernelRoute, h netlink.Header) {
-	at, is := slices.BinarySearchFunc(m.have, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
-	several := is && at+1 < len(m.have) && m.have[at+1].key == e.key
+	at, exists := slices.BinarySearchFunc(m.have, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
+	several := exists && at+1 < len(m.have) && m.have[at+1].key == e.key
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
-	case several || !e.noTOS || is && !m.have[at].noTOS:
+	case several || !e.noTOS || exists && !m.have[at].noTOS:
 		// There are or may be several routes with this key: one with a TOS can exist beside one without. Only the kernel knows
 		// their order, so read the routes again.
 		m.have = nil
-	case h.Type == unix.RTM_DELROUTE && is:
+	case h.Type == unix.RTM_DELROUTE && exists:
 		m.have = slices.Delete(m.have, at, at+1)
 	case h.Type == unix.RTM_DELROUTE:
-	case !is:
+	case !exists:
 		m.have = slices.Insert(m.have, at, e)
 	case replaces:
 		m.have[at] = e

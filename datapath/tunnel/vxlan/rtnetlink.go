@@ -77,13 +77,13 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 		if err := c.Send(out.Bytes()); err != nil {
 			return errors.Join(append(errs, fmt.Errorf("%s: %w", part[0].what(), err))...)
 		}
-		for last := false; !last; {
+		for answeredLast := false; !answeredLast; {
 			err := c.Receive(func(h netlink.Header, body []byte) error {
 				if h.Type != unix.NLMSG_ERROR || h.Seq-first >= uint32(len(part)) { // not an answer to this batch
 					return nil
 				}
 				r := part[h.Seq-first]
-				last = last || h.Seq == seq
+				answeredLast = answeredLast || h.Seq == seq
 				if err := netlink.ParseError(h, body); err != nil && !slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) }) {
 					errs = append(errs, fmt.Errorf("%s: %w", r.what(), err))
 				}

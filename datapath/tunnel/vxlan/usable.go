@@ -17,7 +17,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 	}
 	var errs []error
 	var last key // of the last accepted route; the routes are sorted, so a duplicate comes right after it
-	refused := func(r tunnel.Route) (err error) {
+	checkRoute := func(r tunnel.Route) (err error) {
 		switch {
 		case r.Dst.Addr().Is6() != plan.IPv6 || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && r.Src.Is6() != plan.IPv6:
 			err = fmt.Errorf("route %s in table %d to tunnel end %s: not of the address family of this host's end, %s", r.Dst, r.Table, r.Remote, plan.Local)
@@ -35,7 +35,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 	// A plan may have many routes, and usually all are valid. So kept is filled only from the first refused route on.
 	var kept []tunnel.Route
 	for i, r := range plan.Routes {
-		err := refused(r)
+		err := checkRoute(r)
 		switch {
 		case err != nil && errs == nil:
 			kept = slices.Clone(plan.Routes[:i])

@@ -100,7 +100,7 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 // link processes the new state of an interface. When our device goes down or away, its routes vanish without events.
 func (w *watch) link(l link, gone bool) {
 	name := w.applier.cfg.Device
-	if other := w.mtus.update(l, gone); other && l.name != name {
+	if mtuChanged := w.mtus.update(l, gone); mtuChanged && l.name != name {
 		w.reapply()
 	}
 	w.applier.mu.Lock()

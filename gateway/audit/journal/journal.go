@@ -130,24 +130,24 @@ func (j *Journal) Flush(now time.Time) {
 		return
 	}
 	// These count the lines written: the journal's own records, and those from buf.
-	var own, kept int
+	var ownLines, bufLines int
 	err := j.prepare(int64(len(j.buf)), now)
 	if err == nil {
-		own, err = j.writeLossAndPreface(now)
+		ownLines, err = j.writeLossAndPreface(now)
 	}
 	if err == nil {
-		kept, err = j.write(j.buf)
+		bufLines, err = j.write(j.buf)
 	}
 	if err != nil {
 		j.Close()
 		j.prefaceDue = true // the lost lines may include a record of who holds a VIP, which the preface repeats
 	}
-	lost := uint64(j.n - kept)
+	lost := uint64(j.n - bufLines)
 	j.unreported += lost
 	j.buf, j.n = j.buf[:0], 0
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.state.Lines, j.state.Lost, j.state.Error = j.state.Lines+uint64(own+kept), j.state.Lost+lost, ""
+	j.state.Lines, j.state.Lost, j.state.Error = j.state.Lines+uint64(ownLines+bufLines), j.state.Lost+lost, ""
 	if err != nil {
 		j.state.Error = err.Error()
 	}

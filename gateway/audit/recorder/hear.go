@@ -20,13 +20,13 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	if a == nil {
 		return
 	}
-	d, t, some := a.directory.Load(), item{at: time.Now()}, false
+	d, t, queued := a.directory.Load(), item{at: time.Now()}, false
 	a.queue.mu.Lock()
 	for i := range batch {
 		ev := &batch[i]
 		// The kernel has dropped events. The writer must then compare its connections with a dump of the table.
 		if ev.Kind == conntrack.Lost {
-			a.queue.gaps.dropped, a.queue.gaps.overrun, some = true, true, true
+			a.queue.gaps.dropped, a.queue.gaps.overrun, queued = true, true, true
 			continue
 		}
 		if !d.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) {
@@ -35,11 +35,11 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 		var ok bool
 		if t.seen, ok = a.observation(ev); ok {
 			a.queue.put(&t)
-			some = true
+			queued = true
 		}
 	}
 	a.queue.mu.Unlock()
-	if some {
+	if queued {
 		a.wakeUp()
 	}
 }
@@ -47,7 +47,7 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 // observation converts an event. It returns false if the event does not matter to the audit.
 func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	e := &ev.Entry
-	pods, partners := &e.Original, &e.Reply // what each side sends
+	fromPod, fromPartner := &e.Original, &e.Reply // what each side sends
 	sent, received := e.Sent, e.Received
 	// In a cloud, the entry has a private address (an anchor) in place of the VIP. The ct mark contains the route's ID.
 	s := audit.Observation{
@@ -55,15 +55,15 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
 	if s.Callback { // the partner has opened the connection, so the directions are swapped
-		pods, partners = partners, pods
+		fromPod, fromPartner = fromPartner, fromPod
 		sent, received = received, sent
-		s.Caller = partners.SrcPort
+		s.Caller = fromPartner.SrcPort
 	}
-	switch pods.Protocol {
+	switch fromPod.Protocol {
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
-		s.Key, s.Port = audit.KeyOf(pods.Src, pods.Dst, pods.ICMPID, uint16(pods.ICMPType)<<8|uint16(pods.ICMPCode), pods.Protocol), partners.ICMPID
+		s.Key, s.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, uint16(fromPod.ICMPType)<<8|uint16(fromPod.ICMPCode), fromPod.Protocol), fromPartner.ICMPID
 	default:
-		s.Key, s.Port = audit.KeyOf(pods.Src, pods.Dst, pods.SrcPort, pods.DstPort, pods.Protocol), partners.DstPort
+		s.Key, s.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.SrcPort, fromPod.DstPort, fromPod.Protocol), fromPartner.DstPort
 	}
 	switch {
 	case ev.Kind == conntrack.New:

@@ -71,7 +71,7 @@ func (q *queue) add(t item) {
 }
 
 // prepareSynced returns a function that adds a kindSynced item, unless the VIP has lost sync again by then.
-func (q *queue) prepareSynced(vip netip.Addr) (settle func()) {
+func (q *queue) prepareSynced(vip netip.Addr) (addSynced func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	before := q.unsyncedCount[vip]

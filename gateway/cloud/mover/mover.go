@@ -39,7 +39,7 @@ type Mover struct {
 }
 
 // newMover returns a Mover for a standby. vipCount is the number of the gateway's VIPs, which share one budget of API calls.
-func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner, log *slog.Logger) *Mover {
+func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vipCount int, call runner, log *slog.Logger) *Mover {
 	m := &Mover{
 		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
 		kill: func() {}, state: vip.CloudUnknown, since: time.Now(), logged: map[vip.Verb]string{},
@@ -48,7 +48,7 @@ func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner
 			string(vip.Move):  {string(vip.Yes): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
 		},
 	}
-	m.delivery = vip.NewDelivery(0, times, vips, m.lastCheck.passed())
+	m.delivery = vip.NewDelivery(0, times, vipCount, m.lastCheck.passed())
 	return m
 }
 
@@ -163,28 +163,28 @@ func (m *Mover) run(ctx context.Context) {
 
 func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	answer, text := m.call(ctx, m.vip, verb)
-	var fresh, passed, passes bool
+	var textIsNew, wasEligible, isEligible bool
 	m.step(func(now time.Duration) {
 		if ctx.Err() != nil { // the run was killed, as by Hold, so its answer is outdated
 			return
 		}
-		passed = m.delivery.Eligible()
+		wasEligible = m.delivery.Eligible()
 		m.delivery.Done(now, answer, text)
-		passes = m.delivery.Eligible()
+		isEligible = m.delivery.Eligible()
 		m.calls[string(verb)][string(answer)]++
-		fresh, m.logged[verb] = text != "" && text != m.logged[verb], text
+		textIsNew, m.logged[verb] = text != "" && text != m.logged[verb], text
 		if verb == vip.Check && answer != vip.Failed {
 			m.checked = time.Now()
 		}
 	})
-	if fresh && (answer == vip.Yes || answer == vip.Elsewhere) {
+	if textIsNew && (answer == vip.Yes || answer == vip.Elsewhere) {
 		m.log.Warn("the mover has a warning", "verb", verb, "warning", text)
-	} else if fresh {
+	} else if textIsNew {
 		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
 	}
 	// Save a changed result, and repeat a save that has failed.
-	if passes != passed || atomicfile.Failed(m.lastCheck.file) {
-		if err := m.lastCheck.set(passes); err != nil {
+	if isEligible != wasEligible || atomicfile.Failed(m.lastCheck.file) {
+		if err := m.lastCheck.set(isEligible); err != nil {
 			m.log.Warn("cannot save the result of the mover's check", "error", err)
 		}
 	}
@@ -198,9 +198,9 @@ func (m *Mover) awaitDrained(ctx context.Context) {
 	for {
 		m.mu.Lock()
 		// ok is false while the cloud may still deliver here. Otherwise the node may shut down without loss at drainedAt.
-		at, ok := m.delivery.Drained()
+		drainedAt, ok := m.delivery.Drained()
 		m.mu.Unlock()
-		if ok && m.now() >= at {
+		if ok && m.now() >= drainedAt {
 			return
 		}
 		select {

@@ -41,11 +41,11 @@ type Resolver struct{ Servers []netip.AddrPort }
 // Resolve looks up a name's addresses. If there are none, it returns an error, and an Answer that has only the name's CNAME
 // targets.
 func (r Resolver) Resolve(ctx context.Context, name string, family dnscache.Family) (dnscache.Answer, error) {
-	kinds := map[dnscache.Family][]uint16{dnscache.BothFamilies: {dns.TypeA, dns.TypeAAAA}, dnscache.IPv4: {dns.TypeA}, dnscache.IPv6: {dns.TypeAAAA}}[family]
-	results := make([]result, len(kinds))
+	queryTypes := map[dnscache.Family][]uint16{dnscache.BothFamilies: {dns.TypeA, dns.TypeAAAA}, dnscache.IPv4: {dns.TypeA}, dnscache.IPv6: {dns.TypeAAAA}}[family]
+	results := make([]result, len(queryTypes))
 	var all sync.WaitGroup
-	for i, kind := range kinds {
-		all.Go(func() { results[i] = r.records(ctx, name, kind) })
+	for i, queryType := range queryTypes {
+		all.Go(func() { results[i] = r.records(ctx, name, queryType) })
 	}
 	all.Wait()
 	// The first query is the A query, unless only IPv6 is wanted. If it got no answer, fail: a result with only the IPv6
@@ -73,8 +73,8 @@ type result struct {
 	unanswered bool // no server said whether there are addresses
 }
 
-func (r Resolver) records(ctx context.Context, name string, kind uint16) (out result) {
-	query := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
+func (r Resolver) records(ctx context.Context, name string, queryType uint16) (out result) {
+	query := new(dns.Msg).SetQuestion(dns.Fqdn(name), queryType)
 	query.SetEdns0(udpSize, false)
 	answer, server, err := r.firstAnswer(ctx, query)
 	if err != nil {
@@ -152,12 +152,12 @@ func (r Resolver) firstAnswer(ctx context.Context, query *dns.Msg) (*dns.Msg, ne
 
 // reason strips the port numbers from an error, so that the same failure always has the same text.
 func reason(err error) error {
-	var by *net.OpError
+	var opErr *net.OpError
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded), errors.Is(err, net.ErrClosed):
 		return errors.New("timeout")
-	case errors.As(err, &by):
-		return by.Err
+	case errors.As(err, &opErr):
+		return opErr.Err
 	}
 	return err
 }

@@ -170,9 +170,9 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.appliedCaches[vip].Names[name]
-	holders, follows := s.holderCaches[vip]
+	holderCache, follows := s.holderCaches[vip]
 	s.mu.Unlock()
-	theirs := holders.Names[name]
+	theirs := holderCache.Names[name]
 	switch {
 	case !follows: // this is the holder, or no holder has answered yet
 		return own

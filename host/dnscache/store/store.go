@@ -220,8 +220,8 @@ func (s *Store) track(routes []cluster.Route) {
 	}
 	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.OnGateway)
 	s.hosts, s.caches = hosts, caches
-	for vip, told := range s.holderCaches {
-		s.endWaits(vip, told) // stop awaiting the hostnames that the holder has resolved
+	for vip, holderCache := range s.holderCaches {
+		s.endWaits(vip, holderCache) // stop awaiting the hostnames that the holder has resolved
 	}
 	close(s.hostsChanged)
 	s.hostsChanged = make(chan struct{})
@@ -250,18 +250,18 @@ func (s *Store) Applied() {
 	s.mu.Lock()
 	applying, transitions := s.applying, s.transitions
 	// The file's content, apart from the caches.
-	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
-	same := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
+	fileContent := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
+	unchanged := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(fileContent.Awaited, s.savedAwaited) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
-	if same {
+	if unchanged {
 		// Nothing has changed, so only repeat a save that has failed.
 		if atomicfile.Failed(s.File) {
-			_ = save(s.File, applying, rest) // the status reports a failure
+			_ = save(s.File, applying, fileContent) // the status reports a failure
 		}
 		return
 	}
-	if err := save(s.File, applying, rest); err != nil {
+	if err := save(s.File, applying, fileContent); err != nil {
 		s.Log.Error("cannot save the addresses of FQDN destinations: a restart would use older ones", "error", err)
 	}
 	targets := map[string][]string{}
@@ -275,7 +275,7 @@ func (s *Store) Applied() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.appliedCaches, s.targets, s.savedTransitions = applying, targets, transitions
-	s.savedAwaited = rest.Awaited
+	s.savedAwaited = fileContent.Awaited
 	s.version++
 	s.wakeWaiters()
 }
@@ -346,18 +346,18 @@ func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip 
 		s.mu.Lock()
 		hostsChanged, vips := s.hostsChanged, slices.Collect(maps.Keys(s.hosts))
 		s.mu.Unlock()
-		for vip, end := range running {
+		for vip, cancel := range running {
 			if !slices.Contains(vips, vip) {
-				end()
+				cancel()
 				delete(running, vip)
 			}
 		}
 		for _, vip := range vips {
 			if running[vip] == nil {
-				one, end := context.WithCancel(ctx)
-				defer end()
-				running[vip] = end
-				all.Go(func() { maintain(one, vip) })
+				vipCtx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				running[vip] = cancel
+				all.Go(func() { maintain(vipCtx, vip) })
 			}
 		}
 		select {
@@ -369,10 +369,10 @@ func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip 
 			// Without caches, Next only drops the expired entries.
 			s.retired = s.retired.Next(nil, nil, now, s.OnGateway)
 			// An eviction that has run out needs an apply, which removes its reject rule.
-			expired := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
+			evictionEnded := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
 			s.mu.Unlock()
 			for _, vip := range vips {
-				s.Change(vip, func(b *dnscache.Cache) bool { return b.Expire(now, s.OnGateway) || expired })
+				s.Change(vip, func(b *dnscache.Cache) bool { return b.Expire(now, s.OnGateway) || evictionEnded })
 			}
 		}
 	}

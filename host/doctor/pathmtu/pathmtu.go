@@ -65,21 +65,21 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("open a socket for pings: %w", err)
 	}
-	var refused error
+	var optionErr error
 	err = raw.Control(func(fd uintptr) {
 		for option, value := range f.options {
-			refused = errors.Join(refused, unix.SetsockoptInt(int(fd), f.level, option, value))
+			optionErr = errors.Join(optionErr, unix.SetsockoptInt(int(fd), f.level, option, value))
 		}
 	})
-	if err = errors.Join(err, refused); err != nil {
+	if err = errors.Join(err, optionErr); err != nil {
 		return 0, fmt.Errorf("set Don't Fragment on pings: %w", err)
 	}
 	if err := errors.Join(f.receiveOnlyFrom(conn, to), conn.SetWriteDeadline(time.Now().Add(sendTimeout))); err != nil {
 		return 0, fmt.Errorf("set up a socket for pings: %w", err)
 	}
 	// Try the largest size alone, because it usually passes; then all others at once.
-	if back, err := f.try(ctx, conn, to, sizes[:1]); back > 0 || err != nil {
-		return back, err
+	if echoed, err := f.try(ctx, conn, to, sizes[:1]); echoed > 0 || err != nil {
+		return echoed, err
 	}
 	smaller, err := f.try(ctx, conn, to, sizes[1:])
 	if smaller == 0 {
@@ -87,8 +87,8 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	}
 	// A smaller size came back, but that does not prove that the largest is too large. The path may have been down until now,
 	// as during a failover, or may lose pings of any size. So try the largest again, with many copies.
-	back, err := f.try(ctx, conn, to, slices.Repeat(sizes[:1], copies))
-	return max(back, smaller), err
+	echoed, err := f.try(ctx, conn, to, slices.Repeat(sizes[:1], copies))
+	return max(echoed, smaller), err
 }
 
 // try repeats ping until an echo comes back, or the tries are used up.
@@ -97,8 +97,8 @@ func (f family) try(ctx context.Context, conn net.PacketConn, to netip.Addr, siz
 		if ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
-		if back, err := f.ping(conn, to, uint16(rand.Uint32()), sizes); back > 0 || err != nil {
-			return back, err
+		if echoed, err := f.ping(conn, to, uint16(rand.Uint32()), sizes); echoed > 0 || err != nil {
+			return echoed, err
 		}
 	}
 	return 0, nil
@@ -138,9 +138,9 @@ func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int)
 	if err := conn.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return 0, err
 	}
-	back := 0
+	echoed := 0
 	buf := make([]byte, 1<<16)
-	for back < largest {
+	for echoed < largest {
 		n, from, err := conn.ReadFrom(buf)
 		if errors.Is(err, unix.EAGAIN) || isTimeout(err) {
 			break
@@ -149,10 +149,10 @@ func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int)
 			return 0, fmt.Errorf("receive the reply from %s: %w", to, err)
 		}
 		if n >= echoHeader && buf[0] == f.reply && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == to.String() {
-			back = max(back, n+f.header)
+			echoed = max(echoed, n+f.header)
 		}
 	}
-	return back, nil
+	return echoed, nil
 }
 
 func isTimeout(err error) bool {

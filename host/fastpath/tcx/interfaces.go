@@ -118,11 +118,11 @@ func usableOf(indexes []int, rejected map[string]string) (found Interfaces, err 
 			rejected[l.Attrs().Name] = whyNoEthernet
 			continue
 		}
-		others, err := hasForeignFilters(index)
+		filtered, err := hasForeignFilters(index)
 		switch {
 		case err != nil:
 			return found, err
-		case others:
+		case filtered:
 			rejected[l.Attrs().Name] = whyFiltered
 		case n < len(found):
 			found[n] = uint32(index)

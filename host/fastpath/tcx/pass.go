@@ -54,7 +54,7 @@ func OpenLeaseMap(vips []netip.Addr) (*LeaseMap, error) {
 
 // Until lets the programs forward a VIP's packets until a time on CLOCK_BOOTTIME. 0 stops them immediately.
 func (p *LeaseMap) Until(vip netip.Addr, until time.Duration) error {
-	number, has := p.indexOf[vip]
+	index, has := p.indexOf[vip]
 	if !has {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (p *LeaseMap) Until(vip netip.Addr, until time.Duration) error {
 	if p.mapped == nil {
 		return fmt.Errorf("write the lease of %s to the fast path: %w", vip, os.ErrClosed)
 	}
-	(*atomic.Uint64)(unsafe.Pointer(&p.mapped[8*number])).Store(uint64(until)) // each value has 8 bytes
+	(*atomic.Uint64)(unsafe.Pointer(&p.mapped[8*index])).Store(uint64(until)) // each value has 8 bytes
 	return nil
 }
 

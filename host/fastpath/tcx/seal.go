@@ -27,8 +27,8 @@ func newSeal(owner seal) seal {
 }
 
 // of returns the checksum of the map key k and the bytes of its value. The length of value must be a multiple of eight.
-func (s seal) of(k key, what []byte) (sum uint64) {
-	for words := append(binaryOf(k), what...); len(words) > 0; words = words[8:] {
+func (s seal) of(k key, value []byte) (sum uint64) {
+	for words := append(binaryOf(k), value...); len(words) > 0; words = words[8:] {
 		sum = (sum + binary.NativeEndian.Uint64(words)) * uint64(s)
 	}
 	return sum

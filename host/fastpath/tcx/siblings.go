@@ -66,14 +66,14 @@ var directions = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
 // fast path bypasses would see only one packet a second.
 func (o ownPrograms) hasForeign(index int) (bool, error) {
 	for _, direction := range directions {
-		there, err := bpf.Attached(index, direction)
+		attached, err := bpf.Attached(index, direction)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) { // no programs, or the interface is gone
 			continue
 		}
 		if err != nil {
 			return false, explain(fmt.Errorf("list the BPF programs of interface %d: %w", index, err))
 		}
-		if slices.ContainsFunc(there.Programs, func(p link.AttachedProgram) bool { return !o.isSallyport(p.ID) }) {
+		if slices.ContainsFunc(attached.Programs, func(p link.AttachedProgram) bool { return !o.isSallyport(p.ID) }) {
 			return true, nil
 		}
 	}

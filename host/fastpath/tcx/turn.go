@@ -39,7 +39,7 @@ type end struct {
 }
 
 // maxHostAddrs is how many addresses a host may have besides the VIPs.
-const mostHostAddrs = 1 << 14
+const maxHostAddrs = 1 << 14
 
 // OpenLocalRedirect loads the program and attaches it to the tunnel device. mask has Sallyport's bits of the fwmark.
 func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases *LeaseMap) (_ *LocalRedirect, err error) {
@@ -53,7 +53,7 @@ func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases 
 	if err != nil {
 		return nil, err
 	}
-	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + mostHostAddrs)
+	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + maxHostAddrs)
 	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask), spec.Variables["preemptible"].Set(preemptible))
 	if err == nil {
 		err = spec.LoadAndAssign(&t.kernel, leases.loadOptions(spec))

@@ -25,13 +25,13 @@ type podStore interface {
 // leaves them out of its views (the cluster.Snapshots that it delivers). A pod's event causes a new view only if the store
 // reports a relevant change. Call KeepPodsIn before Run.
 func (s *Source) KeepPodsIn(pods *podstore.Store) {
-	s.pods = &allPods{roster: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
+	s.pods = &allPods{store: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
 }
 
 // allPods adapts a podstore.Store to client-go's Reflector. As in a table, an invalid update of a pod leaves its last valid
 // version in place.
 type allPods struct {
-	roster  *podstore.Store
+	store   *podstore.Store
 	changed func() // asks the Source for a new view
 
 	mu       sync.Mutex
@@ -90,7 +90,7 @@ func (a *allPods) Replace(all []any, _ string) error {
 			problems[p.key] = p.problems
 		}
 	}
-	changed := a.roster.Replace(entries)
+	changed := a.store.Replace(entries)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if changed || !a.synced || !maps.EqualFunc(problems, a.problems, slices.Equal) {
@@ -107,7 +107,7 @@ func (a *allPods) Add(obj any) error { return a.Update(obj) }
 // Update implements cache.ReflectorStore.
 func (a *allPods) Update(obj any) error {
 	p := a.pack(obj)
-	a.recordProblems(p.key, p.problems, p.entry != nil && a.roster.Put(p.entry))
+	a.recordProblems(p.key, p.problems, p.entry != nil && a.store.Put(p.entry))
 	return nil
 }
 
@@ -118,7 +118,7 @@ func (a *allPods) Delete(obj any) error {
 		return fmt.Errorf("read which Pod is deleted: %w", err)
 	}
 	key := podstore.Key(name.Namespace, name.Name)
-	a.recordProblems(key, nil, a.roster.Delete(key))
+	a.recordProblems(key, nil, a.store.Delete(key))
 	return nil
 }
 

@@ -57,9 +57,9 @@ func (c *callbackServices) run(ctx context.Context) {
 		case <-c.needed:
 		}
 	}
-	var pods sync.WaitGroup
-	defer pods.Wait()
-	pods.Go(func() {
+	var sliceWatch sync.WaitGroup
+	defer sliceWatch.Wait()
+	sliceWatch.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-c.needed:

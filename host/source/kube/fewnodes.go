@@ -99,7 +99,7 @@ func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 	own, ownProblems, ownRead := f.own.values()
 	gateways, problems, gatewaysRead := f.gateways.values()
 	nodes := slices.Concat(own, gateways)
-	switch outside := f.uncovered(nodes); {
+	switch uncoveredCIDRs := f.uncovered(nodes); {
 	case !ownRead || !gatewaysRead:
 	case len(own) == 0 && len(ownProblems) == 0:
 		f.switchToAll("") // this node has no Node object, which another Problem reports
@@ -107,8 +107,8 @@ func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 		f.switchToAll("") // this is a gateway's node, which exchanges packets with all nodes
 	case len(gateways) == 0 && !f.mayMatchNone:
 		f.switchToAll("no Node matched " + f.selector + ": label the gateways' Nodes")
-	case len(outside) > 0:
-		f.switchToAll(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", outside[0]))
+	case len(uncoveredCIDRs) > 0:
+		f.switchToAll(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", uncoveredCIDRs[0]))
 	default:
 		return nodes, slices.Concat(ownProblems, problems), true
 	}

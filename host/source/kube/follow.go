@@ -51,17 +51,17 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			var last error
+			var lastAttemptErr error
 			w, err := inner.WatchWithContext(observeAttempts(ctx, func(err error) {
 				// One broken connection is normal when one of several API servers stops. So only a timeout, or a second failure
 				// in a row, is recorded.
-				if err != nil && ctx.Err() == nil && (last != nil || utilnet.IsTimeout(err)) {
+				if err != nil && ctx.Err() == nil && (lastAttemptErr != nil || utilnet.IsTimeout(err)) {
 					errs.addError(key, r.plural, err)
 				}
-				last = err
+				lastAttemptErr = err
 			}), o)
 			switch {
-			case err == nil && last != nil:
+			case err == nil && lastAttemptErr != nil:
 				// The last attempt failed, but client-go returned an empty watch instead of the error. The recorded
 				// failure stays, and the reflector asks again.
 			case err == nil:

@@ -87,25 +87,25 @@ func (n *Nodes) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	var reflector sync.WaitGroup
 	reflector.Go(func() { follow(ctx, nodes, n.table, n.client.watchErrors) })
 	defer reflector.Wait()
-	said := "" // the problems that were logged last
+	lastLogged := "" // the problems that were logged last
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-n.kick:
 		}
-		entries, problems, read := n.table.values()
-		if !read {
+		entries, problems, synced := n.table.values()
+		if !synced {
 			continue
 		}
 		var text strings.Builder
 		for _, p := range problems {
 			fmt.Fprintln(&text, p)
 		}
-		if now := strings.TrimSpace(text.String()); now != said {
-			said = now
-			if now != "" {
-				n.log.Warn("cannot use the nodes' addresses, keeping the previous ones", "problems", now)
+		if current := strings.TrimSpace(text.String()); current != lastLogged {
+			lastLogged = current
+			if current != "" {
+				n.log.Warn("cannot use the nodes' addresses, keeping the previous ones", "problems", current)
 			}
 		}
 		deliver(allowlist.List{Kind: allowlist.Nodes, Entries: entries})

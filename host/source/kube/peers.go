@@ -106,16 +106,16 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 			continue
 		case <-kick:
 		}
-		each, _, _ := hosts.values()
-		var now []netip.Addr
+		gatewayPods, _, _ := hosts.values()
+		var addrsNow []netip.Addr
 		var rollout []rolloutPod
-		for _, pod := range each {
-			now = append(now, pod.hosts...)
+		for _, pod := range gatewayPods {
+			addrsNow = append(addrsNow, pod.hosts...)
 			rollout = append(rollout, pod.rolloutPod)
 		}
 		p.rollout.Store(&rollout)
-		now = cluster.SortedAddrs(now)
-		if len(now) == 0 {
+		addrsNow = cluster.SortedAddrs(addrsNow)
+		if len(addrsNow) == 0 {
 			// An empty list cannot be right: this gateway's own pod belongs in it.
 			p.client.watchErrors.add(noPeers, cluster.Problem{
 				Object: cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, Field: "--join", Reason: cluster.Misconfigured,
@@ -124,15 +124,15 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 			continue
 		}
 		p.client.watchErrors.clear(noPeers)
-		if slices.Equal(now, last) {
+		if slices.Equal(addrsNow, last) {
 			continue
 		}
-		p.log.Info("gateway addresses changed", "hosts", now)
-		set(now)
-		if err := p.save(now); err != nil {
+		p.log.Info("gateway addresses changed", "hosts", addrsNow)
+		set(addrsNow)
+		if err := p.save(addrsNow); err != nil {
 			p.log.Error("cannot save the gateway addresses: a restart without the API server would use older ones", "error", err)
 		}
-		last = now
+		last = addrsNow
 	}
 }
 

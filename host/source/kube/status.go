@@ -113,8 +113,8 @@ func (s *Status) repeat(ctx context.Context, writeAll func() error) {
 // writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. An error that
 // concerns one route is only logged. writeAll stops at, and returns, an error that would hit every route.
 func (s *Status) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
-	all, _, read := s.routes.values()
-	if !read {
+	all, _, synced := s.routes.values()
+	if !synced {
 		return nil
 	}
 	now := time.Now()

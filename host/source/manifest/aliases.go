@@ -17,9 +17,9 @@ func (d *document) aliasBytes() int {
 	var size func(n *yamlv3.Node) int
 	size = func(n *yamlv3.Node) int {
 		if n.Kind == yamlv3.AliasNode {
-			stands := sizes[n.Alias] // 0 for an alias inside its own anchor, which the YAML decoder refuses later
-			repeated = min(repeated+stands, MostAliasBytes+1)
-			return stands
+			expandedSize := sizes[n.Alias] // 0 for an alias inside its own anchor, which the YAML decoder refuses later
+			repeated = min(repeated+expandedSize, MostAliasBytes+1)
+			return expandedSize
 		}
 		all := len(n.Value) + 1
 		for _, c := range n.Content {

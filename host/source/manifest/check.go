@@ -64,14 +64,14 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
 	// The problems of single files and objects are kept apart, so that they can be listed first.
-	causes := snap.Problems
+	readProblems := snap.Problems
 	snap.Problems = nil
 	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
 	// Drop the notes about the same object in two directories, unless the directories may together form one --source directory.
 	// They may if they have a Node, and none of them is a --source directory by itself.
 	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
-		causes = slices.DeleteFunc(causes, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
+		readProblems = slices.DeleteFunc(readProblems, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
 	if len(r.sources) == 0 {
 		found = withoutAbsentKinds(found, snap)
@@ -81,8 +81,8 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	found = r.attributeToWorkloads(found)
 	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
 	r.locate(checked.Notes)
-	r.locate(causes)
-	for _, p := range slices.Concat(endpointSlicesLast(cluster.SortProblems(causes)), cluster.SortProblems(found)) {
+	r.locate(readProblems)
+	for _, p := range slices.Concat(endpointSlicesLast(cluster.SortProblems(readProblems)), cluster.SortProblems(found)) {
 		if p.Note {
 			checked.Notes = append(checked.Notes, p)
 		} else {
@@ -142,11 +142,11 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	if g.Fit == nil {
 		return found
 	}
-	_, unmarked := plan.FitVIPs(g.VIPs, g.Fit)
+	_, withoutFwmark := plan.FitVIPs(g.VIPs, g.Fit)
 	if g.Assumed {
-		unmarked = asNotes(unmarked)
+		withoutFwmark = asNotes(withoutFwmark)
 	}
-	return append(found, unmarked...)
+	return append(found, withoutFwmark...)
 }
 
 // possibleOverlaps returns the overlaps between routes that are not among found. It returns none if a pod has an address,

@@ -46,8 +46,8 @@ var seed = maphash.MakeSeed()
 
 // pollFile reads a file if it has changed and its writer seems to be done.
 func (s *Source) pollFile(path string, now time.Time) {
-	at := stampOf(os.Stat(path))
-	if at.unknown {
+	current := stampOf(os.Stat(path))
+	if current.unknown {
 		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the directory was listed
 			return
 		}
@@ -59,13 +59,13 @@ func (s *Source) pollFile(path string, now time.Time) {
 		f = &fileState{}
 		s.states[path] = f
 	}
-	if at == f.read && f.readError == "" {
+	if current == f.read && f.readError == "" {
 		delete(s.waiting, path)
 		return
 	}
-	same := at == f.last
-	if !same {
-		f.last, f.since = at, now
+	unchanged := current == f.last
+	if !unchanged {
+		f.last, f.since = current, now
 	}
 	if !s.waiting[path] {
 		f.polls = 0
@@ -74,16 +74,16 @@ func (s *Source) pollFile(path string, now time.Time) {
 	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is read after
 	// fullScanEvery polls, at a moment when nobody is writing it. A file whose last change is older than pollEvery is read at
 	// once, so that a starting gateway gets the cluster state as soon as possible.
-	if f.polls++; !same && f.polls < fullScanEvery && now.UnixNano()-max(at.modified, at.changed) < int64(s.pollEvery) {
+	if f.polls++; !unchanged && f.polls < fullScanEvery && now.UnixNano()-max(current.modified, current.changed) < int64(s.pollEvery) {
 		return
 	}
-	text, err := readWhole(path, same, now.Sub(f.since) >= s.writerTimeout)
+	text, err := readWhole(path, unchanged, now.Sub(f.since) >= s.writerTimeout)
 	// Try again at the next poll if a writer has the file open, or if the file has changed during the read.
-	if errors.Is(err, errWriting) || same && stampOf(os.Stat(path)) != at {
+	if errors.Is(err, errWriting) || unchanged && stampOf(os.Stat(path)) != current {
 		return
 	}
 	delete(s.waiting, path)
-	f.read = at
+	f.read = current
 	s.update(path, f, text, err)
 }
 
@@ -110,14 +110,14 @@ var errWriting = errors.New("another process is writing the file")
 // nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file system without
 // leases, the file counts as complete if unchanged is true: its stamp is the same as at the last poll. idle means that the
 // stamp has been the same for writerTimeout. Such a file is always read, even if it is open for writing.
-func readWhole(path string, same, idle bool) ([]byte, error) {
+func readWhole(path string, unchanged, idle bool) ([]byte, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	err = readLease(f)
-	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) { // EAGAIN: the file is open for writing
+	if err != nil && !idle && (!unchanged || errors.Is(err, syscall.EAGAIN)) { // EAGAIN: the file is open for writing
 		return nil, errWriting
 	}
 	return safefile.ReadAll(f, path, MostFile)

@@ -160,7 +160,7 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 // only for plain Pods.
 func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
-	known, routes := map[string]bool{}, false
+	hasNamespace, hasRoutes := map[string]bool{}, false
 	noSourceDir := len(r.sources) == 0 // no directory of --source was read, which would be complete
 	for _, f := range r.sorted {
 		for _, o := range f.objects {
@@ -170,9 +170,9 @@ func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 					templates[o.clusterObject()] = o
 				}
 			case *cluster.Namespace:
-				known[o.name] = true
+				hasNamespace[o.name] = true
 			case *cluster.Route:
-				routes = true
+				hasRoutes = true
 			}
 		}
 	}
@@ -183,12 +183,12 @@ func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 		}
 		if o, is := templates[p.Object]; is {
 			name := strings.SplitN(o.name, "/", 3) // kind, name, and the rest
-			if !known[o.namespace] && (p.Reason == cluster.UnknownNamespace || p.Reason == cluster.NotAllowed) {
+			if !hasNamespace[o.namespace] && (p.Reason == cluster.UnknownNamespace || p.Reason == cluster.NotAllowed) {
 				continue
 			}
 			p.Object, p.Field = key{name[0], o.namespace, name[1]}.clusterObject(), o.path+p.Field
 		}
-		if noSourceDir && p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
+		if noSourceDir && p.Reason == cluster.UnknownRoute && !hasRoutes && p.Object.Kind != cluster.KindPod {
 			continue
 		}
 		out = append(out, p)

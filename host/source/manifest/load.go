@@ -34,7 +34,7 @@ type loaded struct {
 func load(paths []string, stdin io.Reader) (loaded, error) {
 	r := loaded{store: newStore(), intern: objects.NewIntern(), texts: map[string][]byte{}, sources: map[string]string{}}
 	var errs []error
-	named := func(name string, text []byte, err error) {
+	addNamed := func(name string, text []byte, err error) {
 		if errs = append(errs, err); err == nil {
 			r.add(namedFile, name, text)
 		}
@@ -42,7 +42,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	for _, path := range paths {
 		if path == Stdin && stdin != nil {
 			text, err := safefile.ReadAll(stdin, "standard input", MostFile)
-			named("standard input", text, err)
+			addNamed("standard input", text, err)
 			continue
 		}
 		path = filepath.Clean(path)
@@ -54,7 +54,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 			errs = append(errs, r.readFolder(path))
 		default:
 			text, err := safefile.ReadFileOrPipe(path, MostFile)
-			named(path, text, err)
+			addNamed(path, text, err)
 		}
 	}
 	return r, errors.Join(errs...)
@@ -65,7 +65,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 // --source directory if a file directly in it has a Node: nobody applies Nodes to Kubernetes, and no --source directory works
 // without them.
 func (r loaded) readFolder(dir string) error {
-	files, dead, err := list(dir)
+	files, deadLinks, err := list(dir)
 	if err == nil && len(files) == 0 {
 		return fmt.Errorf("%s: no .yaml, .yml or .json file in it", dir)
 	}
@@ -77,7 +77,7 @@ func (r loaded) readFolder(dir string) error {
 		}
 	}
 	if isSource {
-		for _, p := range dead {
+		for _, p := range deadLinks {
 			r.put(p.File, contents{problems: []cluster.Problem{p}})
 		}
 	}
@@ -98,18 +98,18 @@ func (r loaded) readFolder(dir string) error {
 	return err
 }
 
-func (r loaded) read(m origin, file string) {
+func (r loaded) read(fileOrigin origin, file string) {
 	if text, err := safefile.Read(file, MostFile); err != nil {
 		r.unreadable(file, err)
 	} else {
-		r.add(m, file, text)
+		r.add(fileOrigin, file, text)
 	}
 }
 
-func (r loaded) add(m origin, file string, text []byte) {
+func (r loaded) add(fileOrigin origin, file string, text []byte) {
 	r.remove(file) // or the store would keep the objects of an earlier reading
 	r.texts[file] = text
-	r.put(file, parseAs(m, file, text, r.intern))
+	r.put(file, parseAs(fileOrigin, file, text, r.intern))
 }
 
 // locate fills in the file and line of the problems that have none.

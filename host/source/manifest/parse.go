@@ -38,12 +38,12 @@ type parser struct {
 
 // parse reads a file of the directory of --source. That directory must have only manifests for Sallyport, so parse refuses
 // whatever it does not understand.
-func parse(path string, text []byte, in objects.Intern) contents {
-	return parseAs(sourceFolder, path, text, in)
+func parse(path string, text []byte, intern objects.Intern) contents {
+	return parseAs(sourceFolder, path, text, intern)
 }
 
-func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
-	p := parser{path: path, Intern: in, origin: m, problemCount: map[string]int{}}
+func parseAs(from origin, path string, text []byte, intern objects.Intern) contents {
+	p := parser{path: path, Intern: intern, origin: from, problemCount: map[string]int{}}
 	p.read(text)
 	p.reportOmitted() // says how many problems were over the limit
 	return p.contents

@@ -16,13 +16,13 @@ func (p *parser) unreadable(d *document, err error) {
 	if p.countProblem("") {
 		return
 	}
-	line, what := diagnoseText(d.text)
+	line, cause := diagnoseText(d.text)
 	if line == 0 {
-		line, what = locateYAMLError(d.text, err)
+		line, cause = locateYAMLError(d.text, err)
 	}
 	p.problems = append(p.problems, cluster.Problem{
 		Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line + line - 1, Reason: cluster.Unreadable,
-		Message: what + "; its last valid content stays in effect",
+		Message: cause + "; its last valid content stays in effect",
 	})
 }
 
@@ -57,12 +57,12 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 	line := d.lineOf(path + field)
 	// A character that only looks like a space is the likely cause. Look on the problem's line first, then in the whole
 	// document.
-	what := describeInvisible(d.textOfLine(line))
-	if parsed := d.parsed(); what == "" && parsed.fakeSpaceLine > 0 {
-		line, what = d.line+parsed.fakeSpaceLine-1, parsed.fakeSpaceHint
+	cause := describeInvisible(d.textOfLine(line))
+	if parsed := d.parsed(); cause == "" && parsed.fakeSpaceLine > 0 {
+		line, cause = d.line+parsed.fakeSpaceLine-1, parsed.fakeSpaceHint
 	}
-	if what != "" {
-		message = what + " (" + message + ")"
+	if cause != "" {
+		message = cause + " (" + message + ")"
 	}
 	p.problems = append(p.problems, cluster.Problem{
 		Object: about, File: p.path, Line: line, Field: field, Reason: found.Reason, Message: message,
@@ -82,10 +82,10 @@ func (p *parser) countProblem(kind string) bool {
 // reportOmitted adds a Problem that says how many were omitted, for each kind.
 func (p *parser) reportOmitted() {
 	for kind, problems := range p.problemCount {
-		if left := problems - MostProblems; left > 0 {
+		if omitted := problems - MostProblems; omitted > 0 {
 			p.problems = append(p.problems, cluster.Problem{
 				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
-				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", left, kind),
+				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", omitted, kind),
 			})
 		}
 	}

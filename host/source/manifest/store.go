@@ -193,15 +193,15 @@ func (s *store) snapshot() cluster.Snapshot {
 		for _, o := range f.objects {
 			if s.duplicates > 0 && s.copies[o.key] > 1 {
 				first, taken := locations[o.key]
-				elsewhere := taken && s.clusterOf != nil && s.clusterOf(first.file) != s.clusterOf(f.path)
-				if !taken || elsewhere {
+				inOtherCluster := taken && s.clusterOf != nil && s.clusterOf(first.file) != s.clusterOf(f.path)
+				if !taken || inOtherCluster {
 					locations[o.key] = location{f.path, o.line, o.path}
 				}
 				if taken {
 					snap.Problems = append(snap.Problems, cluster.Problem{
 						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
 						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
-						Note:    elsewhere, // a duplicate in another cluster does not fail `sallyport check`
+						Note:    inOtherCluster, // a duplicate in another cluster does not fail `sallyport check`
 					})
 					continue
 				}

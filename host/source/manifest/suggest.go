@@ -29,19 +29,19 @@ var synonyms = map[string]string{
 
 // suggestField returns the known field that is spelt most like the unknown last element of the path, or "". The path is like
 // "spec.destinations[0].hots", and starts at the type typ.
-func suggestField(of reflect.Type, path string) string {
+func suggestField(typ reflect.Type, path string) string {
 	names := strings.Split(path, ".")
 	last := len(names) - 1
 	for _, name := range names[:last] {
 		name, _, _ = strings.Cut(name, "[")
-		below, known := fields(of)[name]
+		fieldType, known := fields(typ)[name]
 		if !known {
 			return ""
 		}
-		of = below
+		typ = fieldType
 	}
 	var known []string
-	for name := range fields(of) {
+	for name := range fields(typ) {
 		known = append(known, name)
 	}
 	slices.Sort(known)
@@ -52,15 +52,15 @@ func suggestField(of reflect.Type, path string) string {
 }
 
 // fields returns the JSON fields of a struct type or, for a slice, of its elements.
-func fields(of reflect.Type) map[string]reflect.Type {
-	for of.Kind() == reflect.Pointer || of.Kind() == reflect.Slice {
-		of = of.Elem()
+func fields(typ reflect.Type) map[string]reflect.Type {
+	for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice {
+		typ = typ.Elem()
 	}
 	all := map[string]reflect.Type{}
-	if of.Kind() != reflect.Struct {
+	if typ.Kind() != reflect.Struct {
 		return all
 	}
-	for f := range of.Fields() {
+	for f := range typ.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case name != "" && name != "-":

@@ -33,10 +33,10 @@ func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 	if v == nil {
 		return "", ""
 	}
-	if own, is := reflect.New(t).Interface().(json.Unmarshaler); is {
+	if unmarshaler, is := reflect.New(t).Interface().(json.Unmarshaler); is {
 		text, err := json.Marshal(v)
 		if err == nil {
-			err = own.UnmarshalJSON(text)
+			err = unmarshaler.UnmarshalJSON(text)
 		}
 		if err != nil {
 			return path, err.Error() + ": correct it"
@@ -47,9 +47,9 @@ func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 	switch t.Kind() {
 	case reflect.Struct, reflect.Map:
 		if m, ok := v.(map[string]any); ok {
-			below := fields(t)
+			fieldTypes := fields(t)
 			for _, name := range slices.Sorted(maps.Keys(m)) {
-				of, known := below[name]
+				of, known := fieldTypes[name]
 				if t.Kind() == reflect.Map {
 					of, known = t.Elem(), true
 				}

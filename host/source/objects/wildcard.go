@@ -18,7 +18,7 @@ func publicSuffixWildcards(all []v1alpha1.Destination) (errs field.ErrorList) {
 		if depth == cluster.NoWildcard {
 			continue
 		}
-		if suffix, public := publicsuffix.PublicSuffix(domain); public && suffix == domain {
+		if suffix, icannManaged := publicsuffix.PublicSuffix(domain); icannManaged && suffix == domain {
 			errs = append(errs, field.Invalid(field.NewPath("spec", "destinations").Index(i).Child("host"), d.Host,
 				fmt.Sprintf("is too wide, because anyone can register a name under %s: write the partner's own domain, such as *.partner.%[1]s", domain)))
 		}

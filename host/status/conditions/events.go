@@ -29,10 +29,10 @@ func transitions(r Route, to Status) []Event {
 	object := Object{Kind: "EgressRoute", Name: r.Name, UID: r.UID}
 	var events []Event
 	// An event is a warning unless the new reason is healthyReason.
-	condition := func(before, now Condition, plain, action string) {
+	condition := func(before, now Condition, healthyReason, action string) {
 		if before.Status != now.Status || before.Reason != now.Reason {
 			events = append(events, Event{
-				Object: object, Warning: now.Reason != plain, Reason: now.Reason, Action: action, Note: now.Message,
+				Object: object, Warning: now.Reason != healthyReason, Reason: now.Reason, Action: action, Note: now.Message,
 			})
 		}
 	}
@@ -119,15 +119,15 @@ func PodEventsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, pr
 		pending[r.Name] = r.Reported.Pending
 		problems = append(problems, r.Reported.Problems...)
 	}
-	waits := map[Object]bool{}
+	awaitsStatus := map[Object]bool{}
 	for _, p := range plan.Pods {
 		if slices.ContainsFunc(p.Routes, func(i int) bool { return pending[plan.Routes[i].Name] }) {
-			waits[plannedObject(p)] = true
+			awaitsStatus[plannedObject(p)] = true
 		}
 	}
-	events := slices.DeleteFunc(PodEvents(view.Pods, plan, problems), func(e Event) bool { return waits[e.Object] && !e.Warning })
+	events := slices.DeleteFunc(PodEvents(view.Pods, plan, problems), func(e Event) bool { return awaitsStatus[e.Object] && !e.Warning })
 	for _, e := range before {
-		if waits[e.Object] {
+		if awaitsStatus[e.Object] {
 			events = append(events, e)
 		}
 	}

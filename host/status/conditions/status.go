@@ -60,9 +60,9 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		if status == r.Status {
 			continue
 		}
-		counted := r.Status
-		counted.Pods = status.Pods
-		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), OnlyPodCount: counted == status && r.Status.Pods > 0})
+		withNewCount := r.Status
+		withNewCount.Pods = status.Pods
+		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), OnlyPodCount: withNewCount == status && r.Status.Pods > 0})
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Route.Name, b.Route.Name) })
 	return changes

@@ -61,7 +61,7 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 }
 
 // affinityChain names the chain that leads to a load balancer's ports with affinity.
-func affinityChain(spread string) string { return spread + "-affinity" }
+func affinityChain(loadBalancer string) string { return loadBalancer + "-affinity" }
 
 // arc is a range of hash values, below bucketCount, that lead to one endpoint. endpoint is an index into the list of endpoints.
 type arc struct{ first, last, endpoint int }

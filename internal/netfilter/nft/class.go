@@ -83,7 +83,7 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 		}
 		return "", fmt.Errorf("classifier %s: there is no chain for value %#x", c.Name, value)
 	}
-	classes, at, err := w.classesOf(c, data)
+	classes, mergedIndex, err := w.classesOf(c, data)
 	if err != nil {
 		return out, err
 	}
@@ -98,11 +98,11 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 		if c.Inbound {
 			a = rawSocket(s.Addr, s.Protocol, s.Port)
 		}
-		out.sources = append(out.sources, source{a, at[s.Class]})
-		classes[at[s.Class]].size++
+		out.sources = append(out.sources, source{a, mergedIndex[s.Class]})
+		classes[mergedIndex[s.Class]].size++
 		if s.Fallback > 0 { // the index of a second class plus one, or 0 for none
-			out.fallbacks = append(out.fallbacks, source{a, at[s.Fallback-1]})
-			classes[at[s.Fallback-1]].size++
+			out.fallbacks = append(out.fallbacks, source{a, mergedIndex[s.Fallback-1]})
+			classes[mergedIndex[s.Fallback-1]].size++
 		}
 	}
 	return out, nil
@@ -162,7 +162,7 @@ func (w *wantedTable) numberClasses(have *kernelTable) {
 
 // classesOf flattens the targets of each class and merges equal classes. mergedIndex maps an index of c.Classes to an index of
 // classes. data encodes a target's value as a map value.
-func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
+func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, mergedIndex []int, err error) {
 	known := map[string]int{}
 	for _, targets := range c.Classes {
 		var out class
@@ -190,9 +190,9 @@ func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (strin
 			known[fp] = i
 			classes = append(classes, out)
 		}
-		at = append(at, i)
+		mergedIndex = append(mergedIndex, i)
 	}
-	return classes, at, nil
+	return classes, mergedIndex, nil
 }
 
 // fingerprint returns a string that is equal for classes with equal entries. It sorts the entries in place.
@@ -254,19 +254,19 @@ func classNumbers(c compiledClassifier, sources, fallbacks elements, targets [ta
 
 // numbersByFingerprint returns the numbers of the classes that the kernel has, by their fingerprints.
 func numbersByFingerprint(targets [targetMaps]elements) map[string]uint32 {
-	there := map[uint32]*class{}
+	kernelClasses := map[uint32]*class{}
 	for i, have := range targets {
 		for _, e := range have {
 			id := wire.Uint32(e.first[:4]) // a key begins with the class number
-			if there[id] == nil {
-				there[id] = &class{}
+			if kernelClasses[id] == nil {
+				kernelClasses[id] = &class{}
 			}
-			there[id].entries[i] = append(there[id].entries[i], entry{e.first[4:], e.last[4:], e.data})
+			kernelClasses[id].entries[i] = append(kernelClasses[id].entries[i], entry{e.first[4:], e.last[4:], e.data})
 		}
 	}
 	same := map[string]uint32{}
-	for _, id := range slices.Backward(slices.Sorted(maps.Keys(there))) {
-		same[fingerprint(*there[id])] = id
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(kernelClasses))) {
+		same[fingerprint(*kernelClasses[id])] = id
 	}
 	return same
 }

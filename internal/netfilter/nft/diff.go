@@ -32,23 +32,23 @@ func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 		tx.AddTable(d.table, flags)
 		counters = nil
 	}
-	kept := map[string]bool{}
+	wantedCounters := map[string]bool{}
 	for _, name := range w.counters {
-		kept[name] = true
-		if _, there := counters[name]; !there {
+		wantedCounters[name] = true
+		if _, exists := counters[name]; !exists {
 			tx.AddCounter(d.table, name, have.counters[name])
 		}
 	}
 	chains := map[string]bool{}
 	for _, c := range w.chains {
 		chains[c.name] = true
-		if _, there := have.chains[c.name]; !there {
+		if _, exists := have.chains[c.name]; !exists {
 			tx.AddChain(d.table, c.name, c.shape.onWire())
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.sets)) {
 		set := w.set(name, w.sets[name].kind)
-		if _, there := have.sets[name]; !there {
+		if _, exists := have.sets[name]; !exists {
 			tx.AddSet(d.table, set)
 		}
 		d.elements(set, w.sets[name].elements, have.elements[name])
@@ -74,7 +74,7 @@ func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 		tx.DeleteChain(d.table, name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(counters)) {
-		if !kept[name] {
+		if !wantedCounters[name] {
 			tx.DeleteCounter(d.table, name)
 		}
 	}
@@ -87,12 +87,12 @@ func (w *wantedTable) canUpdateInPlace(have *kernelTable) bool {
 		return false // another flag, such as NFT_TABLE_F_DORMANT
 	}
 	for _, c := range w.chains {
-		if shape, there := have.chains[c.name]; there && shape != c.shape {
+		if shape, exists := have.chains[c.name]; exists && shape != c.shape {
 			return false
 		}
 	}
 	for name, set := range w.sets {
-		if declared, there := have.sets[name]; there && !declared.Fits(w.set(name, set.kind)) {
+		if declared, exists := have.sets[name]; exists && !declared.Fits(w.set(name, set.kind)) {
 			return false
 		}
 	}

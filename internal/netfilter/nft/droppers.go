@@ -12,12 +12,12 @@ import (
 func DroppingChains(at netfilter.Hook) ([]string, error) {
 	// Search a chain's whole table for drops, because a base chain may jump to any other chain there.
 	table := func(p chainID) chainID { return chainID{p.family, p.table, ""} }
-	return foreignChains(table, drops, func(c chainShape, has bool) string {
+	return foreignChains(table, drops, func(c chainShape, tableDrops bool) string {
 		switch {
 		case c.kind == "" || c.hook != hooks[at].hook: // no base chain, or one at another hook
 		case c.policy != policyAccept:
 			return "policy drop"
-		case has:
+		case tableDrops:
 			return "policy accept"
 		}
 		return ""

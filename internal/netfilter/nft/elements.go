@@ -41,9 +41,9 @@ func sortElements(list []element) elements {
 }
 
 // find returns the datum of a key.
-func (e elements) find(k key) (data string, there bool) {
-	i, there := slices.BinarySearchFunc(e, k, func(e element, k key) int { return e.compare(k) })
-	if !there {
+func (e elements) find(k key) (data string, found bool) {
+	i, found := slices.BinarySearchFunc(e, k, func(e element, k key) int { return e.compare(k) })
+	if !found {
 		return "", false
 	}
 	return e[i].data, true
@@ -77,34 +77,34 @@ type elementEvent struct {
 }
 
 // withEvents returns the elements as they are after the events. It reuses e's memory and sorts the events in place.
-func (e elements) withEvents(all []elementEvent) elements {
-	slices.SortStableFunc(all, func(a, b elementEvent) int { return a.compare(b.key) })
+func (e elements) withEvents(events []elementEvent) elements {
+	slices.SortStableFunc(events, func(a, b elementEvent) int { return a.compare(b.key) })
 	// First drop every element whose key has an event. Then add those whose last event is an addition.
-	kept, news := e[:0], all
+	kept, remainingEvents := e[:0], events
 	for _, old := range e {
-		for len(news) > 0 && news[0].compare(old.key) < 0 {
-			news = news[1:]
+		for len(remainingEvents) > 0 && remainingEvents[0].compare(old.key) < 0 {
+			remainingEvents = remainingEvents[1:]
 		}
-		if len(news) == 0 || news[0].key != old.key {
+		if len(remainingEvents) == 0 || remainingEvents[0].key != old.key {
 			kept = append(kept, old)
 		}
 	}
-	var fresh elements
-	for i, s := range all {
-		if last := i+1 == len(all) || all[i+1].key != s.key; last && !s.gone {
-			fresh = append(fresh, s.element)
+	var toAdd elements
+	for i, s := range events {
+		if last := i+1 == len(events) || events[i+1].key != s.key; last && !s.gone {
+			toAdd = append(toAdd, s.element)
 		}
 	}
 	// Merge from the end, so that no element is overwritten before it has moved.
 	from := len(kept) - 1 // the next old element to move
-	kept = append(kept, fresh...)
-	for to := len(kept) - 1; len(fresh) > 0; to-- {
-		if last := fresh[len(fresh)-1]; from >= 0 && kept[from].compare(last.key) > 0 {
+	kept = append(kept, toAdd...)
+	for to := len(kept) - 1; len(toAdd) > 0; to-- {
+		if last := toAdd[len(toAdd)-1]; from >= 0 && kept[from].compare(last.key) > 0 {
 			kept[to] = kept[from]
 			from--
 		} else {
 			kept[to] = last
-			fresh = fresh[:len(fresh)-1]
+			toAdd = toAdd[:len(toAdd)-1]
 		}
 	}
 	return kept

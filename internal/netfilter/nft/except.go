@@ -26,8 +26,8 @@ const exceptedClass = defaultClass - 1
 // intervals.
 func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
 	// Shared sets are named after the first classifier that has these exceptions.
-	first := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
-	if shared, made := w.exceptions[first.Name]; made {
+	owner := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
+	if shared, made := w.exceptions[owner.Name]; made {
 		return shared
 	}
 	var sizes [129]int // the number of exceptions of each prefix length, 0 to 128
@@ -35,7 +35,7 @@ func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier)
 		sizes[p.Bits()]++
 	}
 	byLength := map[int][]element{}
-	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", first.Name, bits) }
+	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", owner.Name, bits) }
 	// raw is the prefix's address in binary. keys skips the prefixes of the other address family.
 	for i, raw := range w.keys(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
 		bits := c.Except[i].Bits()

@@ -41,13 +41,13 @@ const maxReads = 20
 
 // read reads the whole table, and also returns the generation of the ruleset that it was read in. It starts again if the rules
 // changed meanwhile, because the kernel's dumps are only consistent within one generation.
-func read(c *wire.Conn, t wire.Table) (p *kernelTable, of uint32, err error) {
+func read(c *wire.Conn, t wire.Table) (table *kernelTable, of uint32, err error) {
 	for range maxReads {
 		before, err := generation(c)
 		if err != nil {
 			return nil, 0, err
 		}
-		p, err := readOnce(c, t)
+		table, err := readOnce(c, t)
 		if err != nil && !errors.Is(err, nl.ErrDumpInterrupted) {
 			return nil, 0, fmt.Errorf("read table %s: %w", t, err)
 		}
@@ -56,7 +56,7 @@ func read(c *wire.Conn, t wire.Table) (p *kernelTable, of uint32, err error) {
 			return nil, 0, errAfter
 		}
 		if err == nil && before == after {
-			return p, after, nil
+			return table, after, nil
 		}
 	}
 	return nil, 0, fmt.Errorf("read table %s: the ruleset kept changing", t)
@@ -81,24 +81,24 @@ func generation(c *wire.Conn) (id uint32, err error) {
 // readOnce reads a table. If chains are named, it looks up only those. A dump of all chains can be slow, because it may include
 // the thousands of kube-proxy.
 func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error) {
-	p := &kernelTable{rules: map[string][]string{}, elements: map[string]elements{}}
+	table := &kernelTable{rules: map[string][]string{}, elements: map[string]elements{}}
 	tables, err := c.Tables(t.Family)
 	if err != nil {
 		return nil, err
 	}
-	if p.flags, p.exists = tables[t.Name]; !p.exists {
-		return p, nil
+	if table.flags, table.exists = tables[t.Name]; !table.exists {
+		return table, nil
 	}
-	if p.chains, err = readChains(c, t, chains...); err != nil {
+	if table.chains, err = readChains(c, t, chains...); err != nil {
 		return nil, fmt.Errorf("chains: %w", err)
 	}
-	if err := p.readRules(c, t); err != nil {
+	if err := table.readRules(c, t); err != nil {
 		return nil, fmt.Errorf("rules: %w", err)
 	}
-	if p.sets, err = c.Sets(t); err != nil {
+	if table.sets, err = c.Sets(t); err != nil {
 		return nil, fmt.Errorf("sets: %w", err)
 	}
-	for name, set := range p.sets {
+	for name, set := range table.sets {
 		if set.Flags&unix.NFT_SET_EVAL != 0 { // rules fill it, not the applier
 			continue
 		}
@@ -106,10 +106,10 @@ func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error
 		if err := c.Elements(t, name, func(e wire.Element) { found = append(found, elementOf(e)) }); err != nil {
 			return nil, fmt.Errorf("elements of %s: %w", name, err)
 		}
-		p.elements[name] = sortElements(found)
+		table.elements[name] = sortElements(found)
 	}
-	p.counters, err = c.Counters(t)
-	return p, err
+	table.counters, err = c.Counters(t)
+	return table, err
 }
 
 func elementOf(e wire.Element) element { return element{key{e.Key, cmp.Or(e.KeyEnd, e.Key)}, e.Data} }
@@ -178,7 +178,7 @@ func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]ch
 	})
 }
 
-func (p *kernelTable) readRules(c *wire.Conn, t wire.Table) error {
+func (table *kernelTable) readRules(c *wire.Conn, t wire.Table) error {
 	var chain, of, comment string // of is the name of the rule's table
 	rules := wire.Query{Message: unix.NFT_MSG_GETRULE, Family: t.Family, Names: map[uint16]string{unix.NFTA_RULE_TABLE: t.Name}}
 	return c.Ask(rules, func(kind uint16, value string) error {
@@ -193,7 +193,7 @@ func (p *kernelTable) readRules(c *wire.Conn, t wire.Table) error {
 		return nil
 	}, func() {
 		if of == t.Name {
-			p.rules[chain] = append(p.rules[chain], comment)
+			table.rules[chain] = append(table.rules[chain], comment)
 		}
 		comment = ""
 	})

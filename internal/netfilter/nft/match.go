@@ -70,8 +70,8 @@ func matchRate(r netfilter.Rate) wire.Statement {
 // A mask may have extra bits, which belong to other software, above Sallyport's own bits (Masked.Field). A fwmark with an extra
 // bit counts as the value zero, so a test for zero cannot be a plain comparison.
 func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
-	shared := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
-	if shared(is) {
+	zeroWithExtraBits := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
+	if zeroWithExtraBits(is) {
 		// "Is zero" means: none of the nonzero values of Sallyport's bits. step is the mask's lowest bit.
 		var own []string
 		for step, value := is.Mask&-is.Mask, is.Field(); value > 0; value -= step {
@@ -79,7 +79,7 @@ func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
 		}
 		s, is = wire.Mark.Masked(wire.Native(is.Mask)).NoneOf(own...), nil
 	}
-	if shared(isNot) {
+	if zeroWithExtraBits(isNot) {
 		// "Is not zero" means: one of Sallyport's bits is set, and no extra bit.
 		s, isNot = wire.All(s, wire.Mark.HasAny(isNot.Field()), wire.Mark.Masked(wire.Native(isNot.Mask&^isNot.Field())).Is(wire.Native(0))), nil
 	}

@@ -70,8 +70,8 @@ func isPreroutingNAT(at chainID) bool {
 	chains, _ := withConn(func(c *wire.Conn) (map[string]chainShape, error) {
 		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
 	})
-	shape, isOurTable := chains[at.chain], hooks[netfilter.PreroutingNAT]
-	return shape.kind == isOurTable.kind && shape.hook == isOurTable.hook && shape.priority > isOurTable.priority
+	shape, ours := chains[at.chain], hooks[netfilter.PreroutingNAT]
+	return shape.kind == ours.kind && shape.hook == ours.hook && shape.priority > ours.priority
 }
 
 // chainID identifies a chain.
@@ -94,7 +94,7 @@ func everyRule(f family, visit func(at chainID, expressions string) error) error
 // everyRuleIn is like everyRule, for the rules that match a filter of netlink attributes, such as NFTA_RULE_TABLE.
 func everyRuleIn(f family, names map[uint16]string, visit func(at chainID, expressions string) error) error {
 	at, expressions := chainID{family: f}, ""
-	var bad error
+	var visitErr error
 	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f, Names: names}, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_RULE_TABLE:
@@ -104,14 +104,14 @@ func everyRuleIn(f family, names map[uint16]string, visit func(at chainID, expre
 		case unix.NFTA_RULE_EXPRESSIONS:
 			expressions = value
 		}
-		return bad
+		return visitErr
 	}, func() {
-		if bad == nil {
-			bad = visit(at, expressions)
+		if visitErr == nil {
+			visitErr = visit(at, expressions)
 		}
 		at, expressions = chainID{family: f}, ""
 	})
-	if err := cmp.Or(err, bad); err != nil {
+	if err := cmp.Or(err, visitErr); err != nil {
 		return fmt.Errorf("read the rules of family %s: %w", f, err)
 	}
 	return nil
@@ -228,9 +228,9 @@ func (e *ruleEffect) target(name string, revision uint32, info string) {
 	}
 	const set = 0 // XT_CONNMARK_SET
 	// modeOffset is the offset of the field mode in xt_connmark_tginfo1, or in tginfo2, which has two shift fields before it.
-	mode := 12
+	modeOffset := 12
 	if revision > 1 {
-		mode = 14 // tginfo2
+		modeOffset = 14 // tginfo2
 	}
 	switch {
 	case name == "MARK": // the words are mark and mask
@@ -239,7 +239,7 @@ func (e *ruleEffect) target(name string, revision uint32, info string) {
 	// matter.
 	case name == "TPROXY":
 		e.mark |= word(1)
-	case name == "CONNMARK" && len(info) > mode && info[mode] == set: // the words are ctmark, ctmask and nfmask
+	case name == "CONNMARK" && len(info) > modeOffset && info[modeOffset] == set: // the words are ctmark, ctmask and nfmask
 		e.connMark |= word(0) | word(1)
 	case name == "CONNMARK": // --save-mark or --restore-mark
 		e.mark |= word(1) | word(2)

@@ -40,9 +40,9 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		add(false, "table", "", "is dormant")
 	}
 	for _, c := range want.chains {
-		shape, there := have.chains[c.name]
+		shape, present := have.chains[c.name]
 		switch {
-		case !there:
+		case !present:
 			add(false, "chain", c.name, "is missing")
 			continue
 		case shape != c.shape:
@@ -58,10 +58,10 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.sets)) {
-		declared, there := have.sets[name]
+		declared, present := have.sets[name]
 		set := want.sets[name]
 		switch {
-		case !there:
+		case !present:
 			add(true, "set", name, "is missing")
 			continue
 		case !declared.Fits(want.set(name, set.kind)):

@@ -20,19 +20,19 @@ type queryRuleKey struct {
 const maxCachedQueryRules = 1 << 15
 
 // cachedKernelRules is like kernelRules, but compiles the rule of each queryRuleKey only once.
-func (w *wantedTable) cachedKernelRules(r netfilter.Rule) (lines []kernelRule, err error) {
+func (w *wantedTable) cachedKernelRules(r netfilter.Rule) (rules []kernelRule, err error) {
 	if _, drops := r.Action.(netfilter.Drop); r.Match.DNSQuery == nil || !drops || r.Why != "" || !matchesOnlyQueryName(r.Match) {
 		return w.kernelRules(r)
 	}
-	key, known := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.questions
-	if lines = known[key]; lines == nil {
-		if len(known) == maxCachedQueryRules {
-			clear(known)
+	key, cached := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.questions
+	if rules = cached[key]; rules == nil {
+		if len(cached) == maxCachedQueryRules {
+			clear(cached)
 		}
-		lines, err = w.kernelRules(r)
-		known[key] = lines
+		rules, err = w.kernelRules(r)
+		cached[key] = rules
 	}
-	return lines, err
+	return rules, err
 }
 
 // matchesOnlyQueryName reports whether DNSQuery is the only field set in m.

@@ -39,8 +39,8 @@ func (w *wantedTable) endpointElements(s netfilter.LoadBalancer) elements {
 
 // loadBalanceRule returns the rule that draws a random bucket for a connection, and DNATs it to the endpoint found in the named
 // map.
-func (w *wantedTable) loadBalanceRule(endpointElements string) wire.Statement {
-	endpoint := w.set(endpointElements, bucketEndpoint).At(w.endpointKey()...)
+func (w *wantedTable) loadBalanceRule(mapName string) wire.Statement {
+	endpoint := w.set(mapName, bucketEndpoint).At(w.endpointKey()...)
 	return wire.All(wire.Protocol.OneOf(portProtocols...), w.family.DNATBy(endpoint))
 }
 
@@ -51,4 +51,4 @@ func (w *wantedTable) endpointKey() []wire.Field {
 }
 
 // endpointsMap returns the name of the DNAT map of the named LoadBalancer.
-func endpointsMap(spread string) string { return spread + "-endpoints" }
+func endpointsMap(balancer string) string { return balancer + "-endpoints" }

@@ -47,19 +47,19 @@ func (t *tally) result(now time.Time) Result {
 	}
 	// longestGap returns the stream's longest wait for a reply in seconds, and fails the measurement if that was too long.
 	longestGap := func(s *stream) float64 {
-		var open time.Duration
+		var ongoing time.Duration
 		if s.broken == nil {
-			open = s.gap(now)
+			ongoing = s.gap(now)
 		}
 		switch {
 		// If the measurement was cut short, even a shorter ongoing gap fails it: nobody knows how long that gap would have
 		// lasted.
-		case open > t.MaxGap || (open >= minReportedGap && !t.finished(now)):
-			fail("%s got no reply in the last %.1f s", s.name, open.Seconds())
+		case ongoing > t.MaxGap || (ongoing >= minReportedGap && !t.finished(now)):
+			fail("%s got no reply in the last %.1f s", s.name, ongoing.Seconds())
 		case s.longest > t.MaxGap:
 			fail("%s had a gap of %.1f s, above --max-gap %v", s.name, s.longest.Seconds(), t.MaxGap)
 		}
-		return max(open, s.longest).Round(time.Millisecond).Seconds()
+		return max(ongoing, s.longest).Round(time.Millisecond).Seconds()
 	}
 	for _, source := range slices.SortedFunc(maps.Keys(t.sources), netip.Addr.Compare) {
 		if len(t.Expect) > 0 && !slices.Contains(t.Expect, source) {

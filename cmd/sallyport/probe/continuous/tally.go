@@ -125,7 +125,7 @@ func (t *tally) finished(now time.Time) bool {
 }
 
 // losses counts the finished attempts, the lost ones, and the longest series of lost ones.
-func (t *tally) losses() (all, lostAll, series int) {
+func (t *tally) losses() (all, lostCount, longestSeries int) {
 	current := 0
 	for _, o := range t.attempts {
 		switch o {
@@ -134,10 +134,10 @@ func (t *tally) losses() (all, lostAll, series int) {
 			current = 0
 		case lost:
 			all++
-			lostAll++
+			lostCount++
 			current++
-			series = max(series, current)
+			longestSeries = max(longestSeries, current)
 		}
 	}
-	return all, lostAll, series
+	return all, lostCount, longestSeries
 }

@@ -65,9 +65,9 @@ func (c *Conn) run(tx *Transaction, commit bool) error {
 		return err
 	}
 	missingOptions := maps.Clone(c.missingOptions)
-	for _, r := range failures {
-		if errors.Is(r.err, unix.ENOENT) {
-			for _, option := range r.of.options {
+	for _, failure := range failures {
+		if errors.Is(failure.err, unix.ENOENT) {
+			for _, option := range failure.op.options {
 				missingOptions[option] = true
 			}
 		}
@@ -78,12 +78,12 @@ func (c *Conn) run(tx *Transaction, commit bool) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s: %w", failures[0].of.what, failures[0].err)
+	return fmt.Errorf("%s: %w", failures[0].op.what, failures[0].err)
 }
 
 // operationError is the kernel's error for one operation.
 type operationError struct {
-	of  operation
+	op  operation
 	err error
 }
 
@@ -97,28 +97,28 @@ func (c *Conn) send(tx *Transaction, missingOptions map[string]bool, commit bool
 	if err := c.sock.Send(batch); err != nil {
 		return nil, fmt.Errorf("send a transaction of %d bytes: %w", len(batch), err)
 	}
-	note := func(h netlink.Header, body []byte) error {
+	collectError := func(h netlink.Header, body []byte) error {
 		if h.Type != unix.NLMSG_ERROR {
 			return nil
 		}
-		r := operationError{operation{what: "run the transaction"}, netlink.ParseError(h, body)}
+		failure := operationError{operation{what: "run the transaction"}, netlink.ParseError(h, body)}
 		if i := int(h.Seq) - 1; 0 <= i && i < len(tx.operations) { // operations are numbered from 1
-			r.of = tx.operations[i]
-		} else if errors.Is(r.err, unix.EOPNOTSUPP) { // for the batch as a whole
-			r.err = ErrNoNFTables
+			failure.op = tx.operations[i]
+		} else if errors.Is(failure.err, unix.EOPNOTSUPP) { // for the batch as a whole
+			failure.err = ErrNoNFTables
 		}
-		if r.err != nil {
-			failures = append(failures, r)
+		if failure.err != nil {
+			failures = append(failures, failure)
 		}
 		return nil
 	}
-	var lost error
+	var overflowErr error
 	for {
-		switch err := c.sock.ReceiveQueued(note); {
+		switch err := c.sock.ReceiveQueued(collectError); {
 		case errors.Is(err, unix.ENOBUFS): // the socket has overflowed, but the first errors are still queued
-			lost = err
+			overflowErr = err
 		case errors.Is(err, netlink.ErrNothingQueued) && len(failures) == 0:
-			return nil, lost
+			return nil, overflowErr
 		case errors.Is(err, netlink.ErrNothingQueued):
 			return failures, nil
 		case err != nil:
