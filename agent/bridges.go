@@ -12,12 +12,12 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// coveredNetworks returns the container networks that lie inside a route's wider destination, such as docker0's subnet in
-// 0.0.0.0/0. The agent must not steer a connection that the host has DNATed to such a network, as for a published port, because
-// no gateway could reach the container.
+// coveredNetworks returns the container networks that lie inside a route's wider destination, such as docker0's 172.17.0.0/16
+// inside 0.0.0.0/0. The host DNATs connections to such a network, as for a published port. The agent must not send those to a
+// gateway, which could not reach the container.
 //
-// It returns none unless the plan has Pod objects that an administrator wrote to describe containers, as on a host without
-// Kubernetes.
+// This concerns hosts without Kubernetes, where an administrator describes the containers in hand-written Pod objects. If the
+// plan has no such Pod, the result is empty.
 func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 	if !slices.ContainsFunc(plan.Pods, handWritten) {
 		return nil, nil

@@ -15,11 +15,11 @@ type hairpins struct {
 	node      string
 	podRanges []netip.Prefix
 	markOf    ctmark.Reader             // returns 0 for a connection that the agent has not marked for a gateway
-	allowed   []cluster.PlannedCallback // as of the last call of follow
+	allowed   []cluster.PlannedCallback // as of the last call of endDisallowed
 }
 
-// follow deletes the conntrack entries of the hairpin connections that the new cluster state no longer allows. A gateway does
-// the same for external clients.
+// endDisallowed deletes the conntrack entries of the hairpin connections that the new cluster state no longer allows. A gateway
+// does the same for external clients.
 func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
 	before := h.allowed
 	// If a Service has moved to another VIP, its open connections at the former VIP may stay.
@@ -54,8 +54,9 @@ func (h *hairpins) allowedCallbacks(snap cluster.Snapshot, pods []cluster.Pod, p
 func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
 	at, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
-	// was and is name the Service that this caller may reach at this port, before and now; "" means none.
+	// These name the Service that the pod may reach at this port; "" means none.
 	was, is := cluster.ServiceFor(before, protocol, o.Src, at), cluster.ServiceFor(now, protocol, o.Src, at)
-	// Entries in other conntrack zones, such as that of a gateway on this host, are not hairpin connections.
+	// The connection has ended if the pod has lost the Service that it reached, or if it is a UDP flow to a former endpoint.
+	// Entries in other conntrack zones than 0, such as that of a gateway on this host, are not hairpin connections.
 	return e.Zone == 0 && (was != "" && was != is || is != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, at, endpoint))
 }

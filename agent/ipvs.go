@@ -7,14 +7,14 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// hasIPVS reports whether the kernel has loaded IPVS. The agent need not watch for that. IPVS is loaded before it gets its
-// first Service. Adding that Service's address to the node then makes the agent rebuild its rules, which calls hasIPVS again.
+// isIPVSLoaded reports whether the kernel has loaded IPVS. The agent calls it whenever it rebuilds its rules, and need not watch
+// for the module. If IPVS is loaded later, the address of its first Service is then added to the node, which causes a rebuild.
 func hasIPVS() bool {
 	_, err := os.Stat("/proc/net/ip_vs")
 	return err == nil
 }
 
-// usesIPVS reports whether kube-proxy runs in IPVS mode on this node.
+// kubeProxyUsesIPVS reports whether kube-proxy runs in IPVS mode on this node, in which it creates a dummy interface.
 func usesIPVS() bool {
 	_, err := net.InterfaceByName(doctor.IPVS)
 	return err == nil

@@ -8,12 +8,15 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// podsWithOwnedAddrs returns the node's pods, each with only the addresses that the node's interfaces and routes still show as
-// its own. The API server can lag behind them. It also returns the pod addresses and subnets found outside the pod CIDRs.
+// podsWithOwnedAddrs keeps a new pod from inheriting the routes of a deleted pod whose address it has got. The API server can
+// still list the deleted pod, so the node's interfaces and kernel routes decide who owns an address. The first result is the
+// node's pods, each with only the addresses that it still owns. The second is the "outliers": the pod addresses and subnets that
+// lie outside the node's pod CIDRs.
 func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.OutlierAddrs) {
-	// network says which interface or route the kernel has for each pod address. "Outliers" are pods outside the pod CIDRs.
+	// network says which interface or route the kernel has for each pod address.
 	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
-	// The loop applies the agent's rules, and Kick makes it run again.
+	// Add the interfaces that only the BPF programs know, as with Cilium. If one of them is gone, it is listed one last time. So
+	// run the agent's reconcile loop again (Kick), and the next run sees the loss.
 	if a.dataPlane.AddPodLinks(network) {
 		a.loop.Kick()
 	}
@@ -39,7 +42,7 @@ func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
 	return cidrs
 }
 
-// podBridges returns the subnets of the bridges that can have pods, except those that contain the node's own address.
+// podBridges returns the subnets of the bridges that can have pods, except those that contain the node's own address (a.end).
 func (a *Agent) podBridges() []netip.Prefix {
 	subnets, err := containerNetworks()
 	if err != nil {

@@ -11,22 +11,23 @@ import (
 	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
-// deletedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see
-// cluster.DeletedRoutes). It saves them in a file, to survive a restart. Only the goroutine that applies the view may use it.
+// deletedRoutes remembers recently deleted EgressRoutes, whose destinations stay blocked for a while (see cluster.DeletedRoutes).
+// It saves them in a file, to survive a restart. Only the goroutine that applies the view, this node's part of the cluster state,
+// may use it.
 type deletedRoutes struct {
 	cluster.DeletedRoutes
 	file    string
 	log     *slog.Logger
 	reapply func() // requests an apply
 
-	before  cluster.Snapshot      // the last view: this node's part of the cluster state
+	before  cluster.Snapshot      // the view at the last call of follow
 	saved   cluster.DeletedRoutes // the content of file
 	builder cluster.Builder
 	timer   *time.Timer // calls reapply when the next route stops blocking
 }
 
-// restore reads the deleted routes that the previous agent has saved. view is that agent's last view, in which follow will find
-// the routes that were deleted while no agent ran.
+// restore reads the deleted routes that the previous agent has saved. view is that agent's last view. The first call of follow
+// compares it with the present one, and so finds the routes that were deleted while no agent ran.
 func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	saved, err := savedview.Restore(v.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -42,8 +43,8 @@ func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	v.saved = v.DeletedRoutes
 }
 
-// follow records the routes that the node's next view has lost. It returns plan, which was built from that view, with routes
-// added that block the deleted routes' destinations.
+// follow records the routes that the last view had, and this view lacks. plan must be built from this view. follow returns it
+// with a blocking route added for each deleted route that still blocks its destinations.
 func (v *deletedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
 	v.DeletedRoutes = v.Follow(v.before, view, time.Now())
 	v.before = view

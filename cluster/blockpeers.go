@@ -39,15 +39,15 @@ func DecodeBlocks(advert []byte) Blocks {
 	return blocks
 }
 
-// usesOutside reports whether a route has an egress IP that is in block but not in other. Either may be the zero Prefix.
+// usesAddrOnlyIn reports whether a route has an egress IP that is in block but not in other. Either may be the zero Prefix.
 func (p Plan) usesOutside(block, other netip.Prefix) bool {
 	return block != other && slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.EgressIPs(), func(a netip.Addr) bool { return block.Contains(a) && !other.Contains(a) })
 	})
 }
 
-// CompareBlocks returns the Problem for a VIP whose block differs between two gateways. self, other and holder are names of
-// gateways. p is the plan of self, and theirs is the VIP's block on other.
+// CompareBlocks returns the Problem for a VIP whose block differs between this gateway and another. self and other are their
+// names, and holder is the name of the VIP's holder. p has this gateway's block, and theirs is the other gateway's.
 func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs netip.Prefix) Problem {
 	own := p.Blocks[vip]
 	describe := func(block netip.Prefix) string {
@@ -74,9 +74,11 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	return problem
 }
 
-// SufficientBlocks returns the Blocks.ID of every CIDR, with up to hostBits host bits, that contains all addresses that routes
-// use in the VIP's block. An agent that is configured with any of these CIDRs works correctly. That matters while a change of
-// the block's size is rolled out.
+// SufficientBlocks tells which blocks an agent may be configured with for the VIP, and still work. While a change of the block's
+// size is rolled out, agents have different blocks. Any block will do that contains all addresses in use. For example, if routes
+// use 198.51.100.1 and 198.51.100.6, then 198.51.100.0/29 will do, and so will the /28 and each larger CIDR.
+//
+// It returns the hashes of those blocks (Blocks.ID). The largest block that it considers has hostBits host bits.
 func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 	used := p.InBlock(vip)
 	for n := 0; n <= hostBits && len(used) > 0; n++ {

@@ -12,7 +12,7 @@ import (
 )
 
 // Callback is an entry of a route's spec.callbacks. It says which source CIDRs ("callers") may connect to the route's VIPs, and
-// at which ports.
+// at which ports. Such an inbound connection is also called a callback.
 type Callback struct {
 	From  []netip.Prefix
 	Ports []Port
@@ -30,7 +30,8 @@ type Service struct {
 	Affinity time.Duration
 	// Requested is spec.loadBalancerIP. It does not choose a VIP, and is only checked against those of the routes.
 	Requested string
-	// DefaultNodePorts means that the Service's manifest leaves it to an API server to give it node ports.
+	// DefaultNodePorts means that the Service comes from a file, and would get node ports by default if that file were applied to
+	// Kubernetes.
 	DefaultNodePorts bool
 }
 
@@ -52,7 +53,9 @@ type PlannedCallback struct {
 	Service  string           // namespace/name
 	Affinity time.Duration    // see Service
 
-	otherRoutes map[netip.Prefix]uint16 // the CIDRs of From that another route of the VIP allows, with that route's ID
+	// Several routes may share a VIP, and each may allow callers. otherRoutes then has the ID of the allowing route for each CIDR
+	// of From.
+	otherRoutes map[netip.Prefix]uint16
 }
 
 // RouteAllowing returns the ID of the route that allows a CIDR of From.
@@ -81,9 +84,11 @@ func ServiceFor(callbacks []PlannedCallback, protocol Protocol, caller netip.Add
 	return ""
 }
 
-// ServiceForEstablished is like ServiceFor, for an established connection that the route of the given ID has admitted. The route
-// may no longer have the VIP that the connection uses. The connection may then stay as long as the caller is allowed at the same
-// port of one of the route's present VIPs.
+// ServiceForEstablished is like ServiceFor, but lets an established connection survive a change of its route's VIP. route is the
+// ID of the route that allowed the connection.
+//
+// For example, a caller is connected to 192.0.2.10:443, and the route moves to 192.0.2.11. The result is then the Service that
+// the same caller would reach at 192.0.2.11:443.
 func (p Plan) ServiceForEstablished(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	i := slices.IndexFunc(p.Routes, func(r PlannedRoute) bool { return r.ID == route })
 	if i >= 0 && !slices.Contains(p.Routes[i].VIPs, at.Addr()) {
@@ -96,9 +101,11 @@ func (p Plan) ServiceForEstablished(route uint16, protocol Protocol, caller neti
 	return ServiceFor(p.Callbacks, protocol, caller, at)
 }
 
-// WithFormerVIPs takes the callbacks of the previous plan and of the present one. It returns the present ones, plus each
-// previous port whose Service has since moved to other VIPs. Those ports get the Service's present callers and pods. The result
-// decides which established connections may stay.
+// WithFormerVIPs returns the callbacks that decide which established connections may stay. These are the present ones (now), and
+// those of the previous plan (before) whose Service has moved to another VIP.
+//
+// For example, a Service has moved from 192.0.2.10:443 to 192.0.2.11:443. The result has both ports, each with the Service's
+// present callers and pods.
 func WithFormerVIPs(before, now []PlannedCallback) []PlannedCallback {
 	all := slices.Clone(now)
 	for _, was := range before {
@@ -122,9 +129,9 @@ func inRanges(ranges []netip.Prefix, addr netip.Addr) bool {
 	return i > 0 && ranges[i-1].Contains(addr)
 }
 
-// HasStaleEndpoint reports whether a flow to a port of a VIP must move to another pod. That is so for UDP if the port has
-// endpoints and the flow's pod and port are not among them. Otherwise the conntrack entry of a sender that keeps its source port
-// would lead to the old pod forever. at is the VIP and port.
+// HasStaleEndpoint reports whether a UDP flow leads to a pod that is no longer an endpoint, and must move to another pod. at is
+// the VIP and port that the flow was sent to. Without the move, the conntrack entry of a sender that keeps its source port would
+// lead to the old pod forever. The result is false for other protocols, and if the port has no endpoint to move to.
 func HasStaleEndpoint(callbacks []PlannedCallback, protocol Protocol, at, pod netip.AddrPort) bool {
 	c := callbackAt(callbacks, protocol, at)
 	return c != nil && c.isStaleEndpoint(pod)
@@ -201,8 +208,8 @@ func (p *Plan) ReserveGatewayPorts(tunnel, names uint16) []Problem {
 	return append(p.ReservePort(UDP, tunnel, "the tunnel's port"), p.ReservePort(TCP, names, "used by --names-port")...)
 }
 
-// ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each with whose as the description of the
-// port's other use.
+// ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each. otherUse says in the Problem's
+// message what else needs the port.
 func (p *Plan) ReservePort(protocol Protocol, port uint16, whose string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {

@@ -6,11 +6,11 @@ import (
 	"sort"
 )
 
-// PodFilter decides which pods a gateway must keep in its copy of the cluster state, so that it need not keep all. Build
-// computes the same selected pods, callbacks, Problems and Notes as from all pods, provided that the copy has:
+// PodFilter decides which pods a gateway must keep in memory, so that it need not keep all pods of the cluster. Build must give
+// the same selected pods, inbound connections (callbacks), Problems and Notes as with all pods. For that, it needs:
 //   - the pods for which Needs is true,
 //   - the pods at Snapshot.ReferencedAddrs,
-//   - one pod for each Fact,
+//   - one example pod for each Fact, such as "pods are dual-stack",
 //   - the pods that share an address with any of them.
 //
 // A PodFilter is not safe for concurrent use.
@@ -18,14 +18,14 @@ type PodFilter struct {
 	node         string
 	callbacks    bool // a route allows inbound connections
 	namespaces   []Namespace
-	sel          *selection
-	nonPodLabels []string // keys in podSelectors that are not pod labels; see reportForeignLabels
+	sel          *selection // matches pods against the routes' selectors
+	nonPodLabels []string   // keys in podSelectors that pods usually lack; see reportForeignLabels
 
 	own          reserved // the cluster's own CIDRs
 	destinations []Destination
-	// bounds has the sorted addresses at which a destination or one of its exceptions begins or ends. All addresses between two
-	// bounds are in the same destinations. covered caches for each such interval, by the index of its upper bound, whether any
-	// destination contains it.
+	// bounds divides the address space into intervals, so that all addresses of an interval are in the same destinations. It has
+	// the sorted addresses at which a destination or one of its exceptions begins or ends. 203.0.113.0/24, for example, adds
+	// 203.0.113.0 and 203.0.114.0. covered caches whether any destination contains an interval, by the index of its upper bound.
 	bounds  []netip.Addr
 	covered map[int]bool
 }
@@ -41,13 +41,14 @@ type factKind int
 const (
 	anyPod factKind = iota
 	dualStackPod
-	foreignLabel  // the pod has a label that is usually no pod label; n is an index into PodFilter.nonPodLabels
+	foreignLabel  // a pod has the label PodFilter.nonPodLabels[n]
 	addressedPod  // a pod has an address of n bits; the check of rp_filter needs one such address
 	localPod      // a pod on this node has an address of n bits; the pods' MTU is read from such a pod
-	inDestination // a destination contains the pod's address; n is an index into PodFilter.bounds
+	inDestination // a pod's address is in a destination, in the interval that ends at PodFilter.bounds[n]
 )
 
-// Named reports whether a Problem message names the example pod. The example must then be the pod with the lowest address.
+// NamedInProblem reports whether a Problem's message names the fact's example pod. Build names the pod with the lowest address,
+// so that pod must be the example.
 func (f Fact) Named() bool { return f.kind == inDestination }
 
 // NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the Snapshot's Routes, Namespaces, Nodes and
@@ -81,7 +82,8 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 	return c
 }
 
-// mostClasses bounds the selection's caches, which grow for ever if a selector looks at a label such as a Job's name.
+// maxCachedClasses bounds the caches of PodFilter.sel. A class is the result of matching a pod: its routes. The caches would grow
+// for ever if a selector looks at a label with ever new values, such as a Job's name.
 const mostClasses = 1 << 15
 
 // Needs reports whether the pod is selected, has a Problem of its own, or may call a VIP from the gateway's node.
@@ -90,8 +92,11 @@ func (c *PodFilter) Needs(p *Pod) bool {
 		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
 	}
 	class := c.sel.class(p)
-	// The first line has the pods with a route, and those with a mistake in their annotation. The second has this node's pods,
-	// which may connect to a VIP. The third has the pods that a podSelector matches but whose Namespace is unknown.
+	// A pod is needed if:
+	//   - it has a route (class.all),
+	//   - it asks for a route wrongly: for an unusable one, with a misspelt key, or by a label in place of the annotation,
+	//   - it is on this node, and so may connect to a VIP for which a route allows inbound connections, or
+	//   - a podSelector matches it, but its Namespace is unknown.
 	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
 		(c.callbacks && p.Node == c.node) ||
 		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatch(p.Labels)]) > 0)

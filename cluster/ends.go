@@ -2,9 +2,9 @@ package cluster
 
 import "net/netip"
 
-// TunnelAddrIndex returns a function that finds a node's VXLAN endpoint like Snapshot.TunnelAddr, but uses an index of the nodes.
-// The function returns its argument given if that has the family that v6 selects, and otherwise the node's first address of that
-// family.
+// TunnelAddrIndex is Snapshot.TunnelAddr for many lookups: it indexes the nodes once. The returned function finds a node's
+// VXLAN endpoint address in the family that v6 selects. That is the address preferred, if it has that family, and otherwise the
+// node's first address of the family.
 func (s Snapshot) TunnelAddrIndex() func(node string, given netip.Addr, v6 bool) netip.Addr {
 	nodes := s.Nodes // the function must not keep the pods in memory
 	byName := make(map[string]int, len(nodes))

@@ -17,25 +17,25 @@ type Faults uint32
 
 // The kinds of fault. Each is named after the part of the host or the network that is at fault.
 const (
-	// Mover means that the external program fails which assigns a VIP to this host in a cloud's API. That delays a takeover,
+	// Mover means that the --mover command fails, which assigns a VIP to this host through a cloud's API. That delays a takeover,
 	// but does not harm a holder that already has the address.
-	Mover Faults = 1 << iota
-	Forwarding
-	Routing
-	NextHop
-	Firewall
-	ReversePath
-	ARP
-	Conntrack
-	Rules
-	NodeAddress
+	Mover       Faults = 1 << iota
+	Forwarding         // IP forwarding is off
+	Routing            // the host has no route to a destination
+	NextHop            // a next hop does not answer, or the VIP's configured one is unusable
+	Firewall           // the host's firewall drops the packets
+	ReversePath        // a reverse-path filter drops the packets
+	ARP                // the host does not answer ARP or NDP for an egress IP
+	Conntrack          // conntrack is full, or rejects replicated entries
+	Rules              // Sallyport's rules cannot be written, or other software keeps changing them
+	NodeAddress        // the gateway's address belongs to no Node, so other hosts drop its tunnel packets
 	// SecondNextHop is set in addition to NextHop if two next hops fail. A next hop that is down for all gateways then does not
 	// hide the failure of another.
 	SecondNextHop
 	// SwitchPort means that a next hop answers the host, but not the VIP.
 	SwitchPort
-	// Block means that routes use addresses of the VIP's block (a CIDR of further egress IPs) which another gateway is
-	// configured with, but this one is not.
+	// Block means that this gateway lacks the VIP's block (a CIDR of further egress IPs) in its configuration. Another gateway
+	// has that block, and routes use its addresses.
 	Block
 	// BlockDelivery means that a router answers the VIP, but no address of its block.
 	BlockDelivery
@@ -52,9 +52,11 @@ const HolderOnlyFaults = Firewall | SwitchPort | BlockDelivery
 // subjectBits are the upper 16 bits. They distinguish faults of the same kind: see WithSubject.
 const subjectBits Faults = 0xffff << 16
 
-// WithSubject sets two of the upper 16 bits, chosen by a hash of the thing that is faulty. Without them, a fault that all
-// gateways have would hide a second fault of the same kind on one gateway. With them, two such faults look the same in only one
-// case of sixty.
+// WithSubject tells two faults of the same kind apart by their subject, the thing that is faulty. For example, no gateway has a
+// route to 203.0.113.0/24, and one also lacks a route to 198.51.100.0/24. All have the fault Routing, but that one must rank
+// lower.
+//
+// A hash of the subject sets two of the upper 16 bits. Two subjects get the same bits in only one case of sixty.
 func (f Faults) WithSubject(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
@@ -83,9 +85,8 @@ func (f Faults) String() string { return strings.Join(f.Names(), ", ") }
 // OfHolder returns the faults that harm a VIP that the gateway holds already.
 func (f Faults) OfHolder() Faults { return f &^ Mover }
 
-// Compare orders gateways as holders, the best first: it returns a negative number if f is better than other. The gateway with
-// fewer kinds of fault that harm a holder is better. Ties go to the one with fewer kinds in all, and then to the one with fewer
-// subject bits.
+// Compare orders gateways as holders, the best first: it returns a negative number if f is better than other. It compares three
+// counts in turn, and the lower one wins: the kinds of fault without Mover, all kinds of fault, and the subject bits.
 func (f Faults) Compare(other Faults) int {
 	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjectBits)) }
 	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
@@ -109,7 +110,7 @@ func (h Harm) AsTotal() Harm {
 // Affects reports whether the harm concerns the VIP.
 func (h Harm) Affects(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
 
-// Of returns the harm to one VIP.
+// Of returns the Harm that the faults f do to one VIP.
 func (f Faults) Of(vip netip.Addr) Harm {
 	return Harm{Fault: f, To: netip.PrefixFrom(vip, vip.BitLen())}
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// A route to 0.0.0.0/0 is meant to match every partner, but a dual-stack client prefers a partner's IPv6 address and would
-// bypass the VIP. So a route that has all of one address family, and no public CIDR of the other, also gets the other family's
-// public addresses. These "implied" destinations rank below all listed ones.
+// A route to 0.0.0.0/0 is meant to match every partner, but a dual-stack client prefers a partner's IPv6 address and would bypass
+// the VIP. So such a route also gets the public IPv6 addresses as destinations, unless it lists a public IPv6 CIDR itself. A
+// route to ::/0 gets the public IPv4 addresses in the same way. These "implied" destinations rank below all listed ones.
 
 var (
 	globalUnicast = netip.MustParsePrefix("2000::/3")     // RFC 4291
@@ -19,7 +19,7 @@ var (
 	}
 )
 
-// Implied reports whether a destination of a Plan follows from one of the other address family.
+// Implied reports whether a destination of a Plan is an implied one, which the route's spec does not list.
 func (d Destination) Implied() bool { return d.implied }
 
 // isEverything reports whether the destination is 0.0.0.0/0 or ::/0.
@@ -64,9 +64,9 @@ func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
 	return ipv6
 }
 
-// planImplied checks the route's implied destinations as reserved.check does for listed ones, and returns those that are usable.
-// It discards the problems of that check and reports its own, because they advise editing a destination that is not in the spec.
-// own has the cluster's own addresses, and pods the pod addresses outside those.
+// planImplied returns the route's implied destinations that are usable. They must pass the same check against the cluster's own
+// addresses (own) as listed ones. That check's problems are discarded, because they advise editing a destination that is not in
+// the spec. pods are the pod addresses outside own. If an implied destination contains one, planImplied reports that.
 func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) (planned []Destination) {
 	for _, d := range r.implied(apiServers) {
 		d.excluded = within(own.ranges, d.CIDR)

@@ -8,12 +8,14 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// This file shrinks the nftables lookup from a pod and a destination to a route. A class is the list of destinations that pods
-// with the same routes share. If each tenant has a route of its own beside some routes that all use, each tenant's class has a
-// copy of all the common destinations. To avoid that, a pod gets two classes: one for its common routes, and one for the rest.
-// The kernel looks in the second class if the first has no match. That gives the same result as one class, provided that no
-// target (destination) that is only in the second class would win over a matching one in the first. Among matching targets, the
-// lowest Tier wins, and then the longest prefix.
+// This file shrinks the nftables lookup from a pod and a destination to a route. A class is the list of destinations (targets)
+// that pods with the same routes share. Suppose that 100 tenants each have a route of their own, and all use one common route
+// with 1,000 CIDRs. Their 100 classes would hold 100,000 copies of those CIDRs.
+//
+// To avoid that, a pod gets two classes: one for its common routes, and one for its own. The kernel looks in the second class
+// only if the first has no match. The result must be the same as with one class, where among matching targets the lowest Tier
+// wins, and then the longest prefix. So a target in the second class must never outrank an overlapping one in the first. That
+// decides which class goes first. If neither order works, the pod keeps a single class.
 
 // minClassesToShare is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a
 // single lookup.
@@ -21,7 +23,7 @@ const minClassesToShare = 16
 
 // LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := groupPodsByRoutes(name, plan) // selections has each distinct set of routes of a pod
+	c, selections := groupPodsByRoutes(name, plan) // routeSets has each distinct set of routes of a pod
 	uses := make([]int, len(plan.Routes))
 	for _, routes := range selections {
 		for _, r := range routes {
@@ -53,7 +55,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		switch found := common.compare(own); {
 		case len(own) == 0:
 			sources[i].Class = common.class
-		case found.mayGoFirst && len(found.inside) > 0: // avoids the copies that the next case would make
+		case found.mayGoFirst && len(found.inside) > 0: // the common class goes first, which needs no copies
 			sources[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
 		case found.mayGoSecond: // the own class goes first, with copies of the common targets inside it
 			own = append(own, found.inside...)
@@ -67,7 +69,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 		}
 	}
-	// So far each pod's Class is an index into selections.
+	// So far each pod's Class is an index into routeSets.
 	for i := range c.Sources {
 		s := &c.Sources[i]
 		s.Class, s.Fallback = sources[s.Class].Class, sources[s.Class].Fallback
@@ -105,15 +107,16 @@ type overlap struct {
 	inside []rankedTarget
 	// mayGoFirst means that the common class may be looked up first, because no own target wins over a common one.
 	mayGoFirst bool
-	// mayGoSecond means that the common class may be looked up second, because none of its wider targets wins over an own target,
-	// or over one of inside.
+	// mayGoSecond means that the common class may be looked up second, once the targets in inside are copied to the own class.
+	// For that, no common target that contains an own target may win over it, or over one of the copies.
 	mayGoSecond bool
 }
 
 func (l *commonClass) compare(own []rankedTarget) overlap {
 	found := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {
-		// First the common targets inside t, and then the wider ones that contain t.
+		// First the common targets inside t. The common class may go first only if each wins over t: it has a longer prefix, and
+		// no higher Tier.
 		highest := t.Tier
 		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
 		for _, other := range l.sorted[first:] {
@@ -124,6 +127,8 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 			found.mayGoFirst = found.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
 			highest = max(highest, other.Tier)
 		}
+		// Then the wider common targets that contain t. Their prefix is shorter, so they win only by a lower Tier. For the common
+		// class to go first, they must all win. For it to go second, they must all lose.
 		for _, bits := range l.bits {
 			if bits >= t.CIDR.Bits() {
 				break

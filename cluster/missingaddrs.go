@@ -15,15 +15,17 @@ type MissingAddrs struct {
 	Evicted map[string][]netip.Addr
 }
 
-// WithBlockingRoutes returns a copy of the plan from which to build the node's rules. It sets PlannedRoute.Awaits on the
-// fail-closed routes with an awaited hostname, and adds routes that reject connections to evicted addresses.
+// WithBlockingRoutes returns a copy of the plan that guards against connections to the missing addresses. The node's rules are
+// built from that copy. It makes two changes:
+//   - A fail-closed route with an awaited hostname gets AwaitsAddrs: see AddAwaiting.
+//   - A route with evicted addresses gets a companion, NAME/evicted, that rejects its pods' connections to them.
 func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
 		return plan
 	}
 	plan.Routes = slices.Clone(plan.Routes)
-	// Make resolved replace each hostname by its evicted addresses. Names is keyed by VIP, but resolved merges all VIPs'
-	// entries, so any key will do.
+	// view.resolved returns the routes with each hostname replaced by its addresses in view.Names. Give it only the evicted
+	// addresses. Names is keyed by VIP, but resolved merges all VIPs' entries, so any key will do.
 	view.Names = Names{{}: m.Evicted}
 	isInternal := view.IsInternalFunc()
 	evicted := map[string][]Destination{}
@@ -73,9 +75,9 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	return found
 }
 
-// AddAwaiting adds the pods whose routes wait for a hostname's addresses to r, the pods whose traffic out of the cluster the
-// node drops. If there are such pods, it also adds the node's pod CIDRs, because a pod that is not known yet may have the same
-// route. plan must be of one address family.
+// AddAwaiting blocks the pods of the routes that wait for a hostname's addresses, since any external address might be one of
+// those. It adds them to r, which lists the pods whose traffic out of the cluster the node drops. If there are such pods, it also
+// adds the node's pod CIDRs, because a pod that is not known yet may have the same route. plan must be of one address family.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return

@@ -13,11 +13,12 @@ type Outage struct {
 	Route string // "": every route of those VIPs
 	// Cause becomes the message of a condition, so it must contain no number that keeps changing.
 	Cause string
-	// Lasting means that detecting the outage has already taken seconds. It then skips the grace period that other outages must
-	// last before they are reported.
+	// Lasting is true if the outage is known to have lasted for seconds already, because detecting it takes that long. It is then
+	// reported without the usual grace period.
 	Lasting bool
-	// Stale means that the evidence is old. The outage is then ignored while this gateway holds the VIP. It counts only if
-	// another gateway holds the VIP and reports the same fault.
+	// Stale is true if the evidence is old, such as a firewall that has dropped no packet for 30 s. The fault may have been
+	// repaired, so the outage is ignored while this gateway holds the VIP. If another holder reports the same fault, the outage
+	// still counts, and shows which routes that fault affects.
 	Stale bool
 }
 

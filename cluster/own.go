@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// CheckOwnNode checks that nodes has a Node called node with the address addr, from which the program sends its tunnel packets.
-// It returns a Problem if not, because other hosts accept tunnel packets only from peers, the addresses of all Nodes
-// (Plan.Peers). program is "agent" or "gateway".
+// CheckOwnNode checks that the cluster knows this host. Other hosts accept tunnel packets only from peers, the addresses of all
+// Nodes (Plan.Peers). So it returns a Problem unless the Node named node has addr, the source of this host's tunnel packets.
+// program is "agent" or "gateway".
 func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
 	var found problems
 	withAddr := func(n Node) bool { return slices.Contains(n.Addrs, addr) }
@@ -21,7 +21,7 @@ func CheckOwnNode(program, node string, addr netip.Addr, nodes []Node, peers []n
 	case slices.ContainsFunc(nodes, isOwnNode):
 		found.drop(nodeObject(node), "status.addresses", UnknownNode,
 			"%s, the --node-ip of this %s, is not among them, so other hosts drop its tunnel packets: add it as InternalIP, or correct --node-ip", addr, program)
-	// The installation has gateways outside the cluster, so this gateway is probably missing from their list.
+	// If the installation has gateways outside the cluster, this gateway is probably one that is missing from their list.
 	case program == "gateway" && slices.ContainsFunc(nodes, func(n Node) bool { return n.Outside }):
 		found.drop(nodeObject(node), "", UnknownNode,
 			"this gateway is neither on a Node nor in %s, so other hosts drop its tunnel packets: add %s=%s there on all hosts, or correct --node-name", outsideFlag, node, addr)

@@ -5,10 +5,12 @@ import (
 	"slices"
 )
 
-// DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has
-// a hostname. It leaves out the cluster's DNS pods and the pods at the addresses in servers, which are further DNS servers. An
-// inspected response may wait for the VIP's holder, which itself resolves names through those DNS pods. Inspecting their
-// responses would make each wait for the other.
+// DNSInspectedPods returns the sorted addresses of the pods whose DNS responses an agent inspects: those with a route that has a
+// hostname.
+//
+// It leaves out DNS servers: the cluster's DNS pods, and the pods at the addresses in servers. An inspected response may be held
+// back until the VIP's holder has resolved the name, and the holder asks those very servers. If their own upstream responses were
+// held back too, each would wait for the other.
 func DNSInspectedPods(plan Plan, pods []Pod, servers []netip.AddrPort) (addrs []netip.Addr) {
 	isDNSServer := map[netip.Addr]bool{}
 	for i := range pods {

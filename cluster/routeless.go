@@ -11,14 +11,15 @@ import (
 // cannot tell which destinations the pod meant to reach through a VIP, so it drops all their traffic out of the cluster.
 type Routeless struct {
 	Pods []netip.Addr // sorted
-	// Ranges are the node's pod CIDRs, and are set only while the address of such a pod is not known yet. Any unknown sender in
-	// them may be that pod.
+	// Ranges are the node's pod CIDRs. They are set only while a routeless pod has no known address yet, because any unknown
+	// sender in them may then be that pod.
 	Ranges []netip.Prefix
 	// Outside matches the addresses outside the cluster. Its Value is 1, because only the fact of a match counts. It is set
 	// only if Any is true.
 	Outside netfilter.Target
-	// InPool are the parts of the CNI's pod address pool (Snapshot.PodPool) that may contain partners. The only sign that a
-	// packet there goes to a partner, and not to another node's pod, is that the node masquerades it.
+	// InPool covers the partners that Outside misses because their addresses are in the CNI's pod address pool
+	// (Snapshot.PodPool). A pool such as Cilium's 10.0.0.0/8 can have both pods and partners. A packet to it counts as going to
+	// a partner only if the node masquerades it.
 	InPool []netfilter.Target
 	// APIServers stay reachable wherever they are.
 	APIServers []netip.AddrPort
@@ -27,8 +28,8 @@ type Routeless struct {
 // Any reports whether there is traffic to drop.
 func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
-// NewRouteless finds the routeless pods in s, one node's cached cluster state. found are the Problems that Build has returned
-// for s, and podRanges must be of the address family that v6 selects.
+// NewRouteless finds the routeless pods in s, one node's cached cluster state. buildProblems is what Build has returned for s.
+// podRanges has the node's pod CIDRs and known pods, in the address family that v6 selects.
 func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
@@ -52,8 +53,8 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRang
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	r.Outside, r.InPool = outside(s, v6, podRanges), nil
-	// The exceptions of an InPool target are the cluster's own addresses, computed as if there were no pool. So remove the pool
-	// from the local copies of podRanges and s.
+	// An InPool target is the pool, except the addresses that are known to be the cluster's own. outsideCluster finds those,
+	// but would count the pool itself among them. So remove the pool from the local copies of podRanges and s.
 	pools := s.PodPool
 	podRanges.Ranges = filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
 	s.PodPool = nil
@@ -66,7 +67,7 @@ func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRan
 
 // RoutelessPods returns those of the pods that are routeless, by the Problems that Build has found.
 func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
-	// wrong has the pods and namespaces whose annotation cannot be used.
+	// hasBadAnnotation has the pods and namespaces whose annotation cannot be used.
 	wrong := map[Object]bool{}
 	for _, p := range found {
 		if p.Reason == UnknownRoute || p.Reason == NotAllowed || p.Reason == UnknownNamespace || p.Reason == UnknownAnnotation {
@@ -90,7 +91,7 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	return routeless
 }
 
-// outside returns a target for all addresses of the family except the cluster's own. Its Value is 1.
+// outsideCluster returns a target for all addresses of the family except the cluster's own. Its Value is 1.
 func outside(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.Target {
 	t := netfilter.Target{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Value: 1}
 	if v6 {

@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// selection finds the routes of pods. A pod has a route if the route's namespaceSelector admits its namespace, and either an
-// annotation names the route or its podSelector matches. Pods share a class if they have the same namespace, the same
-// annotation and the same values of the labels that routes select by. Each class is evaluated once. A route is identified by
-// its index in routes.
+// selection finds the routes of pods. A pod has a route if two things hold: the route's namespaceSelector admits the pod's
+// namespace, and either an annotation names the route or its podSelector matches.
+//
+// There can be very many pods, so equal pods form a class, which is evaluated once. Pods are equal if they have the same
+// namespace, the same annotation, and match the same podSelectors. Routes are also indexed by one label that their selector
+// requires, so that most need not be tested at all. A route is identified by its index in routes.
 type selection struct {
 	routes []*Route
 	byName map[string]int
@@ -18,7 +20,7 @@ type selection struct {
 
 	admits                 []matcher        // namespaceSelector of each route
 	routesByNamespaceLabel map[label][]int  // routes by the first of their namespaceSelector's labels
-	unlabelled             []verdict        // by route: the initial verdict, notAdmitted if the route requires a namespace label
+	unlabelled             []verdict        // by route: notAdmitted if it requires a namespace label, else unevaluated
 	podSelectors           []matcher        // podSelector of each route that has one
 	routesByPodLabel       map[label][]int  // routes by the first of their podSelector's labels
 	routesWithoutPodLabel  []int            // routes whose podSelector requires no label's value
@@ -167,8 +169,8 @@ func (s *selection) namespace(name string) *namespace {
 // admitted reports whether the route admits the namespace's pods.
 func (s *selection) admitted(ns *namespace, route int) bool {
 	if ns.admits == nil {
-		// First use of the namespace. A route that requires labels needs evaluating only if the namespace has the first of
-		// them.
+		// This is the first use of the namespace. Every route that requires labels starts as notAdmitted. If the namespace has
+		// the route's first label, the route may match after all, and is evaluated below when it is asked for.
 		ns.admits = slices.Clone(s.unlabelled)
 		for key, value := range ns.Labels {
 			for _, r := range s.routesByNamespaceLabel[label{key, value}] {

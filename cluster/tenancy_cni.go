@@ -10,8 +10,8 @@ import (
 // OwnerTracker decides which of a node's pods owns each IP address. This file gives it the reports of the CNI plugin, which
 // knows a new pod's addresses before the API server does.
 
-// assignmentTimeout is how long the CNI's report of an address is kept while its pod is missing from the view (the cached API
-// objects). The limit is needed because a static pod has another UID in the API than the CNI sees.
+// assignmentTimeout is how long the CNI's report of an address waits for its pod to appear in the view (the cached API objects).
+// A static pod never appears, because it has another UID in the API than the CNI sees.
 const assignmentTimeout = time.Minute
 
 // assignments are the CNI's reports of new pod addresses that OwnerTracker.Update has not applied yet.
@@ -26,9 +26,11 @@ type assignment struct {
 	at  time.Time
 }
 
-// Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative. From the next Update
-// on, the pod owns the addresses, without the usual delay (ReturnAfter) for an address that has changed its interface, and any
-// other pod that the view still shows with one of them loses it. It is safe to call Assigned during Update.
+// Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative: from the next Update on,
+// that pod owns the addresses. If the view still shows an old pod with one of them, the old pod loses it. The usual delay for an
+// address that has moved to another interface (ReturnAfter) does not apply.
+//
+// It is safe to call Assigned during Update.
 func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {
 	t.assigned.mu.Lock()
 	defer t.assigned.mu.Unlock()
@@ -56,8 +58,8 @@ func (t *OwnerTracker) applyAssignments(pods []Pod, now time.Time) {
 	}
 }
 
-// transferAddr makes the pod with this UID the owner of addr. It forgets the recorded interface of every pod that lists the
-// address, and marks the others as replaced, so that Update takes the address from them.
+// transferAddr makes the pod with this UID the owner of addr. For every pod that lists the address, it forgets the recorded
+// interface (t.links). It enters all of them but the new owner in t.gone, so that Update takes the address from them.
 func (t *OwnerTracker) transferAddr(pods []Pod, addr netip.Addr, uid string) {
 	if t.gone == nil {
 		t.gone, t.addrs = map[PodIP]*lostAddr{}, map[netip.Addr]bool{}
@@ -71,6 +73,7 @@ func (t *OwnerTracker) transferAddr(pods []Pod, addr netip.Addr, uid string) {
 		delete(t.links, who)
 		delete(t.gone, who)
 		if p.UID != uid {
+			// t.addrs is only an index of the addresses in t.links and t.gone.
 			t.gone[who], t.addrs[addr] = &lostAddr{replaced: true}, true
 		}
 	}

@@ -123,7 +123,7 @@ func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classi
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }
 
-// Exclusive returns a classifier for the packets to destinations of exclusive routes. An exclusive route blocks its
+// ExclusiveClassifier returns a classifier for the packets to destinations of exclusive routes. An exclusive route blocks its
 // destinations for all pods that have no route to them.
 func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })

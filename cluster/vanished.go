@@ -15,18 +15,22 @@ import (
 // DeletedRouteBlocksFor is how long a node blocks the destinations of a deleted route.
 const DeletedRouteBlocksFor = 30 * time.Second
 
-// DeletedRoutes has one node's fail-closed routes that were recently deleted. It reuses the fields of a Snapshot, so that it
-// can be saved like one:
+// DeletedRoutes has one node's fail-closed routes that were recently deleted. Such a route has two phases. For
+// DeletedRouteBlocksFor it blocks all its pods. After that it blocks only those that were terminating at that moment, until
+// they have ended.
 //
-//   - Routes have no VIPs, and addresses in place of FQDNs. Created is when the route was deleted. FailOpen means that
-//     DeletedRouteBlocksFor is over, and that the route still blocks the terminating pods in Pods.
-//   - Pods also has the hand-written Pods (those without a UID) from the time of the deletion, and Namespaces has their
-//     Namespaces. They are kept because they may have been deleted with the route's file.
+// The type reuses the fields of a Snapshot, so that it can be saved like one. Some fields get another meaning:
+//
+//   - Route.Created is when the route was deleted.
+//   - Route.FailOpen means that the route is in its second phase.
+//   - Routes have no VIPs, and addresses in place of FQDNs.
+//   - Pods has the terminating pods of the second phase. It also has the hand-written Pods (those without a UID) from the time
+//     of the deletion, because they may have been in the route's deleted file. Namespaces has the Namespaces of those.
 type DeletedRoutes Snapshot
 
 // Follow returns the deleted routes after the node's cluster state has changed from before to now, at the time at.
 func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes {
-	// withMissing appends to its first list the items that only the second has.
+	// gone are the routes that only before has. withMissing appends those to now.Routes.
 	gone := withMissing(now.Routes, before.Routes, func(r Route) string { return r.Name })[len(now.Routes):]
 	if len(v.Routes)+len(gone) == 0 {
 		return DeletedRoutes{}
@@ -43,7 +47,7 @@ func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes 
 			continue
 		}
 		if !r.FailOpen && at.Sub(r.Created) >= DeletedRouteBlocksFor {
-			r.FailOpen = true // the time is over: from now on it blocks only terminating pods
+			r.FailOpen = true // the second phase begins
 			v.Pods = withMissing(r.terminating(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
 		}
 		if !r.FailOpen || len(r.terminating(v.Pods, now.Namespaces)) > 0 {
@@ -87,7 +91,7 @@ func (r *Route) isReplacedBy(next Route) bool {
 		reflect.DeepEqual(next.PodSelector, r.PodSelector) && reflect.DeepEqual(addressesOf(next.Destinations), r.Destinations))
 }
 
-// terminating returns the route's pods that are being deleted. An uninstall deletes a route together with its pods, which
+// terminatingPods returns the route's pods that are being deleted. An uninstall deletes a route together with its pods, which
 // may then run for minutes.
 func (r *Route) terminating(pods []Pod, namespaces []Namespace) []Pod {
 	sel := newSelection([]*Route{r}, namespaces, new(problems))
@@ -104,9 +108,9 @@ func (v DeletedRoutes) NextExpiry() (first time.Time) {
 	return first
 }
 
-// blocking returns the routes that can select a pod. A route without a podSelector selects only by annotation, so it is left out
-// unless a pod or a namespace names it. That leaves no gap: a new pod is blocked until the node knows it, and so is one that
-// names a missing route (see Routeless).
+// selectingRoutes returns the deleted routes that can select a pod. A route without a podSelector selects only by annotation,
+// so it is left out unless a pod or a namespace names it. A pod that names it later cannot slip through: a new pod is blocked
+// until the node knows it, and so is one that names a missing route (see Routeless).
 func (v DeletedRoutes) blocking(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
@@ -116,8 +120,8 @@ func (v DeletedRoutes) blocking(now Snapshot) []Route {
 	})
 }
 
-// WithBlockingRoutes returns base, the plan that b has built from now, with the deleted and the invalid routes added. These have
-// PlannedRoute.Blocks set, so the node drops their traffic. Only the node's rules are built from this plan.
+// WithBlockingRoutes returns the plan for the node's rules, which is the only plan that has the deleted and the invalid routes.
+// They have PlannedRoute.Blocks set, so the node drops their traffic. base is the ordinary plan that b has built from now.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
 	routes := v.blocking(now)
 	for _, r := range now.Invalid {
@@ -143,7 +147,8 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 	}
 	plan, _ := b.Build(now.WithMissing(more), nil)
 	plan.Callbacks = base.Callbacks
-	// A deleted route whose time is over (FailOpen) applies only to the remembered terminating pods. Take it from the others.
+	// A deleted route in its second phase (FailOpen) applies only to the remembered terminating pods. Remove it from the other
+	// pods.
 	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
 		isKept := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
 		if !slices.ContainsFunc(v.Pods, isKept) {
@@ -154,7 +159,7 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 	return plan
 }
 
-// Notes returns a note for each deleted route that blocks a pod of a plan that WithBlockingRoutes has returned.
+// Notes returns a note for each deleted route that blocks a pod. plan is the result of WithBlockingRoutes.
 func (v DeletedRoutes) Notes(plan Plan) []Problem {
 	var found problems
 	for _, r := range plan.Routes {

@@ -20,7 +20,8 @@ func (m *Machine) MayRunAlone() error {
 		return fmt.Errorf("it has reached a quorum within the last %v (%s)", m.memberTimeout(), strings.Join(m.voters(), ", "))
 	}
 	for _, c := range m.vipStates {
-		// m.last is the current time. A foreign holder is a gateway that is configured with a different set of voters.
+		// Refuse if any other gateway is known to hold the VIP. That includes a foreign holder, which is configured with a
+		// different set of voters. m.last is the current time.
 		if c.stage != holding && (c.holder.id != "" || m.last < c.foreignHolderUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}
@@ -28,7 +29,7 @@ func (m *Machine) MayRunAlone() error {
 	switch {
 	case m.last-m.started < discoveryTime:
 		return errors.New("it has only just started, and may yet find the others: try again in a few seconds")
-	case m.whyAbstains != "":
+	case m.whyAbstains != "": // this member must not vote, not even for itself
 		return errors.New(m.whyAbstains)
 	case !slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.whyIneligible() == "" }):
 		return errors.New("it is not eligible for any VIP: sallyport status shows why")
@@ -54,8 +55,10 @@ func (m *Machine) Alone() bool {
 	return slices.ContainsFunc(m.vipStates, func(c *vipState) bool { return c.alone })
 }
 
-// endAloneIfJoined ends the effect of RunAlone on this VIP once there is a quorum or another holder. For a holder, a quorum
-// counts only when it has granted a lease (promisedUntil).
+// endAloneIfJoined ends the effect of RunAlone on this VIP once other members are back:
+//
+//   - If this member holds the VIP, that is when a quorum has granted it a lease (promisedUntil).
+//   - Otherwise it is when another member holds the VIP, or when a quorum of members is alive.
 func (c *vipState) endAloneIfJoined(now time.Duration) {
 	if !c.alone {
 		return

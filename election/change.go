@@ -7,13 +7,15 @@ import (
 	"time"
 )
 
-// This file changes the set of voters safely, like Raft's joint consensus. That takes two rollouts. In the first, each member
-// gets the new voters and Config.PreviousVoters. It then needs a majority of both lists, so its quorums overlap with those of
-// every other member. Once it has heard that no previous voter runs with the previous list any more, the new list is enough. The
-// second rollout removes Config.PreviousVoters.
+// This file changes the set of voters safely, like Raft's joint consensus. A member is one gateway in the election. To go from
+// the voters a, b, c to a, b, d takes two rollouts:
+//   - The first gives each member Config.Voters = a, b, d and Config.PreviousVoters = a, b, c. The member then needs a majority
+//     of both lists, so its quorums overlap with those of members that still have the old list. Once it has heard that none of a,
+//     b and c runs with the old list any more, a majority of the new list is enough.
+//   - The second removes Config.PreviousVoters.
 //
-// A member is one gateway in the election. m.members.lists has the digests of this member's previous (From) and present (To)
-// voters, and m.members.named is true if its configuration names the voters.
+// m.members.lists has the digests of this member's previous (From) and present (To) voters. m.members.named is true if
+// Config.Voters is set. Otherwise the configuration gives only the number of voters, Config.Replicas.
 
 // Change identifies a change of the voters by the digests of the two lists. The zero value is no change.
 type Change struct {
@@ -37,14 +39,16 @@ func (m *Machine) change() Change {
 	return m.members.lists
 }
 
-// Involves reports whether the change leads from this member's voters or to them, or is the reverse of this member's own change.
-// Pass a message with such a change to Step, even if its sender has no vote.
+// Involves reports whether another member's change c concerns this member. It does if c starts from this member's voters, leads
+// to them, or leads back to its previous voters, as a rollback does. Pass a message with such a change to Step, even if its
+// sender has no vote.
 func (m *Machine) Involves(c Change) bool {
 	own := m.members.lists
 	return m.members.named && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
 }
 
-// voterCountFits reports whether the sender's number of voters fits this member's.
+// voterCountFits reports whether the sender's configuration is compatible with this member's. A sender with a change must involve
+// this member. Any other must have as many voters as this member has now, or had before its own change.
 func (m *Machine) voterCountFits(msg Message) bool {
 	if msg.Change != (Change{}) {
 		return m.Involves(msg.Change)
@@ -62,34 +66,36 @@ func (m *Machine) exchangesVotesWith(id string) bool {
 	return p != nil && m.Involves(p.change)
 }
 
-// isOutgoingVoter reports whether the member is only one of the previous voters.
+// isOutgoingVoter reports whether a change of the voters is under way, and id is not in the new list.
 func (m *Machine) isOutgoingVoter(id string) bool {
 	return len(m.cfg.PreviousVoters) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
-// noteChange records from a message whether its sender runs with the previous list of voters or with the new one. It sets
-// p.changedAt to the time from which the sender counts as changed, or to 0 if it does not.
+// noteChange records from a message whether its sender p has left the previous list of voters behind. It sets p.changedAt to the
+// time from which p can hold no lease under that list, or to 0 while p still runs with it.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.change = msg.Change
 	if len(m.cfg.PreviousVoters) == 0 {
 		return
 	}
+	// list is the digest of the sender's present voters, or 0 if the message does not show them.
 	list := msg.Change.To
 	if list == 0 {
 		list = digest(msg.Voters)
 	}
 	switch {
 	case msg.Leaving && len(m.cfg.PreviousVoters) == 1:
-		// A sole voter has no majority while it restarts. It has released its VIPs, and is expected back with the new list.
+		// The only previous voter is stopping, and nobody could get a majority of that list until it is back. It has released its
+		// VIPs, and is expected back with the new list, so it counts as changed now.
 		p.changedAt = now
-	case list == 0: // this message does not say: only the periodic one lists the voters
+	case list == 0: // only the periodic message lists the voters
 	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
-		// The sender has another list than the new one, but not as many voters as the previous one. It runs with the new number
-		// of voters and no names for them. So it has not gone back to the previous voters, and nothing changes.
-	case list != m.members.lists.To:
+		// The sender's list is not the new one. Nor is it the previous one, which has another length. The sender runs with only a
+		// number of voters, and no names. That is no rollback, so nothing changes.
+	case list != m.members.lists.To: // the sender has not changed yet, or was rolled back
 		p.changedAt = 0
 	case p.changedAt == 0:
-		p.changedAt = now + max(m.earlierPromise, msg.Timing.Lease) // a lease from its last run may last that long
+		p.changedAt = now + max(m.earlierPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
 	}
 }
 
@@ -98,7 +104,8 @@ func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
 		return p.changedAt == 0 || m.last < p.changedAt
 	}
-	// A voter that was never heard may, unless this member's previous run has already seen the first rollout end.
+	// This member has not heard from id since it started. Assume the worst, unless this member's previous run has already seen
+	// the first rollout end.
 	return id != m.cfg.ID && m.cfg.PreviousRun.Changed != m.change()
 }
 

@@ -19,10 +19,10 @@
 // and a lease that adapts to pauses (adapt.go) needs no agreement. A promise never shrinks, and a pause of the voter postpones
 // its end.
 //
-// A member may restart with a shorter lease than its previous run had promised. It therefore stores the length of its promises
-// in a file, and abstains for that long after a restart (memory.go). Without the file it abstains for 5 s, or until it has
-// received the timing of every voter. A gateway's pod that returns to an earlier node trusts the file there, although that file
-// may be out of date.
+// A member may restart with a shorter lease than its previous run had promised. It therefore stores the length of its promises in
+// a file, and abstains for that long after a restart (memory.go). Without the file it abstains for 5 s, or until it has received
+// the timing of every voter. The file is on the node. If a gateway's pod moves to another node and later returns, it trusts the
+// old file, which may be out of date.
 //
 // Members with different lists of VIPs count each other's votes, or adding a VIP would cause an outage. A gateway's readiness
 // check compares its list with that of the holders that started before it. In a rollout, those holders still run the old
@@ -36,8 +36,9 @@
 //
 // If the assumptions fail, two holders can meet (rival.go). The one that is configured with more replicas wins, or else the one
 // with the newer term. The winner objects to the loser's heartbeat, and announces the VIP again when the loser has let go. A
-// rival's heartbeat alone could be a replay. So without an objection, a holder gives up only if the heartbeats keep coming for
-// two leases from a member with other voters, such as one that cannot hear this holder.
+// rival's heartbeat alone could be a replay. So a holder that gets no objection gives up only if two things are true: the rival's
+// heartbeats keep coming for two leases, and the rival has another list of voters. That covers a rival that cannot hear this
+// holder, and so never objects.
 //
 // # Who becomes a candidate first
 //
@@ -46,11 +47,11 @@
 // (impaired.go).
 //
 // An impaired holder hands over after 1.5 s. In that time the others can find out whether they have the same fault. The time
-// doubles with each further handover for a fault. The next holder's faults must be a strict subset of the present holder's. So
-// a fault that all members share moves no VIP, and does not prevent a move for another fault. Some faults show only on a
-// holder. A member reports such a fault for five minutes after the VIP has left, or it would look healthy again and the VIP
-// would move back and forth for ever. A holder with another kind of fault may still hand over to that member, which may have
-// been repaired since.
+// doubles with each further handover for a fault. The next holder's faults must be a strict subset of the present holder's. So a
+// fault that all members share moves no VIP, and does not prevent a move for another fault. Some faults show only on a holder. A
+// member reports such a fault for five minutes after the VIP has left, or it would look healthy again and the VIP would move back
+// and forth for ever. As an exception, a holder with another kind of fault may hand over to that member, because the member may
+// have been repaired since.
 //
 // The evidence of a fault can have a harmless cause: a missing route to a destination that no pod uses, cached cluster state
 // that lags, a firewall rule that blocks the only traffic there is, or a wrong clock that makes a token look expired. Such a
@@ -64,12 +65,14 @@
 //
 // Spreading evens out the VIPs among the members, and needs no message of its own. Each holder considers only its own VIPs, and
 // moves one by an ordinary handover, so one ineligible member blocks no other move. A pool is the set of VIPs of one route.
-// Count how many VIPs each member holds of each pool: a move must lower the sum of the squares of these counts. If that sum
-// stays the same, the move must lower the same sum over all used VIPs. A series of such moves always ends.
+// Imbalance is measured as a sum of squares: members that hold 3, 1 and 0 VIPs of a pool score 10, and with 2, 1 and 1 they score
+// 6. A move must lower the total score of all pools. If that stays the same, it must lower the score of all used VIPs taken as
+// one pool. A series of such moves always ends.
 //
-// Nothing is spread until all members have been up for the delay (Config.SpreadDelay), and a VIP stays with a new holder for as
-// long. Moves are a sixth of the delay apart. A flapping host must soon get no more VIPs. So each further failover within 60
-// delays doubles the wait, and each time that an impaired member has to give VIPs away quadruples its wait, up to 60 delays.
+// One delay (Config.SpreadDelay) paces the spreading. Nothing is spread until all members have been up for that long, and a VIP
+// stays with a new holder for as long. Moves are a sixth of the delay apart. A flapping host must soon get no more VIPs, so the
+// wait grows, up to 60 delays. Each further failover within 60 delays doubles it. Each time that an impaired member has to give
+// VIPs away, the wait for that member is quadrupled.
 //
 // The members take turns to move a VIP, counted from the last change of holder, which all of them have seen. If two still move
 // at once, a later move corrects the result.

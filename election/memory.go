@@ -11,15 +11,17 @@ import (
 
 // Memory is what a member stores for its next run.
 type Memory struct {
-	// Promise is how long a promise of this member may last; 0 if that is not known. Danger: before a run with a longer lease
-	// votes, the caller must have replaced or deleted the stored value. Otherwise the run after it would abstain too briefly.
+	// Promise is how long a promise of this member may last, and so how long its next run must abstain; 0 if that is not known.
+	//
+	// Danger: the stored value must never be too short. If a run has a longer lease than the last, the caller must replace or
+	// delete the stored value before that run votes.
 	Promise time.Duration `json:"promise,omitempty"`
-	// Changed identifies a change of the list of voters (Config.PreviousVoters), once all previous voters have been restarted
-	// with it. It is stored because the voters that have left since cannot confirm that again.
+	// Changed concerns a change of the list of voters (Config.PreviousVoters). It is set to that change once all previous voters
+	// have been restarted with it. It is stored because a voter that has left since cannot confirm its restart again.
 	Changed Change `json:"changed,omitzero"`
 	// Reach says of each VIP whether it has been announced on its network. The VIPs that are Unannounced are left out.
 	Reach map[string]Reach `json:"reach,omitempty"`
-	// Distrusted are the VIPs for which this member has had a fault as the holder. They are not spread back to it.
+	// Distrusted are the VIPs for which this member has had a fault as the holder. Rebalancing does not return them to it.
 	Distrusted []string `json:"distrusted,omitempty"`
 }
 
@@ -46,21 +48,22 @@ func (m *Machine) Memory() (memory Memory) {
 	return memory
 }
 
-// mayHaveUnknownPromise reports whether this member's previous run may have made a promise of unknown length that still binds
-// it. No holder relies on a promise for longer than its own lease, so the doubt ends once the timings of all voters are known.
+// mayHaveUnknownPromise reports whether a promise of this member's previous run may still last, for an unknown time. The doubt
+// arises if that run has stored no Memory.Promise. It ends after Config.SlowestLease, or once the lease lengths of all voters are
+// known, because no holder relies on a promise for longer than its own lease.
 func (m *Machine) mayHaveUnknownPromise() bool {
 	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.SlowestLease {
 		return false
 	}
-	// A timing is unknown if a voter is missing from the list (seats), or has never been heard.
+	// A voter's lease length is unknown if the list of voters (seats) is not full yet, or if that voter has never been heard.
 	return len(m.members.seats) < m.cfg.Replicas || slices.ContainsFunc(m.members.seats, func(id string) bool {
 		p := m.members.known[id]
 		return id != m.cfg.ID && (p == nil || p.heard == 0)
 	})
 }
 
-// waitOutPromise makes a member that has not voted yet wait until a promise of its previous run has ended. promise is a length
-// that such a promise may have had, such as the lease in another member's timing.
+// waitOutPromise lengthens the abstention at this member's start. promise is a length that a promise of its previous run may have
+// had, such as another member's lease. Once the member has stopped abstaining and has no doubt left, the call does nothing.
 func (m *Machine) waitOutPromise(promise time.Duration) {
 	if promise > m.earlierPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
 		m.earlierPromise = min(promise, maxLease)

@@ -25,15 +25,15 @@ func ranksBefore(vip, a, b string) bool {
 	return sa > sb || sa == sb && a < b
 }
 
-// firstChoice returns the member that should hold a VIP that has had no holder yet. It deals the VIPs out in order,
-// each to the best ranked of the live members with the fewest VIPs. Ranks alone would often leave one of three members
-// without any of six VIPs.
+// firstChoice returns the member that should hold a VIP that has had no holder yet. It deals out the VIPs in order, like cards,
+// until it gets to this one. Ranks alone would often leave one of three members without any of six VIPs.
 func (m *Machine) firstChoice(vip string) string {
 	given := map[string]int{} // how many VIPs each member has got so far
 	choice := ""
 	for _, c := range m.vipStates {
 		choice = ""
 		for _, id := range m.members.seats { // the voting members, sorted
+			// Among the live members that may hold c.vip, choose the one with the fewest VIPs so far. The rank breaks a tie.
 			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
 				choice = id
 			}

@@ -6,20 +6,21 @@ import (
 	"time"
 )
 
-// The voters' promises rule out two holders of a VIP only among members that count the same voters, and whose clocks run.
-// Where that fails, a second holder is a "rival", and the members that hear each other still end up with one holder:
+// A voter promises a holder to support no other member (gateway) for one lease. That rules out two holders of a VIP, but only
+// if all members have the same list of voters, and their clocks run. Where that fails, a second holder is a "rival". Three
+// rules then leave one holder among the members that hear each other:
 //
 //   - Nobody campaigns for a VIP while a member with other voters holds it.
 //   - Of two holders, the one with precedence answers the other's heartbeat with an objection, and the other lets go.
 //     A heartbeat alone deposes nobody, because it may be a replay.
-//   - A holder lets go if a member with other voters goes on holding. That one cannot hear its objection.
+//   - A holder lets go if a rival with other voters keeps holding despite its objections, which evidently do not arrive.
 
 const reasonRival = "another gateway holds it"
 
 // rival is another holder of a VIP than the one that this member's voters have elected.
 type rival struct {
 	leadership
-	foreign bool          // it counts other voters
+	foreign bool          // it has another list of voters than this member
 	sent    time.Duration // Entry.Sent of its latest heartbeat
 	since   time.Duration // when the present series of its heartbeats began
 	until   time.Duration // when it counts as gone; 0 once that was handled
@@ -44,19 +45,21 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	ms := &m.members
 	p := ms.known[id]
 	switch {
-	// The two lists are the old and the new one of a planned change (see change.go).
+	// If the two lists are the old and the new one of a planned change, they do not count as different (see change.go).
 	case m.Involves(p.change):
 		return false
-	// The sender has no vote here. That is certain only once the seats, this member's list of voters, are settled.
+	// If the member has no vote here, it has other voters. That is certain only once the seats, this member's list of voters,
+	// are settled.
 	case !m.isVoter(id):
 		return ms.settled
 	}
-	// The lists can be compared only if the configuration names the voters, and no change is under way.
+	// Otherwise compare the two lists. That is possible only if the configuration names the voters (named), the member has
+	// reported as many, and no change is under way.
 	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
-// watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. foreign is true if
-// the sender has a different set of voters.
+// watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. otherVoters is true
+// if the sender has a different set of voters.
 func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 	if msg.From == m.cfg.ID {
 		return
@@ -75,8 +78,8 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 			c.onRival(now, msg, e, foreign)
 		case e.Kind == Release && c.rival.by(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
 			c.rival.until = min(c.rival.until, now)
-		// An objection is a Refuse that names its sender as Successor. It counts only if it answers a heartbeat that this run of
-		// the member (For) has sent since it became the holder (Sent).
+		// An objection is a Refuse that names its sender as Successor. To rule out a replay, it must answer a heartbeat of this
+		// run of the process (e.For), sent since this member became the holder (e.Sent).
 		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.since:
 			c.resign(now, reasonRival)
 		}
@@ -100,10 +103,11 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 	switch {
 	case c.stage != holding:
 		c.abandon(now, reasonRival)
-	// The rival has gone on holding for two leases, so it does not hear objections.
+	// If the rival has kept holding for two leases, it does not hear objections.
 	case foreign && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
 		c.resign(now, reasonRival)
-	// Precedence goes to the holder with more voters, then to the higher term, then to the lower ID.
+	// Object if this member has precedence. It goes to the holder with more voters, then to the higher term, then to the lower
+	// ID.
 	case cmp.Or(cmp.Compare(c.m.cfg.Replicas, msg.Replicas), cmp.Compare(c.heldTerm, e.Term), cmp.Compare(msg.From, c.m.cfg.ID)) > 0:
 		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Successor: c.m.cfg.ID})
 	}

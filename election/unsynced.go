@@ -9,7 +9,8 @@ import "time"
 // their hosts stall briefly.
 const unsyncedWait = 500 * time.Millisecond
 
-// ConntrackSynced tells the machine that this member has received the VIP's conntrack entries.
+// ConntrackSynced tells the election's state machine that this member has received the VIP's conntrack entries. It returns what
+// the caller must do next.
 func (m *Machine) ConntrackSynced(now time.Duration, vip string) Ready {
 	now = m.advance(now)
 	if c := m.vipState(vip); c != nil {
@@ -25,6 +26,6 @@ func (c *vipState) unsyncedDelay() time.Duration {
 	if !c.m.cfg.Replicates || c.hasConntrack {
 		return 0
 	}
-	// The standbys become candidates one after the other, Timing.Spread apart. The second term outlasts all their turns.
+	// The standbys become candidates one after the other, Timing.Spread apart. 2*Replicas times Spread outlasts all their turns.
 	return unsyncedWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread
 }

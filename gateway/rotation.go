@@ -34,21 +34,23 @@ func fingerprints(keys [][]byte) (all []string) {
 	return all
 }
 
-// safeKeys returns the keys to use: those of the file, changed so that no other gateway is cut off. It keeps encrypting with
-// the current key, or keeps accepting a removed one, while another gateway needs that. waitsFor names those gateways, sorted.
+// safeKeys returns the keys to use: those of the file, changed so that no other gateway is cut off. It keeps encrypting with the
+// current key, or keeps accepting a removed one, while another gateway needs that. waitsFor names those gateways, sorted.
 func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byte, waitsFor []string) {
 	inFile := fingerprints(file)
+	// A file without any of the current keys is applied at once.
 	if !slices.ContainsFunc(fingerprints(current), func(f string) bool { return slices.Contains(inFile, f) }) {
 		return file, nil
 	}
 	keys = slices.Clone(file)
 	for name, other := range others {
-		// The other gateway cannot decrypt the file's new first key yet, so keep the current key first.
+		// If the file has a new first key, and the other gateway neither lists nor uses it, that gateway could not decrypt it.
+		// Keep the current key first.
 		if !slices.Contains(other.Keys, inFile[0]) && other.Encrypts != inFile[0] && inFile[0] != gossip.Fingerprint(current[0]) {
 			keys = slices.Insert(slices.DeleteFunc(keys, func(key []byte) bool { return slices.Equal(key, current[0]) }), 0, current[0])
 			waitsFor = append(waitsFor, name)
 		}
-		// The other gateway still encrypts with a key that the file has lost, so keep accepting that key.
+		// If the other gateway still encrypts with a key that the file has lost, keep accepting that key.
 		if i := slices.Index(fingerprints(current), other.Encrypts); i >= 0 && !slices.Contains(inFile, other.Encrypts) {
 			if !slices.Contains(fingerprints(keys), other.Encrypts) {
 				keys = append(keys, current[i])

@@ -10,19 +10,20 @@ import (
 // A gateway that cannot follow the API server has the fault StaleView: it learns of no new pod. A holder with a fault hands its
 // VIP over to a standby without that fault.
 //
-// If the API server itself is down, all gateways have the fault, but they notice the outage, and its end, at different times.
-// That must not move a VIP. So a holder reports the fault later than a standby, and a standby reports it for longer.
+// If the API server itself is down, all gateways have the fault, and no VIP should move. But they notice the outage, and its end,
+// at different times. The holder may notice it 30 s before a standby, or reconnect after it, and the standby would seem healthier
+// meanwhile. So a holder starts to report the fault late, and a standby stops late.
 const (
-	// noticedWithin is how long a holder waits before it reports the fault. It covers client-go's health check, which pings a
+	// holderWaitsFor is how long a holder waits before it reports the fault. It covers client-go's health check, which pings a
 	// silent server after 30 s.
 	noticedWithin    = 35 * time.Second
 	reconnectsWithin = time.Minute // how long a standby keeps reporting the fault after its end
 )
 
-// staleView tracks whether the gateway's problems include the fault StaleView, and when they first and last did.
+// staleView tracks whether the gateway's problems include the fault StaleView.
 type staleView struct {
 	present     bool
-	first, last time.Time // first is the start of the latest period with the fault
+	first, last time.Time // of the latest period with the fault
 }
 
 func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
@@ -38,6 +39,7 @@ func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
 // fault returns StaleView if the gateway should report that fault now, and otherwise 0. holds is true for a holder, and false
 // for a standby.
 func (s *staleView) fault(now time.Time, holds bool) cluster.Faults {
+	// A holder reports the fault once it has lasted long enough. A standby reports it at once, and for a while after its end.
 	if holds && s.present && now.Sub(s.first) >= noticedWithin || !holds && now.Sub(s.last) < reconnectsWithin {
 		return cluster.StaleView
 	}

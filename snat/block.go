@@ -12,8 +12,8 @@ import (
 
 // blockRules are the parts of a table that exist only if a VIP has a block: a CIDR of further egress IPs that move with it.
 type blockRules struct {
-	// The rules in outer run before conntrack, and give the packets to a block the fwmark of replies. The rules in unmatched
-	// run after conntrack, and drop those of these packets that belong to no connection.
+	// Partners' replies to a block's addresses need the same fwmark as replies to a VIP. The rules in outer run before conntrack,
+	// and set it. The rules in unmatched run after conntrack, and drop the marked packets that belong to no connection.
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain
 	maps             []nf.AddrMap
@@ -38,10 +38,11 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 		}
 		b.maps = append(b.maps, sources)
 		replies := nf.Match{DstNet: block, NotIn: cfg.Tunnel.Device, Unicast: true}
-		// This block is on-link: its addresses are resolved by ARP or NDP. Other hosts may have its unused addresses, and this
-		// node's pods must be able to reach those hosts. So in general only packets to addresses in use count as replies. But a
-		// packet that arrives from the link counts for any address of the block, because an open connection keeps its address
-		// even if its route no longer has it.
+		// If the block is on-link (resolved by ARP or NDP), other hosts on the link may have its unused addresses. This node's
+		// pods must be able to reach those hosts. So a packet counts as a reply in only two cases:
+		//   - It goes to an address that a route uses.
+		//   - It arrives from the link. Any address of the block counts then, because an open connection keeps its address even
+		//     if its route no longer has it.
 		if link := cfg.BlockLinks[w.VIP]; link != "" {
 			b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
 			replies.DstSet = "in-use-" + w.VIP.String()
@@ -53,6 +54,7 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	if b.maps == nil {
 		return b
 	}
+	// A block may overlap the cluster's own addresses by mistake (NotInBlocks). Packets to those are left alone.
 	var clusterParts []nf.Rule
 	for _, p := range plan.NotInBlocks {
 		if p.Addr().Is6() == v6 {
@@ -70,9 +72,9 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	return b
 }
 
-// sourceRules returns all SNAT rules of a VIP, beginning with reserve, the rules that keep callbacks' ports free (see
-// reservePorts). With a block, the rules look each route's address up in a map, so the number of rules does not depend on the
-// addresses in use.
+// sourceRules returns all SNAT rules of a VIP. reserve goes first: its rules keep SNAT off the ports at which Services accept
+// inbound connections (see reservePorts). With a block, the rules look each route's address up in a map, so the number of rules
+// does not depend on the addresses in use.
 func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
 	if _, has := plan.Blocks[w.VIP]; !has {
 		return slices.Concat(reserve, lowerRangeRules(cfg, w.Source(), plan.Callbacks), snatRules(cfg, w.Source()))
@@ -126,7 +128,8 @@ func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse
 		if !block.Contains(key.vip) {
 			continue
 		}
-		// c.used has a key for each port range, and Towards returns the fullest range. Add each destination only for that one.
+		// c.used has a key for each port range of a destination, and Towards returns the destination's fullest range. Add the
+		// destination only at the key of that range, so that it is listed once. key.vip is an egress IP of the block.
 		if u, _ := c.Towards(key.vip, key.to); u.Range == c.portRanges[key.rangeIndex] {
 			u.Source = key.vip
 			uses = append(uses, u)

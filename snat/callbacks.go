@@ -31,7 +31,7 @@ type callbacks struct {
 	counters    []string
 	chains      []nf.Chain
 
-	down       []nf.Rule // exempt packets that the tunnel brings to an endpoint pod from the rules for egress traffic
+	down       []nf.Rule // exempt the tunnel's packets for an endpoint pod from the rules for egress traffic
 	atVIP      []nf.Rule // for packets that arrive at a VIP
 	out        []nf.Rule // for packets that leave into the tunnel
 	hairpin    []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
@@ -41,12 +41,15 @@ type callbacks struct {
 // callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark. countByRoute is the action that counts
 // packets by their ct mark.
 //
-// Until the pod has answered, packets carry the VIP's mark. That gives them the VIP as the tunnel's outer source, which
-// tells the pod's node which VIP the connection belongs to. Later packets carry the replies' fwmark (down), as those
-// of outbound connections do, so that a connection survives when its pod is not ready for a moment.
+// A connection's packets to the pod have one of two fwmarks:
+//
+//   - Until the pod has answered, they have the VIP's mark. That makes the VIP the tunnel's outer source, from which the pod's
+//     node learns which VIP the connection belongs to.
+//   - After that they have the same mark as the partners' replies in outbound connections. So a connection survives when its pod
+//     is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
-	// down is the fwmark of the packets that arrive at a VIP and go down to a pod: replies, and the packets of callbacks.
+	// toPod is that second fwmark. Every packet that arrives at a VIP from outside begins with it.
 	noMark, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
@@ -87,18 +90,22 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(v6), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
 	}
 	c.atVIP = []nf.Rule{
+		// A new connection to a callback's port goes to callChain, which checks the caller.
 		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
-		// A packet that would create a conntrack entry (Unconfirmed) at any other port belongs to no connection.
+		// Any other packet that would create a conntrack entry (Unconfirmed) belongs to no connection. The chain unmatched
+		// handles it.
 		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
 		// Count and pass the packets of known connections.
 		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: countByRoute},
 		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: nf.Return{}},
 	}
+	// Packets for an endpoint pod leave by the same chain as the partners' replies.
 	c.out = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
 	c.keepSource = []nf.Rule{
 		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
 		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},
 	}
+	// A NAT chain sees only the first packet of a connection.
 	firstPacket := nf.Match{NotIn: device, NotMark: &noMark, DstSet: vipSet}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{

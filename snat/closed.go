@@ -10,17 +10,19 @@ import (
 // for a LoadBalancer Service).
 const unmatched = "unmatched"
 
-// closedRules drop such packets before the host's DNAT rules see them. Published container ports and NodePorts match every local
-// address, including a VIP. After DNAT a packet is forwarded, so a rule in the input chain could not drop it.
+// unmatchedRules drop such packets before the host's DNAT rules see them. Otherwise they could reach published container ports
+// and NodePorts, which match every local address, including a VIP. After DNAT a packet is forwarded, so a rule in the input chain
+// could not drop it.
 type closedRules struct {
-	// Partners' packets to a VIP get the fwmark cfg.ReplyMark. restoreMark sets it again if the host has overwritten it, and
-	// toUnmatched sends the packets that have it to the chain unmatched. Both are for the prerouting chain after conntrack.
-	// forward drops health checks that the host has DNATed.
+	// Partners' packets to a VIP get the fwmark cfg.ReplyMark before conntrack. These rules follow:
+	//   - restoreMark, at prerouting after conntrack, sets that fwmark again if the host has overwritten it.
+	//   - toUnmatched, in the same chain, sends the packets that have it to the chain unmatched.
+	//   - forward, at the forward hook, drops a load balancer's health checks if the host has DNATed them to a container.
 	restoreMark, toUnmatched, forward []nf.Rule
 	chains                            []nf.Chain
 }
 
-// closedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
+// unmatchedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
 func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c closedRules) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	replyMark := cfg.ReplyMark()

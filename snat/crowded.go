@@ -9,26 +9,28 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// SNAT must not use the NodePorts, which split a VIP's source ports into a lower and an upper range. A connection normally
-// stays in the range of its original port. This file moves some connections to the lower range when the upper one fills up.
+// SNAT must not use the NodePorts. With the default of 30000-32767, that leaves a VIP a lower range of source ports, 1024-29999,
+// and an upper range, 32768-65535. A connection normally stays in the range of its original port, and Linux gives pods ports from
+// 32768 up. So the upper range can run out while the lower one is idle. This file then moves some new connections to the lower
+// range.
 
-// Crowded is a destination that uses many of a VIP's source ports. Linux gives pods source ports above the NodePorts, so the
-// range below them would stay idle while the range above runs out.
+// Crowded is a destination that uses many of a VIP's source ports.
 type Crowded struct {
 	VIP netip.Addr
 	To  Destination
-	// Percent of the new connections from ports above the NodePorts get a port below them, from 1 to 100.
+	// Percent is the share of new connections that are moved from the upper to the lower range, from 1 to 100.
 	Percent uint8
 }
 
-// crowdedFrom is the fraction of the upper range in use from which a destination is crowded. It leaves room for the connections
-// that begin before the ports are next counted.
+// A destination is crowded once it uses as many ports as crowdedFraction of the upper range. The rest leaves room for the
+// connections that begin before the ports are next counted.
 //
-// A lower fraction would do harm, because a moved connection has another port at the VIP than at its pod. When the pod reuses its
-// own port, conntrack frees the VIP's port early. The next pod to get that port may then meet the partner's TIME_WAIT.
+// A lower fraction would do harm, because moving has a risk. Say a pod's port 40000 is SNATed to port 2000, and the connection
+// closes. When the pod reuses port 40000, conntrack replaces the old entry, and so frees port 2000 early. The next pod to get
+// port 2000 may then meet the partner's TIME_WAIT.
 const crowdedFrom = 0.5
 
-// lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. both is false if
+// lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. hasBoth is false if
 // one is missing.
 func lowerAndUpper(ranges []nf.Ports) (lower, upper int, both bool) {
 	lower, upper = len(ranges)-2, len(ranges)-1
@@ -61,13 +63,14 @@ func (c *PortCount) Crowded() []Crowded {
 	return all
 }
 
-// closedPerFree is how many ports in TIME_WAIT weigh as much as a free one. They decide only between ranges that are almost
-// full, because kernels before 6.5 cannot reuse them.
+// closedPerFree is how many ports in TIME_WAIT weigh as much as one free port. They weigh little, because kernels before 6.5
+// cannot reuse them. So they matter only when both ranges are almost full.
 const closedPerFree = 32
 
-// weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next count,
-// times the fraction that they are of the range. Without that factor, the fuller range would stay fuller. t.lasting counts the
-// used ports whose entries will not expire before the next count.
+// weight returns a number to which a range's share of the new connections is proportional. It is the number of free ports, times
+// the fraction of the range that is free. Without that second factor, the fuller range would stay fuller.
+//
+// A port counts as free unless its entry will still exist at the next count (t.lasting).
 func weight(portRange nf.Ports, t tally) float64 {
 	free := max(float64(size(portRange)-t.lasting), float64(t.timeWait)/closedPerFree)
 	return free * free / float64(size(portRange))

@@ -8,16 +8,17 @@
 //
 // # Source ports
 //
-// An SNAT rule has one range of ports, and the NodePorts split the usable ports into two ranges. When a destination has used much
-// of the upper range, one more rule sends a random share of its new connections to the lower range. The gateway sets that share
-// each time that it has counted the ports in use. Other destinations have no such rule, so their connections keep the pod's port.
+// An SNAT rule has one range of ports, but the NodePorts split the usable ports into an upper and a lower range. A connection
+// normally stays in the range of its original port. When a destination has used much of the upper range, one more rule sends a
+// random share of that destination's new connections to the lower range. The gateway sets that share each time that it has
+// counted the ports in use. Other destinations have no such rule, so their connections keep the pod's port.
 //
 // # Callbacks
 //
 // A callback is an inbound connection to a VIP. The gateway DNATs it to a pod of a LoadBalancer Service, but first checks the
-// caller, which is the connection's source. A hash map translates VIP, protocol and port to a list of callers, and an interval
-// map translates that list and the source address to the route. Ports with the same callers share a list, so a Service costs the
-// sum of its ports and CIDRs, not their product.
+// caller, which is the connection's source. That takes two lookups. A hash map gives the number of the list of allowed callers
+// for the VIP, protocol and port. An interval map then gives the route for that number and the source address. Ports with the
+// same callers share a list, so a Service with 10 ports and 100 CIDRs costs 110 elements, and not 1,000.
 //
 // The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore have the VIP
 // as their outer source. The agent learns the return path from that source, and needs no list of Services. Later packets reach

@@ -21,8 +21,11 @@ const (
 // ExcessCounter returns the name of the counter that has one route's part of LimitBandwidth.
 func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 
-// Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the smallest number of new
-// connections with which a pod that is not restricted yet could reach its limit. The caller must count again after that many.
+// Limits finds the pods that have reached a route's connectionsPerPod in u, a count of the connections. It returns a Restriction
+// for each, which rejects the pod's new connections on that route.
+//
+// The caller must count again after untilRecount new connections, because another pod could then have reached its limit. With a
+// limit of 100, and 70 connections of the busiest unrestricted pod, that is after 30.
 func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	room = math.MaxInt
 	limited := map[uint16]Restriction{} // by route ID; Size is the limit
@@ -35,7 +38,8 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	if len(limited) == 0 {
 		return nil, room
 	}
-	// Count by route and pod. entries includes the connecting ones: TCP connections that have had no answer yet.
+	// Count the conntrack entries by route and pod; a Restriction serves as the key. connecting counts those of them that are TCP
+	// connections without an answer yet.
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
 		// A Brief flow, such as a DNS lookup, does not count, because its conntrack entry outlives its socket.

@@ -5,9 +5,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// outwardChains returns the chains that set the VIP's fwmark on a packet to a partner. The fwmark selects the VIP's own routing
-// table on a gateway with several networks (tunnel.Config.OutwardTable). The packet has the fwmark only while it is routed,
-// because an agent on this host would take it for a steered packet.
+// outwardChains returns the chains that make a packet to a partner use its VIP's own routing table, on a gateway with several
+// networks (tunnel.Config.OutwardTable). They set the VIP's fwmark, which selects that table, and clear it again after routing.
+// An agent on this host uses the same fwmark for the packets that it sends into the tunnel, so the packet must not keep it.
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	// The gateway sets this further fwmark bit on its own ICMP errors to a partner. With only the VIP's fwmark, they would match

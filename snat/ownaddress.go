@@ -8,20 +8,22 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// ownAddressRules handle a pod's connection whose destination is a local address of the holder itself, one that its Node object
-// does not list, such as a floating one. The packets arrive by the tunnel and are delivered locally, so they are SNATed at the
-// input hook, as if that address were on another node. The host then replies to the VIP, and that destination distinguishes
-// these replies from the host's replies to other clients. output has the rule for these replies, for the output chain.
+// ownAddressRules returns the rules for a pod's connection to an address of the holder itself. A route can match such an address
+// if the holder's Node object does not list it, as with another program's floating address.
+//
+// The pod's packets arrive by the tunnel and are delivered locally, so they never reach the usual SNAT in postrouting. They are
+// SNATed at the input hook instead. The local server then replies to the VIP, and that tells these replies from its replies to
+// other clients. output is the rule that catches them, for the caller's output chain.
 func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (output []nf.Rule, chains []nf.Chain) {
 	if len(vips) == 0 {
 		return nil, nil
 	}
-	// The ct mark selects the chain that SNATs to the connection's VIP. The as- chains are part of the main table.
+	// The ct mark selects the chain that SNATs to the connection's VIP. Table defines that chain, under the name as-VIP.
 	toSNAT := nf.GotoByConnMark{Mask: cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
 		toSNAT.To[v.Mark] = "as-" + v.VIP.String()
-		// The usual chain may SNAT to an address of the VIP's block, a CIDR of further egress IPs. Those addresses are on no
-		// interface, so a reply to one would not be delivered locally. This chain always SNATs to the VIP itself.
+		// If the VIP has a block, a CIDR of further egress IPs, as-VIP may SNAT to one of those. They are on no interface, so the
+		// reply would not be delivered locally. Such a VIP gets a second chain, which always SNATs to the VIP itself.
 		if _, hasBlock := plan.Blocks[v.VIP]; hasBlock {
 			toSNAT.To[v.Mark] = "own-as-" + v.VIP.String()
 			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks)

@@ -11,14 +11,15 @@ import (
 // checkSender), is decapsulated (innerPacket), must match an EgressRoute (admit), and is SNATed to the VIP (chooseSource). A
 // partner's reply gets the replies' fwmark (replies), which routes it back into the tunnel (forward).
 //
-// Each VIP has its own mark value, for both the fwmark and the ct mark. b.noMark matches a mark in which Sallyport's bits are
-// zero, so NotMark or NotConnMark with it means "is marked". b.device and b.port are the tunnel's. Other files add the rules of
-// four features to these chains:
+// The gateway's connections are in their own conntrack zone, b.cfg.Zone. Each VIP has its own mark value, for both the fwmark
+// and the ct mark. b.noMark matches a mark in which Sallyport's bits are zero, so NotMark or NotConnMark with it means "is
+// marked". b.device and b.port are the tunnel's. Other files add the rules of four features to these chains:
 //
-//   - b.callbackRules: inbound connections to a VIP ("callbacks").
+//   - b.callbackRules: inbound connections to a VIP ("callbacks"). Its list down exempts the packets that the tunnel brings to
+//     a callback's pod on this node from the rules for egress traffic.
 //   - b.names: the holder's TCP port, at which agents fetch the addresses of FQDN destinations.
 //   - b.blocks: CIDRs of further egress IPs that move with a VIP.
-//   - b.closed: keeps the host's own DNAT rules from taking packets for a VIP.
+//   - b.closed: keeps the host's own DNAT rules, such as those of NodePorts, from taking packets for a VIP.
 
 // withVIPs returns the rules, or none if the gateway has no VIP of this address family.
 func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
@@ -36,7 +37,6 @@ func (b *builder) outerPacket() nf.Chain {
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
 		),
-		// callbackRules.down exempts the packets that the tunnel brings to a callback's endpoint on this node.
 		b.blocks.outer, b.callbackRules.down,
 		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}}, // marked by checkSender
 	)}
@@ -69,15 +69,17 @@ func (b *builder) innerPacket() nf.Chain {
 	)}
 }
 
-// admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection. pooled has
-// the rules for the routes that have this VIP among several. countRoute counts a packet for its route and accepts it.
+// admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection. multiVIPRules
+// handle the routes that have several VIPs: if this VIP is one of them, they give the new connection its ct mark. The action
+// countRoute counts a packet for its route and accepts it.
 func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
 	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
 		{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
 		{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
-		// The entry belongs to another VIP. Mark a UDP entry for deletion, or a sender with a fixed port would never recover.
+		// If the connection has any other ct mark, it belongs to another VIP, and the packet is dropped. A UDP entry is first
+		// marked for deletion, or a sender with a fixed port would never recover.
 		{Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		// From here on the connection has no ct mark. Only a new one may get one, from the route that the classifier finds.
@@ -94,8 +96,8 @@ func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 // chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
 func (b *builder) chooseSource() nf.Chain {
 	unmarkedCounter := RefusedUnmarked
-	// Occupied: a VIP was left out because it is a machine's own address. Its packets get no mark, which is not the fault of
-	// other software.
+	// If a VIP is by mistake a machine's own address (Occupied), the table has no rules for it. Its packets then get no mark.
+	// Do not count them as RefusedUnmarked, which blames other software.
 	if b.cfg.Occupied {
 		unmarkedCounter = RefusedVIP
 	}

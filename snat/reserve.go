@@ -7,10 +7,12 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// reservePorts returns the SNAT rules that reserve each port at which a Service answers inbound connections to the VIP
-// (callbacks). Only the Service's own endpoints may keep it as their source port. It also returns the set of those endpoints.
-// Any other pod that sends from that port number gets another one. Otherwise, if a partner also uses a fixed port, as in SIP,
-// the partner's inbound packets would be taken for replies to that pod.
+// reservePorts returns the SNAT rules that keep pods from taking a port at which a Service answers inbound connections to the VIP
+// (callbacks).
+//
+// Suppose that a Service has UDP port 5060 of the VIP, and an unrelated pod sends from port 5060 to a partner's port 5060. If
+// SNAT kept the pod's port, the partner's packets for the Service would be taken for replies to that pod. So the pod gets another
+// port. Only the Service's own endpoints may keep 5060. The second result is the nftables set of those endpoints.
 func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule, sets []nf.SocketSet) {
 	endpoints := nf.SocketSet{Name: "endpoints-" + vip.String()}
 	servicePorts := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are

@@ -16,8 +16,10 @@ import (
 // entries.
 const RefusedShare = "refused_share"
 
-// Restriction rejects new connections. If Route is set, it rejects those of one pod on that route. Otherwise it rejects those of
-// a namespace that need the Resource: a VIP's source ports towards one destination or, if it is zero, the conntrack table.
+// Restriction rejects new connections. There are three kinds:
+//   - If Route is set, one pod has too many connections on that route.
+//   - If Resource is set, a namespace holds too many of a VIP's source ports towards one destination.
+//   - If neither is set, a namespace holds too much of the conntrack table.
 type Restriction struct {
 	Route    string   // the EgressRoute whose connectionsPerPod Pod has reached, or ""
 	Resource Resource // what the namespace holds too much of, if Route is ""
@@ -26,9 +28,9 @@ type Restriction struct {
 	PerSecond int
 	// Pod is the restricted pod, or the one that holds the most in the restricted namespace.
 	Pod      Pod
-	PodHolds int // Pod's open connections, or its part of Held
+	PodHolds int // with a Route, Pod's open connections; otherwise its part of NamespaceHolds
 	Held     int // how many ports or conntrack entries the namespace holds
-	Size     int // of the Resource, or the Route's limit
+	Size     int // how many ports or entries there are in all; with a Route, its connectionsPerPod
 }
 
 // Scope returns the restriction without the fields that only describe it. Equal scopes give equal rules.
@@ -68,8 +70,9 @@ func (r Restriction) Problem() cluster.Problem {
 		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.Held, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
 }
 
-// restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They
-// then stay, because removing a base chain empties all NFQUEUEs, and with them the DNS responses that an agent holds.
+// restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none.
+// After that they stay for good. Removing a base chain would empty all NFQUEUEs, and so drop the DNS responses that this host's
+// agent has queued there.
 //
 // marks has each VIP's ct mark. replyMark is the fwmark that routes a packet into the tunnel to its pod, and noMark clears it.
 func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, noMark, replyMark nf.Masked) ([]nf.Chain, []nf.Set) {
@@ -141,7 +144,7 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 			m.Dst = to.Addr
 			m.Protocol = nf.Protocols{cluster.Protocol(to.Protocol).String()}
 			m.DstPort = to.Port
-			if r.Resource.Lower {
+			if r.Resource.Lower { // only the source ports below the NodePorts are scarce
 				m.SrcPorts = cfg.LowerRange()
 			}
 			reject(m, pods, RefusedShare)

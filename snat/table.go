@@ -9,7 +9,8 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Table returns a gateway's rules for one address family's part of a plan and the VIPs that it may hold.
+// Table returns a gateway's nftables table for one address family. plan has only that family's addresses. vips are the VIPs that
+// the gateway may hold, each with its mark.
 //
 // A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
 func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf.Table {
@@ -65,13 +66,14 @@ type builder struct {
 
 	device             string    // the tunnel's
 	port               uint16    // the tunnel's UDP port
-	noMark, replyMark  nf.Masked // noMark matches if Sallyport's bits are zero; replyMark is that of replies to pods
+	noMark, replyMark  nf.Masked // noMark matches if Sallyport's bits are zero; replyMark is on replies to pods
 	tcp, udp           nf.Protocols
 	marks              map[netip.Addr]uint32 // each VIP's mark, by the VIP and by its anchor
 	addrs, tunnelAddrs []netip.Addr          // the VIPs with their anchors, and the addresses that nodes tunnel to
 	routes             nf.CountConnMark      // counts a packet for the route in its ct mark
 
-	// These lead to a VIP's chains: by a tunnel packet's destination, or by the VIP's mark.
+	// Each VIP has three chains: one checks a tunnel packet's sender, one admits the pod's connection, and one SNATs it. These
+	// maps lead to them: the first by the tunnel packet's outer destination, and the others by the VIP's mark.
 	toCheckSender   nf.GotoByDestination
 	toAdmit, toSNAT map[uint32]string
 

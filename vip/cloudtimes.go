@@ -6,19 +6,21 @@ import "time"
 // program that calls the cloud's API: a check asks where the cloud delivers the VIP, and a move reassigns the VIP to this host.
 type CloudTimes struct {
 	// These are pauses between two checks. A holder begins with FirstPause, and doubles the pause after each check. On a new
-	// holder, the pause grows up to Unsettled. Once the cloud reliably delivers to the holder, it grows up to Settled
-	// multiplied by the number of VIPs. Standby is the pause on the other gateways.
+	// holder, the pause grows up to MaxPauseUnsettled. Once the VIP has settled (see Settle), it grows up to MaxPauseSettled
+	// multiplied by the number of VIPs. StandbyPause is the pause on the other gateways.
 	FirstPause, Unsettled, Settled, Standby time.Duration
-	// Settle is how long the cloud must deliver to a holder before that counts as reliable. It outlasts a former holder's last
-	// API call, which could still move the VIP away, and the time by which a cloud's packets lag behind its API.
+	// Settle is how long the cloud must deliver a VIP to its holder before the VIP counts as settled. It outlasts a former
+	// holder's last API call, which could still move the VIP away. It also outlasts the time by which a cloud's packets lag
+	// behind its API.
 	Settle time.Duration
 	// GiveUpAfter is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
 	GiveUpAfter time.Duration
 	// ReportFor is how long a failed move or a contested address is reported. An address is contested if the holder has had to
 	// move it back several times.
 	ReportFor time.Duration
-	// CallCost is the least average time between two runs of the mover on one gateway, for all VIPs together. Three
-	// gateways with four requests in a run stay below Hetzner's 3,600 requests an hour, the lowest of the limits.
+	// CallInterval is the least average time between two runs of the mover on one gateway, for all VIPs together. With 15 s,
+	// three gateways and four requests in a run, that makes 2,880 requests an hour. The lowest limit of a cloud is Hetzner's,
+	// 3,600.
 	CallCost time.Duration
 }
 
@@ -38,15 +40,16 @@ var LabCloudTimes = CloudTimes{
 // Hetzner's limit. Each VIP gets an equal part, between minBurst, which is enough for a few failovers, and maxBurst.
 const totalBurst, minBurst, maxBurst = 280, 20, 40
 
-// budget limits the rate of one VIP's calls, as a token bucket does.
+// budget limits the rate of one VIP's calls, like a token bucket that is measured in time. Each call runs up a debt of cost,
+// which the passing time pays off. A call is allowed while the debt is at most burst.
 type budget struct {
 	cost  time.Duration // of one call
-	burst time.Duration // the cost of the calls that may be made in advance
-	spent time.Duration // each call adds cost to it; a call may run once it is at most burst ahead of the clock
+	burst time.Duration // the largest debt at which a call is allowed
+	spent time.Duration // when the debt will be zero
 }
 
-// newBudget returns the budget of one of that many VIPs. They share the gateway's rate, so each call costs that many times
-// more. The first call of a burst needs no advance, hence the -1.
+// newBudget returns one VIP's budget. All vips share the gateway's rate, so with 3 VIPs each call costs 3 times cost. The first
+// call of a burst runs without any debt, hence the -1.
 func newBudget(now, cost time.Duration, vips int) budget {
 	cost *= time.Duration(vips)
 	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), spent: now}

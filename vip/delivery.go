@@ -35,15 +35,19 @@ const (
 // runs the mover, and what follows from the answers. It does no I/O. It never asks to detach the address, because that call
 // could land after the next holder's move.
 //
+// A new holder runs a move, and then checks with growing pauses. It moves again whenever a check answers Elsewhere. Until the
+// cloud has followed, packets still arrive at the previous gateway, which forwards ("relays") them to the holder. The delivery is
+// "settled" once the checks have answered Yes for CloudTimes.Settle, and nothing was relayed meanwhile. A standby only checks.
+//
 // All times are of one monotonic clock. A "call" is one run of the mover, and at most one runs at a time.
 type Delivery struct {
 	times  CloudTimes
 	budget budget // limits the rate of calls
 
-	next    Verb          // of the next call
-	due     time.Duration // of the next call, if the budget allows it
-	pause   time.Duration // between the next check and the one after it
-	running Verb          // "": none
+	next    Verb          // the verb of the next call
+	due     time.Duration // the time of the next call, if the budget allows it
+	pause   time.Duration // the wait that will follow the next call; it doubles each time
+	running Verb          // the verb of the running call; "": none
 
 	answer   Answer // of the last check; "": none since the start or the last change of lease
 	eligible bool   // a check has succeeded on this host, and no run has answered Unsafe since
@@ -51,10 +55,10 @@ type Delivery struct {
 
 	lease    *leaseState // nil on a standby
 	stopping bool        // Stop was called
-	// drained is the time from which this gateway may stop without losing packets. It is unset while the cloud may still deliver
-	// here.
+	// drainedAt is the time from which this gateway may stop without losing packets. It is unset while the cloud may still
+	// deliver here.
 	drained   optionalTime
-	movedAway []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
+	movedAway []time.Duration // the recent times at which somebody moved the VIP away from this holder
 }
 
 // leaseState is what a holder has learnt about the cloud's delivery during one lease.
@@ -65,9 +69,9 @@ type leaseState struct {
 	settled           bool          // the cloud has delivered here for at least CloudTimes.Settle
 	relayed           bool          // another gateway has relayed a packet since the last check
 	lastRelay         optionalTime  // when another gateway last relayed a packet
-	hereSince         optionalTime  // since when all checks answer Yes and nothing is relayed
-	undeliveredSince  optionalTime  // since when the cloud is not known to deliver here
-	contradictedSince optionalTime  // since when packets are relayed although the checks answer Yes
+	hereSince         optionalTime  // the start of a run of Yes answers without a relayed packet
+	undeliveredSince  optionalTime  // set by a new lease or a sign of delivery elsewhere; a Yes without relays clears it
+	contradictedSince optionalTime  // the first packet that was relayed although the checks answer Yes
 	retry             optionalTime  // when to repeat a handover that has failed
 }
 
@@ -93,8 +97,8 @@ func (m *optionalTime) setOnce(now time.Duration) {
 
 func (m optionalTime) olderThan(now, age time.Duration) bool { return m.set && now-m.at >= age }
 
-// NewDelivery returns the schedule of a standby whose first check is due. The gateway has the given number of VIPs,
-// which share its budget of calls. eligible says that a check succeeded in an earlier run of the gateway.
+// NewDelivery returns the Delivery of a standby, whose first check is due now. vips is the number of the gateway's VIPs, which
+// share one budget of calls. eligible is true if a check succeeded before the gateway's restart.
 func NewDelivery(now time.Duration, times CloudTimes, vips int, eligible bool) *Delivery {
 	times.Settled *= time.Duration(vips)
 	times.Standby = max(times.Standby, times.Settled)
@@ -122,7 +126,8 @@ func (d *Delivery) restart(verb Verb, due time.Duration) {
 	d.answer, d.drained = "", optionalTime{}
 }
 
-// Stop says that the gateway is stopping, and waits for Drained.
+// Stop records that the gateway is stopping. It makes the checks more frequent, because the caller now waits until Drained
+// reports a time.
 func (d *Delivery) Stop(now time.Duration) {
 	d.stopping = true
 	if !d.drained.set {
@@ -182,6 +187,7 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	} else {
 		delete(d.failures, verb)
 	}
+	// Unsafe ends eligibility. A check that answers Yes or Elsewhere grants it. Any other result leaves it as it is.
 	d.eligible = answer != Unsafe && (d.eligible || verb == Check && answer != Failed)
 	if verb == Check && d.checked(now, answer) {
 		d.next, d.due = Move, now
@@ -218,6 +224,7 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 			l.undeliveredSince = optionalTime{}
 		}
 	case Elsewhere, Unsafe:
+		// If the cloud had confirmed this holder, a change to Elsewhere means that somebody has moved the VIP away.
 		if l.confirmed && before != Elsewhere && answer == Elsewhere {
 			d.noteMovedAway(now)
 		}
@@ -261,9 +268,12 @@ func (d *Delivery) Settled() bool { return d.lease != nil && d.lease.settled }
 // outage of the API must not leave the VIP without a holder.
 func (d *Delivery) Eligible() bool { return d.eligible }
 
-// GiveUp reports whether to hand the VIP over now, because the cloud has not moved the VIP to this holder, or delivers it
-// elsewhere although its API says otherwise. In the latter case a move to this host would change nothing, but one to the next
-// holder does. After it has returned true, GiveUp returns false for CloudTimes.GiveUpAfter.
+// GiveUp reports whether to hand the VIP over now. It does if one of two states has lasted for CloudTimes.GiveUpAfter:
+//   - unconfirmed: the cloud has not moved the VIP to this holder.
+//   - contradicted: the checks answer Yes, but packets are still relayed. Another move to this host would change nothing, but a
+//     move to the next holder does.
+//
+// After a true result, GiveUp returns false for another GiveUpAfter.
 func (d *Delivery) GiveUp(now time.Duration) bool {
 	l := d.lease
 	if l == nil || l.retry.set && now < l.retry.at {
@@ -280,6 +290,6 @@ func (d *Delivery) GiveUp(now time.Duration) bool {
 	return true
 }
 
-// Drained returns from when on this gateway's node may be shut down without a loss. While the cloud may still deliver
-// here, ok is false.
+// Drained returns the time from which this gateway's node may be shut down without losing packets. While the cloud may still
+// deliver here, ok is false.
 func (d *Delivery) Drained() (at time.Duration, ok bool) { return d.drained.at, d.drained.set }

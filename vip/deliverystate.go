@@ -25,20 +25,20 @@ const contestedAfter = 3
 // program that checks or changes the VIP's assignment through the cloud's API.
 type DeliveryReport struct {
 	State CloudState
-	// Verb and Error are those of the last failed check or move; "": none. If both have failed, they are the check's, unless that
-	// was a single failure.
+	// Verb (check or move) and Error describe a failed run, and are "" if there is none. If both verbs have failed, they describe
+	// the check if that counts as Failing, and otherwise the move.
 	Verb  Verb
 	Error string
 	// Failing is true if that verb has failed more than once in a row, or if this gateway is not eligible for the VIP. A single
 	// failure does not count, because any API has one now and then.
 	Failing bool
-	// Undelivered is how long the holder has waited for the cloud. It is 0 during the first half of CloudTimes.GiveUpAfter,
-	// because a normal move takes time too.
+	// WaitedForCloud is how long the holder has waited for the cloud to deliver here. It is 0 during the first half of
+	// CloudTimes.GiveUpAfter, the time after which the holder gives the VIP up, because a normal move takes time too.
 	Undelivered time.Duration
 	// Contradicted is true if packets arrive at another gateway although the API says that they arrive here.
 	Contradicted bool
-	// Contested is how often the holder has found the address elsewhere within CloudTimes.ReportFor. It is 0 below
-	// contestedAfter.
+	// TimesFoundElsewhere is how often the holder has lately (within CloudTimes.ReportFor) found the address assigned to another
+	// host. It is 0 below contestedAfter.
 	Contested int
 }
 

@@ -23,9 +23,9 @@ const RefusalLasts = 5 * time.Minute
 const (
 	steadyTicks  = 4 // between two repetitions of a request, while all is well
 	refusalTicks = int(RefusalLasts / ProbeTick)
-	// A next hop counts as Silent after this many missed replies in a row. A standby reports that sooner than a holder, and
-	// goes on reporting it for recoveryTicks after the next answer. An outage that all gateways share therefore neither begins
-	// nor ends with a standby that seems better than the holder.
+	// A next hop counts as Silent after this many missed replies in a row. The numbers differ so that no VIP moves when a router
+	// fails for all gateways. A standby must never look healthier than the holder then. So it reports the silence first, after 4
+	// misses against the holder's 6. It also reports the recovery last, recoveryTicks (3 s) after the next answer.
 	standbyMisses = 4
 	holderMisses  = 6
 	recoveryTicks = 12
@@ -58,16 +58,16 @@ type NextHopProber struct {
 	holds   func(netip.Addr) bool
 	now     int // the current tick
 	hops    []*hop
-	pending *probe          // asked at the last tick, and not answered yet
-	refused map[Request]int // the tick until which each counts as Refused
+	pending *probe          // sent at the last tick, and not answered yet
+	refused map[Request]int // the tick until which each request counts as Refused
 }
 
 // hop is the state of one next hop, over all source addresses.
 type hop struct {
 	addr            netip.Addr
 	probes          []*probe // the host's own address first
-	needed          bool     // a holder's traffic needs this next hop, so it must answer at least one of the holder's addresses
-	heard           bool     // it has answered at least once
+	needed          bool     // a holder needs an answer, to the host's own address or to a VIP
+	heard           bool     // to any address
 	asked           int      // the tick of the last request
 	misses          int      // since the last answer to any address
 	missedAt        int      // the tick of the last miss
@@ -79,9 +79,9 @@ type hop struct {
 type probe struct {
 	Request
 	hop      *hop
-	expected bool // a missing answer is a fault
+	expected bool // if false, a missing answer is no fault
 	checked  int  // the tick at which it was last asked or answered
-	answered bool // it has been answered since this host added the VIP; for the host's own address, at any time
+	answered bool // answered since this host added the VIP; for the host's own address, ever
 	missed   bool // unanswered since the next hop's last reply to any address
 	strikes  int  // misses while the next hop answered other addresses
 }
@@ -92,9 +92,13 @@ func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 	return &NextHopProber{holds: holds, now: steadyTicks, refused: map[Request]int{}}
 }
 
-// Set replaces the requests, and keeps the state of those that stay. A request's value in the map is true if a working next hop
-// is certain to answer that request. Otherwise its missing answers count only after it has been answered once. needed lists the
-// next hops that, if they work, answer at least one of a holder's addresses.
+// Set replaces the requests, and keeps the state of those that stay.
+//
+// A working router may ignore some requests, such as ARP from outside its subnet. So a request's value in the map says whether an
+// answer is certain. If it is false, missing answers count only after the request has been answered once.
+//
+// mustAnswerHolder lists the next hops that the VIPs' traffic needs. Such a next hop may ignore the host's own address, or a VIP,
+// but not all of them. If it has never answered while this host holds a VIP, every missing answer counts.
 func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
 	for _, nextHop := range h.hops {
 		nextHop.probes = slices.DeleteFunc(nextHop.probes, func(p *probe) bool { _, stays := requests[p.Request]; return !stays })
@@ -151,8 +155,8 @@ func (h *NextHopProber) Answered(r Request) {
 		return
 	}
 	nextHop := p.hop
-	// The next hop was not silent, but has missed a request from the host's own address, which it has answered before. That is
-	// packet loss.
+	// Detect packet loss: the next hop is not silent, but has missed a request from the host's own address, which it usually
+	// answers.
 	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
 		nextHop.lossyUntil = h.now + lossyTicks
 	}
@@ -214,9 +218,15 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 	return h.pending.Request, true
 }
 
-// next returns the next request. Unanswered requests come first: a silent next hop is asked from another address, and
-// then a VIP without an answer is tried again. Otherwise the next hops take turns, and so do the addresses for each of
-// them.
+// next returns the request to send, or nil. It takes the first of these groups that has one:
+//
+//   - For a next hop that has begun to miss replies: the host's own address, if that has not been missed yet.
+//   - For such a next hop: any other address that has not been missed yet.
+//   - For such a next hop: any address.
+//   - A VIP that has strikes, but too few for the verdict Refused.
+//   - Any request that was last asked steadyTicks ago or more.
+//
+// Within a group the next hops take turns, and so do the addresses for each of them.
 func (h *NextHopProber) next() *probe {
 	inDoubt := func(p *probe) bool { return p.hop.misses > 0 && p.hop.misses < holderMisses && h.missCounts(p) }
 	for _, wanted := range []func(*probe) bool{
@@ -241,13 +251,13 @@ func (h *NextHopProber) next() *probe {
 	return nil
 }
 
-// missCounts reports whether a missing reply to the request counts against its next hop.
+// missCounts reports whether a missing reply to the request counts against its next hop. Set describes the two cases.
 func (h *NextHopProber) missCounts(p *probe) bool {
 	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
 	return p.expected || (p.hop.needed && !p.hop.heard && slices.ContainsFunc(p.hop.probes, isHeld))
 }
 
-// usable reports whether this host may send from the request's source address now.
+// canSend reports whether this host may send from the request's source address now.
 func (h *NextHopProber) usable(p *probe) bool { return !p.From.IsValid() || h.holds(p.From) }
 
 // silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts. Some

@@ -43,9 +43,10 @@ func (c confList) name() string {
 	return ""
 }
 
-// readSource returns the configuration list that we copy. Cilium may have made that list from our copy. The two would then only
-// copy each other, and miss every change of the CNI's original. In that case readSource returns the original list with Cilium's
-// plugins appended.
+// readSource returns the configuration list that we copy, normally the file source. But Cilium may have made that file from our
+// own copy. The two would then only copy each other, and miss every change of the CNI's original list. So if source has both
+// Cilium's plugin and ours, readSource finds the original, the list of the same name without Cilium. It returns that list,
+// followed by the plugins of source from Cilium's onwards.
 func readSource(dir, source string) ([]byte, error) {
 	text, err := safefile.Read(filepath.Join(dir, source), maxListSize)
 	// The thick Multus plugin writes a single plugin's configuration, which must be wrapped in a list.

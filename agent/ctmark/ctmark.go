@@ -38,8 +38,7 @@ func (c *Marks) Get() steer.Marked {
 }
 
 // Of returns the agent's bits of the entry's ct mark, or 0 if the agent cannot have set them. The result can be a value that no
-// VIP has, because other software may overwrite the mark of a steered connection. Such a connection still has the pod's address
-// as its source.
+// VIP has, because other software may overwrite the mark of a connection that goes through a VIP.
 func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	mark := e.Mark & c.Layout.Mask
 	if mark == 0 || e.Zone != 0 {
@@ -47,9 +46,10 @@ func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	}
 	m := c.Get()
 	known := slices.Contains(m.Values, mark)
-	// With an unknown value, a selected pod's connection counts only if this node has not masqueraded it.
+	// A selected pod's connection counts if its value is known. With an overwritten value, it counts only if this node has not
+	// masqueraded it: a connection through a VIP keeps the pod's address as its source.
 	steered := m.IsSender(e.Original.Src) && (known || e.Reply.Dst == e.Original.Src)
-	// A callback was DNATed by the gateway. A connection that this node has DNATed is therefore no callback.
+	// A connection to a pod counts as a callback unless this node has DNATed it. A callback is DNATed by the gateway.
 	called := known && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
 	if steered || called {
 		return mark
@@ -83,8 +83,8 @@ func (c *Marks) Forget(ended func(netip.Addr) bool, owners cluster.Owners, plan 
 	c.marked.Store(&m)
 }
 
-// HadCallbacks reports whether a route has had callbacks, so that a pod may have steered connections of which it is not the
-// source.
+// HadCallbacks reports whether any route has had callbacks. If so, the inbound connections of pods may have the agent's ct mark
+// too.
 func (c *Marks) HadCallbacks() bool { return c.called }
 
 // View is a node's part of the cluster state, with its plan: the routes and the pods that they select.
@@ -95,7 +95,7 @@ type View struct {
 	PodRanges func() []netip.Prefix
 }
 
-// Follow adds the pods and the ct mark values that the view's rules will use. policyRoutes has the mark of each VIP.
+// AddView adds the pods and the ct mark values that the view's rules will use. policyRoutes has the mark of each VIP.
 func (c *Marks) Follow(v View, policyRoutes []tunnel.PolicyRoute) {
 	m := c.Get().With(c.Layout, v.Plan, policyRoutes)
 	c.called = c.called || hasCallbacks(v.Routes)
@@ -110,13 +110,15 @@ func hasCallbacks(routes []cluster.Route) bool {
 	return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
 }
 
-// Initialized reports whether Inherit or Follow has been called.
+// Initialized reports whether Inherit or AddView has been called.
 func (c *Marks) Initialized() bool { return c.marked.Load() != nil }
 
 // Inherit initialises the Marks from the first view v, and adds the connections that the previous agent has marked. saved is
-// that agent's last view, and inherited says which fwmark it gave to each VIP. No view says which pods were once selected, so
-// Inherit looks for their conntrack entries: those have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump
-// fails, it trusts the ct marks of all pods.
+// that agent's last view, and previousMarks says which fwmark it gave to each VIP.
+//
+// A pod that is no longer selected may still have marked connections, and no view lists such pods. Inherit finds them by their
+// conntrack entries, which have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump fails, it trusts the
+// ct marks of all pods.
 func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inherited tunnel.Marks) error {
 	var m steer.Marked
 	for _, slot := range inherited.Given {

@@ -1,5 +1,6 @@
-// Package dataplane handles the CNIs whose pods' packets bypass netfilter. Where possible, it attaches BPF programs
-// that return those packets to netfilter. Otherwise it reports why the node's pods cannot be steered.
+// Package dataplane handles the CNIs whose pods' packets bypass netfilter. The agent's nftables rules cannot "steer" such
+// packets, that is, send them into the tunnel to a VIP. Where possible, this package attaches BPF programs that return the
+// packets to netfilter. Otherwise it reports why the node's pods cannot be steered.
 package dataplane
 
 import (
@@ -71,9 +72,11 @@ func HasDevice(name string) bool {
 	return err == nil
 }
 
-// AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. Cilium has no kernel route for each
-// pod that would show it. AddPodLinks reports whether one of those interfaces is gone. Such an interface is still added this one
-// time. cluster.OwnerTracker, which decides from n whether a pod still has its address, may not have seen the interface yet.
+// AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. With other CNIs a kernel route shows
+// that interface, but Cilium has no route for each pod.
+//
+// It reports whether one of those interfaces is gone. It still adds such an interface, for the last time. cluster.OwnerTracker
+// takes a pod's address away when its interface disappears, and so must have seen that interface at least once.
 func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
@@ -108,6 +111,7 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 	return policyRoutes
 }
 
+// marksClash reports whether Cilium runs, and may write the fwmark bits by which Sallyport selects a VIP.
 func (d *Plane) marksClash() bool {
 	return d.hasCilium && d.cfg.Tunnel.Marks.SlotBits()&ciliumMarks != 0
 }
@@ -127,9 +131,9 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 	}
 }
 
-// NeedsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. With Cilium, these rules may be all that
-// turns conntrack on for IPv6. Without them, the first IPv6 route would take the pods' open connections for new ones, and break
-// them by steering them.
+// NeedsIPv6 reports whether the node needs the IPv6 rules even while no EgressRoute has IPv6. With Cilium, these rules may be all
+// that turns conntrack on for IPv6. Without them, conntrack would not know the pods' open connections. The first IPv6 EgressRoute
+// would then steer those as new ones, and so break them.
 func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.loaded {
 		return false
@@ -138,8 +142,8 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
-// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs routes that
-// block the packets that would bypass the rules. It returns an error only if packets can still bypass them.
+// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs prohibit
+// routes, which block the packets that would bypass the rules. It returns an error only if packets can still bypass them.
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var failed error
 	if d.Catch != nil {
@@ -175,7 +179,8 @@ func (d *Plane) linksNeedApply() bool {
 	return d.blocking || hasCilium != d.hasCilium
 }
 
-// block installs the prohibit routes for the families' steered traffic. With empty families it removes them.
+// setBlockingRoutes installs prohibit routes for the traffic that the tables in families would steer. If families is empty, it
+// removes those routes.
 func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
 	none := families == apply.Families{}
 	if none && d.noBlockingRoutes {
@@ -198,7 +203,7 @@ func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply
 	return err
 }
 
-// consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
+// bypassConsequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
 func (d *Plane) consequence() string {
 	if !d.blocking {
 		return "selected pods may use the node's IP"
@@ -229,7 +234,8 @@ func (d *Plane) SteeringError() error {
 	return errors.New(strings.Join(causes, "; "))
 }
 
-// RouteProblems returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
+// RouteProblems returns problems if this node's pods cannot be steered. There is one for each route that has pods here. There is
+// also one for each exclusive route, which must block its destinations for all other pods.
 func (d *Plane) RouteProblems() (problems []cluster.Problem) {
 	why := d.SteeringError()
 	d.mu.Lock()

@@ -13,12 +13,14 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// The pause between two scans of conntrack starts at firstBypassScan, and doubles up to lastBypassScan.
+// The pause between two scans of conntrack starts at minScanPause, and doubles up to maxScanPause.
 const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 
-// dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The sign is that pods with
-// FQDN destinations open connections to external addresses while no DNS response has ever reached the agent's NFQUEUE. A
-// connection is "unsteered" if no route has matched it, so that it does not go to a gateway.
+// dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The agent then cannot inspect
+// the responses, and misses the addresses of FQDN destinations.
+//
+// The sign is that no DNS response has ever reached the agent's NFQUEUE, although a pod with FQDN destinations has opened an
+// "unsteered" external connection: one that no route has matched, and that does not go to a gateway.
 type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first pod with FQDN destinations
 	markOf   ctmark.Reader // returns the agent's bits of a ct mark; 0: unsteered
@@ -91,7 +93,8 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 		b.mu.Lock()
 		isInternal := b.isInternal
 		pods := b.pods
-		// A new connection is worth a scan only while none of the pods is known as a sender.
+		// Scan if the list of pods has changed. Also scan after a new unsteered connection, unless one of the pods is a suspect
+		// already.
 		due := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.sender))
 		b.rescanDue = false
 		b.mu.Unlock()

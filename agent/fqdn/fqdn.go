@@ -38,7 +38,8 @@ type Config struct {
 	Port     uint16          // the holders' TCP port for agents, and the number of the NFQUEUE
 	Resolver lookup.Resolver // the gateways' DNS servers
 	Store    store.Config
-	// AliasFile keeps the aliases over a restart: the names that no route lists, but whose CNAMEs lead to a route's hostname.
+	// AliasFile keeps the aliases over a restart. An alias is a name that no route lists, but whose CNAME records lead to a
+	// route's hostname.
 	AliasFile string
 	Tables    *nft.TableReconciler // maintains the nftables table with the NFQUEUE rule
 	MarkOf    ctmark.Reader
@@ -58,13 +59,13 @@ type Service struct {
 	bypass    dnsBypass       // detects a CNI whose DNS traffic bypasses netfilter
 
 	needed       chan struct{} // closed once a route has a hostname
-	hadLive      bool          // AddToView has had state from the source, not only from disk
+	hadLive      bool          // AddToView has been called with live set
 	savedAliases []string      // the content of AliasFile
 
 	mu       sync.Mutex
 	routes   []cluster.PlannedRoute
 	clients  map[netip.Addr]*holderapi.Client
-	queued   map[bool]bool // by family (true: IPv6): the queue's table may exist; no key: unknown
+	queued   map[bool]bool // by family (true: IPv6), for the table with the NFQUEUE rule; no key: unknown
 	tableErr error
 }
 
@@ -84,10 +85,12 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// AddToView adds the addresses of the routes' hostnames to local, the node's view of the cluster state. live is false while
-// that view is the one saved on disk. If an edit has replaced a route's destinations with hostnames, AddToView keeps the old
-// destinations for a while. It returns the hostnames that still lack addresses. Only the goroutine that applies the view may
-// call it.
+// AddToView adds the addresses of the routes' hostnames to local, the node's view of the cluster state. It returns the hostnames
+// that still lack addresses. live is true if the view comes from the source, such as the API server, and false while it is the
+// copy saved on disk. Only the goroutine that writes the view's rules to the kernel may call AddToView.
+//
+// It also changes local.Routes: if an edit has replaced a route's destinations with hostnames, the old destinations stay for a
+// while.
 func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLive {
 		s.Await(local.Routes) // marks the hostnames that have no lookup result yet
@@ -104,7 +107,7 @@ func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Res
 	if len(plan.Hosts()) == 0 {
 		return r
 	}
-	servers, _ := s.cfg.Resolver.Addrs() // after an error, DNS pods are still known by their labels
+	servers, _ := s.cfg.Resolver.Addrs() // on an error, the DNS servers' pods are still found by their labels
 	r.Pods, r.Aliases = cluster.DNSInspectedPods(plan, local.Pods, servers), s.inspector.Aliases.List()
 	return r
 }
@@ -119,7 +122,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	select {
 	case <-s.needed:
 	default:
-		// Closing needed starts the listener. Give the inspector its routes first, or it would pass every response.
+		// Closing firstHostname starts the listener. Give the inspector its routes first, or it would pass every response.
 		if hasHostnames {
 			s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
 			close(s.needed)
@@ -130,7 +133,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 		if hasHostnames && family != nil {
 			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
 		} else if mayExist, known := s.queued[v6]; mayExist || !known {
-			// nil removes the table. If that fails, queued stays true, and the next apply tries again.
+			// A nil queue removes the table. If that fails, the table may still exist, and the next apply tries again.
 			s.queued[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
 		}
 	}
@@ -145,8 +148,8 @@ func (s *Service) AfterApply(local cluster.Snapshot, plan cluster.Plan, inspecte
 	s.bypass.setPods(local, inspected)
 }
 
-// Serve follows the holders and inspects responses until the context ends. It calls repair when other software changes the
-// queue's table.
+// Serve copies addresses from the holders and inspects responses, until the context ends. It calls repair when other software
+// changes the table with the NFQUEUE rule.
 func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.Run(ctx, s.follow) })
@@ -215,6 +218,7 @@ func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
 			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, bypassCause())
 		}
 	}
+	// If a VIP is given, keep only the problems of the routes that have it as their first VIP.
 	return slices.DeleteFunc(append(s.cfg.Unsteered(), problems...), func(p cluster.Problem) bool {
 		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
 	})

@@ -17,12 +17,12 @@ import (
 // holder, which then need no hello of their own.
 const helloHeadStart = 100 * time.Millisecond
 
-// SendHellos periodically sends the holders a hello, until the context ends. A hello lists the VIPs in this node's rules, and
-// their blocks (CIDRs of further egress IPs that move with a VIP). Without it a holder has to probe the node with pings, which
-// the node's firewall may drop. A hello also reports the faults for which the node drops its pods' traffic (Hello.Stopped),
-// because no holder can see those.
+// SendHellos periodically sends the holders a hello, until the context ends. A hello is a request that tells a holder two things:
+//   - which VIPs this node has rules for, with their blocks (CIDRs of further egress IPs that move with a VIP). Without a hello,
+//     the holder has to find that out by pings, which the node's firewall may drop.
+//   - the faults for which the node drops its own pods' traffic (Hello.Stopped). No holder can see those.
 func (r *Reporter) SendHellos(ctx context.Context) {
-	var mu sync.Mutex                         // guards due
+	var mu sync.Mutex                         // guards nextHelloAt
 	due := map[netip.Addr]time.Time{}         // by VIP, when its holder wants the next hello
 	var stopped map[netip.Addr]cluster.Faults // Hello.Stopped of the previous round
 	var greetings sync.WaitGroup
@@ -94,7 +94,7 @@ func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults 
 	stopped := map[netip.Addr]cluster.Faults{}
 	for _, o := range r.Outages() {
 		for _, vip := range vips {
-			// Stale means that the evidence of the outage is old.
+			// Ignore an outage whose evidence is old (Stale).
 			if o.Affects(vip) && !o.Stale {
 				stopped[vip] |= o.Fault
 			}

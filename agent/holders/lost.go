@@ -17,13 +17,14 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// A connection is lost if a holder has it as open, and this node's conntrack has it as closed or not at all. The gateways
-// would count it for days, against its pod's limit. There are two causes:
+// A connection is "lost" if the holder's conntrack has it as open, although this node's conntrack has it as closed or not at all.
+// The gateways would keep it for days, and count it against its pod's limit. There are two causes:
 //
 //   - A node that loses power closes no connections, and its pods may return with the same addresses.
 //   - A connection ends just before its holder crashes, and the standbys never hear of that.
 //
-// A connection that merely closes during a comparison looks lost too. So two comparisons in a row must find it.
+// To find lost connections, the agent makes a "comparison" of the two tables. A connection that closes just then looks lost too.
+// So a comparison has two rounds, and both must find the connection.
 
 const (
 	// compareTimeout is how long an agent keeps trying to compare. It is long because a holder lists connections for only one
@@ -42,9 +43,11 @@ type comparison struct {
 // FailedOver asks for a comparison with a VIP's new holder. It does not block.
 func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
 
-// ReportLost makes the holders delete their entries of lost connections, until the context ends. It compares after each
-// failover, and with the holders of all VIPs if booted is true, which means that the node has just booted. prompt must make the
-// pods send a packet on the given connections, so that the holder recreates entries that it has deleted by mistake.
+// ReportLost makes the holders delete their entries of lost connections, until the context ends. After a failover, it compares
+// with the new holder. If the node has just booted, it compares with the holders of all VIPs.
+//
+// prompt must make the pods send a packet on the given connections. The holder then recreates any entry that it has deleted by
+// mistake.
 func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
 	due := map[netip.Addr]*comparison{}
 	began := time.Now()
@@ -69,7 +72,7 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
-			welcome, err := r.sendHello(ctx, vip, r.hello(plan)) // the answer lists all VIPs of that holder
+			welcome, err := r.sendHello(ctx, vip, r.hello(plan)) // welcome.Held lists all VIPs of that holder
 			if err == nil {
 				err = r.compare(ctx, vip, c, prompt)
 			}
@@ -79,9 +82,10 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 				continue
 			}
 			c.next = time.Now().Add(roundInterval)
-			for _, held := range append(welcome.Held, vip) { // one listing covers all VIPs of a holder
+			// The round has covered all VIPs of that holder, so its result applies to each of them.
+			for _, held := range append(welcome.Held, vip) {
 				switch other := due[held]; {
-				case other != nil && other.until.After(c.until): // a later failover needs its own rounds
+				case other != nil && other.until.After(c.until): // this VIP has failed over later, and needs its own rounds
 				case c.suspects == nil: // no further round is needed
 					compared[held] = true
 					delete(due, held)
@@ -135,8 +139,8 @@ func (c *comparison) round(atHolder []holderapi.Connection, forget func([]holder
 	return nil
 }
 
-// lookUpLocally looks the connections up in this node's conntrack. lost are those that are closed or missing. open are the
-// entries of the others, if their pod may be made to send an ACK (conntrack.Entry.Promptable).
+// lookUpLocally looks the connections up in this node's conntrack. lost has those that are closed or missing. open has the
+// entries of the others, but only those on which the pod can be made to send an ACK (conntrack.Entry.Promptable).
 func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil
@@ -154,8 +158,10 @@ func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connect
 }
 
 // connectionOf returns the connection as it appears in the tunnel. It reads the reply tuple, which has the addresses after the
-// node's own NAT. If a gateway runs on this node too, the reply tuples of its entries have the VIP in place of the pod, so those
-// entries match no connection that a holder lists.
+// node's own NAT.
+//
+// A gateway on this node has entries for the same connections, but they cannot be mistaken for the node's. Their reply tuples
+// have the VIP in place of the pod.
 func connectionOf(e *conntrack.Entry) holderapi.Connection {
 	t := e.Reply.Inverse()
 	src, dst := t.Ports()

@@ -5,9 +5,9 @@
 // An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
 // the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0.
 //
-// A new holder tells the nodes of a failover by an ICMP "notice". After its own start, an agent prompts only if conntrack shows
-// a notice that it has missed, or if it was down for longer than conntrack remembers one. That is about 30 seconds
-// (nf_conntrack_icmp_timeout).
+// A new holder tells the nodes of a failover by an ICMP message, a "notice". An agent that has just started may have missed one.
+// It therefore prompts if conntrack has an entry for a notice that came while no agent ran. It also prompts if no agent ran for
+// so long that conntrack may have forgotten one, which takes about 30 seconds (nf_conntrack_icmp_timeout).
 package keepalive
 
 import (
@@ -33,7 +33,7 @@ const promptPause = 2 * time.Second
 
 // Prompter makes the pods of one node send an ACK on their TCP connections after a failover.
 type Prompter struct {
-	// Wanted returns the plan that the agent last applied to the kernel, and each VIP's fwmark and addresses.
+	// AppliedPlan returns the plan that the agent last applied to the kernel, and each VIP's fwmark and addresses.
 	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
 	// OnFailover is told of each VIP whose holder has failed. It must not block.
 	OnFailover func(vip netip.Addr)
@@ -90,6 +90,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}
+	// Catch up on the notices that came before this agent's start.
 	listeners.Go(func() {
 		select {
 		case <-ctx.Done():
@@ -100,26 +101,29 @@ func (p *Prompter) Run(ctx context.Context) error {
 		if err != nil {
 			p.Log.Warn(rounds.Failure, "error", err)
 		}
-		// Wait until a dead gateway's VIP is gone from this host, or the pods' ACKs would be delivered locally.
+		// If a gateway on this host has died, its VIP may still be on an interface here. Wait until the agent has removed it, or
+		// the pods' ACKs would be delivered locally.
 		if !reconcile.Pause(ctx, staleVIPRemovedWithin) {
 			return
 		}
+		// Such a VIP's notice was lost too: the kernel drops a packet whose source is one of its own addresses.
 		for inside := range p.stale.Range {
 			missed = append(missed, inside.(netip.Addr))
 		}
 		for _, inside := range missed {
 			onNotice(inside)
 		}
-		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() }) // tells the next agent how long none has run
+		// Keep touching a file, from which the next agent learns for how long none has run.
+		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
 		p.markAlive()
 	})
 	return rounds.Run(ctx)
 }
 
-// promptYoung prompts the connections of the marks' VIPs that the new holder may lack.
-// The kernel does not record a connection's age, and an outage of any length may lie between a failure and the next
-// holder. So any connection may be young. promptYoung skips only those that are not Promptable: the closed ones, and those that
-// have had two prompts since the partner last sent.
+// promptYoung prompts the connections that a new holder may lack. marks has the fwmarks of the VIPs that have failed over. The
+// kernel does not record a connection's age, and an outage of any length may lie between a failure and the next holder. So any
+// connection may be young, and only those that are not Promptable are skipped. Those are the closed ones, and those that were
+// prompted twice since the partner last sent: conntrack would take a third ACK for a retransmission.
 func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
 	plan, _ := p.Wanted()
 	pods := leaks.Selected(plan)

@@ -14,9 +14,9 @@ import (
 )
 
 // After a failover, the agent makes its pods send an ACK on their connections, so that the new holder learns them. The holder
-// announces the failover by a ping (the notice), which may come while no agent runs. Conntrack remembers a ping for 30 seconds
-// by default, so the next agent can find it there. The modification time of aliveFile tells that agent how long no agent ran,
-// and so whether conntrack can still have every notice.
+// announces the failover by a ping (the notice), which may come while no agent runs. Conntrack remembers a ping for 30 seconds by
+// default, so the next agent can find it there. Each agent touches a file (aliveFile) while it runs. Its modification time tells
+// the next agent how long the gap was. After a gap of more than 30 seconds, conntrack may have forgotten a notice.
 
 // aliveEvery is how often an agent touches aliveFile, so that its time is recent after a crash too.
 const aliveEvery = 10 * time.Second
@@ -25,9 +25,8 @@ const aliveEvery = 10 * time.Second
 // would be delivered to that local address and be lost.
 const staleVIPRemovedWithin = 500 * time.Millisecond
 
-// FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as
-// a missed notice. The new holder's notice comes from that address, and the kernel drops a packet whose source is one of its
-// own addresses.
+// FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as a
+// missed notice. The new holder sends its notice from addr, and the kernel has dropped it as long as addr was a local address.
 func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.stale.Store(addr, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
@@ -54,8 +53,8 @@ func (p *Prompter) missedNotices() ([]netip.Addr, error) {
 	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
 	gap := remembered
 	if alive, err := os.Stat(p.aliveFile()); err == nil {
-		// Add a margin. The last agent may have received a notice and stopped while it waited promptPause to act on it. The
-		// second is for the kernel, which rounds timeouts down.
+		// Add a margin. The last agent may have received a notice and stopped while it waited promptPause to act on it. One more
+		// second is added because the kernel rounds timeouts down.
 		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
 	}
 	if gap > remembered {

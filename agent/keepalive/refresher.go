@@ -20,13 +20,16 @@ import (
 const maxRefreshed = 32_768
 
 // TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). Conntrack uses a short
-// timeout if it believes that data is unacknowledged or being retransmitted. That can happen to connections whose packets it
-// has missed on the fast path, or whose pod was made to send an ACK after a failover.
+// timeout if it believes that data is unacknowledged or being retransmitted. It can believe that wrongly if it has missed packets
+// on the fast path, or if the agent has made the pod send an extra ACK after a failover.
 //
-// Callers register such connections with Add. Two other readers of conntrack also pass their entries to Observe. One is the
-// first sweep, the pass over the entries that follows each apply (package sweep): it finds the connections that an earlier
-// agent has left. The other is the search for connections that bypass the VIP (package leaks/search): its samples find entries
-// whose timeout was shortened by other repeated ACKs.
+// The TimeoutRefresher learns of such connections in three ways:
+//
+//   - Callers register them with Add.
+//   - The agent's first sweep passes its entries to Observe, which finds the connections that an earlier agent has left. A sweep
+//     is the pass over conntrack that follows each update of the rules (package sweep).
+//   - Package leaks/search samples conntrack entries, and passes them to Observe too. That finds the timeouts that other repeated
+//     ACKs have shortened.
 type TimeoutRefresher struct {
 	mask   uint32        // of the VIPs' marks
 	markOf ctmark.Reader // returns 0 for a connection that does not go through a VIP
@@ -86,8 +89,8 @@ func (t *TimeoutRefresher) Run(ctx context.Context) {
 	}
 }
 
-// RefreshOnce refreshes the entries once, and returns the time until the next pass. beforeExit says that the agent is about to
-// stop. Busy entries are then prolonged too, because the agent may stay away for longer than the short timeouts last.
+// RefreshOnce makes one pass over the entries, and returns the time until the next. beforeExit says that the agent is about to
+// stop. It may then stay away for longer than the short timeouts last, so the entries of busy connections are prolonged too.
 func (t *TimeoutRefresher) RefreshOnce(beforeExit bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()

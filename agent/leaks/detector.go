@@ -18,8 +18,8 @@ type Config struct {
 	// Saved is this node's part of the cluster state (the view) that the previous agent has saved. It is empty if there was
 	// none.
 	Saved cluster.Snapshot
-	// Interrupted means that the previous agent has ended before it had dealt with all connections that are older than a route's
-	// hostname (see MayHaveOlderConnections).
+	// OlderConnectionsLeft means that the previous agent has left work unfinished: a route had gained a hostname, and
+	// connections to it from before may still be open (see MayHaveOlderConnections).
 	Interrupted bool
 }
 
@@ -35,15 +35,16 @@ type View struct {
 	Applied bool
 }
 
-// Detector decides which unsteered connections are leaks: connections of a selected pod that bypass the VIP. A Search is one
-// pass over conntrack. A Detector is safe for concurrent use, but only one Search may run at a time.
+// Detector decides which unsteered connections are leaks: connections of a selected pod that bypass the VIP. It works in
+// "searches", each of which is one pass over conntrack (see Search). A Detector is safe for concurrent use, but only one search
+// may run at a time.
 type Detector struct {
 	cfg Config
 
 	mu   sync.Mutex
 	view View
 	next cluster.Plan // the plan that is being applied, and may be in the kernel already; see Expect
-	// pods has every pod of the view, selected or not. Follow replaces the map, and never changes it.
+	// pods has every pod of the view, selected or not. RecordView replaces the map, and never changes it.
 	pods map[netip.Addr]*podHistory
 	// lastUsed has the time at which each address was last seen with a pod. An entry is dropped after closedFor.
 	lastUsed map[netip.Addr]time.Time
@@ -51,7 +52,7 @@ type Detector struct {
 	resolvedBy time.Time
 	hostnames  hostnameHistory
 	// needFullScan has the pods whose destinations have changed since the last search, which must then read all their
-	// connections. The value is the sequence number (hostnameHistory.plans) of the plan with the change.
+	// connections. The value is the sequence number (hostnameHistory.planNumber) of the plan with the change.
 	needFullScan map[netip.Addr]int
 
 	destinations map[string][]cluster.Destination // by route: the destinations that it has had during any search
@@ -71,7 +72,8 @@ type podHistory struct {
 	pod podID
 	// searchedRoutes are the routes that the pod has had during a search.
 	searchedRoutes []string
-	// routesAppliedLate are the routes that selected the pod before the agent had rules for the pod.
+	// routesAppliedLate are the routes that already selected the pod when the agent first saw it. The pod may have sent packets
+	// before their rules were in place.
 	routesAppliedLate []string
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
@@ -108,11 +110,11 @@ func (d *Detector) Expect(plan cluster.Plan) {
 	d.next = plan
 }
 
-// Follow records a view, after the attempt to apply it.
+// RecordView records a view, after the attempt to apply it.
 func (d *Detector) Follow(v View, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// The node had no rules, and no live view has been recorded yet. So any pod may have sent unsteered packets.
+	// If the node started without rules, any pod may have sent unsteered packets until the first live view.
 	startsBare := d.cfg.StartedWithoutRules && !d.view.Live
 	switch {
 	case startsBare:
@@ -129,15 +131,17 @@ func (d *Detector) Follow(v View, now time.Time) {
 	for addr := range d.pods {
 		d.lastUsed[addr] = now
 	}
-	// young has the pods that began after one of their routes. The agent has seen all their DNS responses, so they need no
-	// newHosts.
+	// startedAfterRoute has the pods that began after one of their routes. The agent has seen all their DNS responses, so they
+	// need no newHosts.
 	young := map[netip.Addr]bool{}
 	d.pods = histories(v.Pods, d.pods, func(h *podHistory, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
 			route := v.Plan.Routes[r].Name
-			// The route came first if the pod replaces another at this address, if the route is older than the pod, or if the
-			// route is older than the time in which the node had no rules.
+			// The route selected the pod before there were rules for it in three cases:
+			//   - The pod replaces another at this address.
+			//   - The route is older than the pod.
+			//   - The node started without rules, and the route is older than that.
 			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (startsBare && d.precedesRules(route, created[route])) {
 				h.routesAppliedLate = append(h.routesAppliedLate, route)
 			}
@@ -148,6 +152,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 	if startsBare {
 		before = cluster.Plan{}
 	}
+	// The hostnames that the previous agent already had do not count as new.
 	inherited := d.hostnames.inheritedHosts()
 	d.hostnames = d.hostnames.follow(v.Plan, now)
 	for _, addr := range podsWithNewDestinations(before, v.Plan) {
@@ -160,7 +165,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 	d.next = v.Plan
 }
 
-// Due reports whether a search must run now: a grace period is over, or a pod's routes have gained a hostname.
+// SearchDue reports whether a search must run now: a grace period is over, or a pod's routes have gained a hostname.
 func (d *Detector) Due(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,17 +2,19 @@
 // the kernel's connections with the plan, which says which pods use which routes, so it does not depend on the agent's rules. It
 // uses no clock and no I/O.
 //
-// A gap is a time in which a route should have steered a pod's packets to the VIP, and did not. The kernel does not record when
-// a connection began. So after a pod gains a destination, the first search of conntrack counts the pod's unsteered connections
-// to that destination as older than the route. Any that a later search finds in addition began in a gap. Such a connection is
-// ended at once, and an older one after the time Grace.
+// A gap is a time in which a route should have sent a pod's packets to the VIP, and did not. A connection that began in a gap is
+// ended at once. A connection that is older than its route is ended only after the time Grace.
+//
+// The kernel does not record when a connection began, so two searches of conntrack tell the cases apart. Suppose that a pod's
+// route gains the destination 203.0.113.0/24. The first search after that finds the pod's connections to this CIDR that bypass
+// the VIP, and counts them as older than the route. If a later search finds another one, that one began in a gap.
 //
 // The detector thus needs no list of the causes of gaps. It reads conntrack because a rule cannot report that it is
 // missing, and because conntrack also has the connections from before the agent started.
 //
-// For an FQDN destination, a pod learns a new address only after that address is steered. An earlier connection to the address
-// was therefore opened for another hostname that shares it, and is no leak. The exception is a connection that is also older
-// than the pod's route for the FQDN.
+// For an FQDN destination, a pod learns a new address only after the agent's rules have that address. So if a connection to the
+// address is older than the rule, the pod opened it for another hostname with the same address, and it is no leak. It does count
+// as a leak if it is even older than the pod's route for the FQDN.
 //
 // The agent ends a leaked TCP connection by a ct mark that makes the node reset it. Deleting the conntrack entry would
 // leave the reset to the partner, whose firewall may send none.

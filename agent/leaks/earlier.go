@@ -9,12 +9,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A hostname may get an address long after a route has listed it: a name under a wildcard is resolved only when a pod queries it.
-// A connection that was open before the pod's routes gained the hostname may go to that address, and then bypasses the VIP. So
-// the first search of conntrack after that change records all of the pod's connections that do not use a VIP (unsteered
-// connections). If the hostname later resolves to the destination of one, that connection counts as older than the route, and is
-// ended after the Grace period, so that the pod connects again through the VIP. A connection to another site that shares the
-// address, as on a CDN, looks the same, and is reset once.
+// This file finds the connections that were open before a pod's route gained a hostname. They bypass the VIP, but cannot always
+// be recognised at once, because a name under a wildcard is resolved only when a pod queries it.
+//
+// For example, a pod is connected to 203.0.113.9 when its route gains *.partner.example. The next search of conntrack records all
+// of the pod's connections that use no VIP ("unsteered" ones). An hour later, api.partner.example resolves to 203.0.113.9. The
+// recorded connection then counts as older than the route. It is ended after 20 s (Grace), so that the pod connects again through
+// the VIP. A connection to another site that shares the address, as on a CDN, looks the same, and is reset once.
 
 // connections is a set of Connection.IDs.
 type connections map[uint64]bool
@@ -75,12 +76,14 @@ func (s *Search) recordAddedHosts() {
 	}
 }
 
-// MayHaveOlderConnections reports whether a connection that is older than a route's hostname may still be open: a Grace is
-// running, or a hostname still lacks its first addresses. If the agent restarts in that state, the next one must check the
-// connections to all addresses of the hostnames. Otherwise it would assume that they go to other sites, and spare them.
+// MayHaveOlderConnections reports whether a connection that is older than a route's hostname may still be open. That is so while
+// such a connection is in its Grace period, or a hostname still waits for its first addresses.
+//
+// The answer matters to the next agent after a restart. If it is true, that agent must check the connections to all addresses of
+// the hostnames. Otherwise it assumes that they go to other sites, and spares them.
 func (d *Detector) MayHaveOlderConnections(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// resolvedBy has each hostname's deadline for its first addresses.
+	// initialUntil has each hostname's deadline for its first addresses.
 	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.resolvedBy)), now.Before)
 }

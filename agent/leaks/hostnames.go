@@ -10,18 +10,20 @@ import (
 // answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
 const answersWithin = 5 * time.Second
 
-// hostnameHistory tells a hostname's initial addresses from those that it gets later. This helps to find leaks: connections that
-// should use a VIP, but bypass it.
+// hostnameHistory helps to find leaks: connections that should use a VIP, but bypass it. Suppose that a route's hostname gets the
+// address 203.0.113.9, and a pod already has a connection to that address. Whether that is a leak depends on the kind of address:
 //
-// A pod may have resolved an initial address before the route existed, so an older connection to that address is a leak. A pod
-// gets a later address only once it is steered, because the agent delays the DNS response until then. An older connection to such
-// an address therefore went to another site that shares it, as on a CDN, and is not a leak.
+//   - An "initial" address is one of the hostname's first DNS answers. The pod may have resolved it before the route existed, so
+//     the connection is a leak.
+//   - A "later" address has appeared afterwards. The agent delays each DNS response until its addresses go through the VIP, so
+//     the pod cannot have got it for this hostname yet. The connection goes to another site that shares the address, as on a CDN,
+//     and is not a leak.
 type hostnameHistory struct {
-	// resolvedBy is, for each hostname, the deadline up to which a new address counts as an initial one.
+	// initialUntil is, for each hostname, the deadline up to which a new address counts as an initial one.
 	resolvedBy map[routeHost]time.Time
-	// learned has, for each current address, the number of the plan in which it was new, or 0 for an initial address.
+	// addedInPlan has, for each current address, the number of the plan that added it, or 0 for an initial address.
 	learned map[hostAddr]int
-	plans   int // counts the plans, and so numbers them
+	plans   int // of the latest plan; 0 before the first
 }
 
 type routeHost struct{ route, host string }
@@ -55,7 +57,7 @@ func (h hostnameHistory) inheritedHosts() map[string]bool {
 	return hosts
 }
 
-// follow returns the state after the next plan, which has the routes with their hostnames' current addresses.
+// afterPlan returns the history that includes the next plan. A plan has the routes, with their hostnames' current addresses.
 func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistory {
 	next := hostnameHistory{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
 	for _, r := range plan.Routes {
@@ -73,7 +75,7 @@ func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistor
 			key := hostAddr{routeHost{r.Name, d.Host}, d.CIDR.Addr()}
 			number, had := h.learned[key]
 			switch by := next.resolvedBy[key.routeHost]; {
-			case by.Sub(now) > answersWithin: // the hostname's first address: wait only a little longer for the others
+			case by.Sub(now) > answersWithin: // the first address has come, so shorten the deadline for the other initial ones
 				next.resolvedBy[key.routeHost] = now.Add(answersWithin)
 			case !had && now.After(by): // a later address
 				number = next.plans
@@ -84,7 +86,7 @@ func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistor
 	return next
 }
 
-// newSince reports whether a route's destination is an address that was new after the plan with that number.
+// newSince reports whether a route's destination is a later address that was added after the plan with that number.
 func (h hostnameHistory) newSince(plan int, route string, d *cluster.Destination) bool {
 	return h.learned[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
 }

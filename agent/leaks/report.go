@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// reportLasts is how long a leak is reported after its last connection, so that an alert's reader still finds it.
+	// reportKeptFor is how long a leak is reported after its last connection, so that an alert's reader still finds it.
 	reportLasts = 10 * time.Minute
-	// mostReports is the maximum number of pods in the status and the metrics.
+	// maxReports is the maximum number of pods in the status and the metrics.
 	mostReports = 256
 )
 
-// Report names a pod whose connections have bypassed the VIP, with one of those connections.
+// Report names a pod whose connections have bypassed the VIP (leaked). Destination and Source are those of one such connection,
+// the example.
 type Report struct {
 	Namespace, Name, UID string
 	Route                string
@@ -25,11 +26,11 @@ type Report struct {
 	Source               netip.Addr
 	Message              string
 
-	connection uint64    // the Connection.ID of that example
+	connection uint64    // the example's Connection.ID
 	advice     string    // the last part of Message: the cause and the fix
-	seen       time.Time // when a search last found the connection
-	until      time.Time // when the report expires
-	announced  bool      // NewReports has returned it
+	seen       time.Time // when a search of conntrack last found the example
+	until      time.Time
+	announced  bool // NewReports has returned it
 }
 
 // Problem returns the report as a problem of its pod.
@@ -37,8 +38,8 @@ func (r Report) Problem() cluster.Problem {
 	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
-// report counts a leaked connection, and creates or extends its pod's Report. v has the leak's cause, and in v.last the time
-// when it was last seen. ends says whether the agent ends the connection.
+// report counts a leaked connection, and creates or extends its pod's Report. v has the leak's cause, and in v.last the time when
+// the connection was last seen.
 func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, ends bool) {
 	if !v.counted {
 		d.total++
@@ -48,8 +49,8 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	if r == nil && len(d.reports) >= mostReports {
 		return
 	}
-	// A report keeps its example connection, so that a pod with many connections gets one Event and one metric series. The
-	// report is replaced only if the example's advice has changed, or if the example has not been seen for verdictLasts.
+	// A report keeps its example, so that a pod with many connections gets one Event and one metric series. It is replaced in
+	// only two cases: the advice for the example has changed, or the example has not been seen for a minute (verdictLasts).
 	if r == nil || (r.connection == c.ID && r.advice != advice) || v.last.Sub(r.seen) > verdictLasts {
 		r = &Report{
 			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, connection: c.ID, advice: advice,
@@ -69,6 +70,7 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	}
 }
 
+// describeCause returns the advice of a Report. A connection is "steered" if the node's rules send it through the VIP.
 func describeCause(c cause, ends, failOpen bool) string {
 	switch {
 	case ends:

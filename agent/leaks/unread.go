@@ -8,9 +8,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// After a change of a pod's destinations, the next search for leaks (connections that bypass the VIP) must read all of the
-// pod's conntrack entries, because any of them may now match a route. Those connections began before the route applied to them.
-// If that search missed one, a later search would take it for a new leak, and end it.
+// A leak is a connection that should use a VIP, but bypasses it. A search for leaks usually reads only a pod's new conntrack
+// entries. This file finds the pods whose entries must all be read, because their routes have gained destinations.
+//
+// Such a pod may have older connections to those destinations, which began before the route applied. The next search must see
+// them all. Otherwise a later search would take one for a new leak, and end it.
 
 // Selected returns the addresses of a plan's selected pods.
 func Selected(plan cluster.Plan) []netip.Addr {
@@ -28,15 +30,16 @@ func (s *Search) Selected() []netip.Addr { return Selected(s.viewAtStart.Plan) }
 // connections and those for which MaySuspect was true.
 func (s *Search) PodsToScan() []netip.Addr { return s.podsToScan }
 
-// MaySuspect reports whether the connection may be a leak, either now or once the partner has answered it. Judge decides about
-// such suspects.
+// MaySuspect reports whether the connection may be a leak, either now or once the partner has answered it. The method Judge makes
+// the final decision.
 func (s *Search) MaySuspect(c Connection) bool {
 	c.Answered = true
 	return s.ShouldBeSteered(c)
 }
 
-// podsWithNewDestinations returns the pod addresses whose routes may match connections in the plan now that they did not match
-// before.
+// podsWithNewDestinations compares two plans. It returns the addresses of the pods that have gained a route, or one of whose
+// routes has other destinations now. If the blocks of egress IPs or the excluded CIDRs have changed, it returns all selected
+// pods.
 func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)

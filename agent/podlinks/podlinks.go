@@ -28,14 +28,13 @@ type Watch struct {
 	mu       sync.Mutex
 	tables   *tables                        // the node's interfaces, routes and neighbours; nil until first read
 	round    uint64                         // counts the calls of Follow, from 1
-	follow   map[netip.Addr]uint64          // the last round that named the address
-	links    map[netip.Addr]cluster.PodLink // the interface of each followed address that has one
+	follow   map[netip.Addr]uint64          // the watched addresses, each with the last round that named it
+	links    map[netip.Addr]cluster.PodLink // the interface of each watched address that has one
 	newLinks map[netip.Addr]cluster.PodLink // the first interface that each address gained since Follow last ran
 	sparse   []netip.Prefix                 // subnets whose addresses are not probed; see Follow
 }
 
-// New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
-// address.
+// New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a watched address.
 func New(changed func(), log *slog.Logger) *Watch {
 	return &Watch{
 		log: log, changed: changed,
@@ -56,7 +55,8 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 	w.round++
 	w.sparse = sparse
 	var unresolved []netip.Addr
-	// Count the distinct addresses in addrs. If w.follow has more, it contains addresses that are no longer watched.
+	// now counts the distinct addresses in addrs. If w.watched has more afterwards, it contains addresses that are no longer
+	// wanted.
 	now := 0
 	for _, a := range addrs {
 		before, followed := w.follow[a]
@@ -86,6 +86,7 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 		return cluster.NodeNetwork{}
 	}
 	links := maps.Clone(w.links)
+	// If an address has gained an interface and lost it again since the last call, still return that interface.
 	for a, link := range w.newLinks {
 		if _, followed := w.follow[a]; followed && links[a] != link {
 			links[a] = link
@@ -109,7 +110,7 @@ func (w *Watch) probe(unresolved []netip.Addr) {
 	}
 }
 
-// unlocated returns the watched addresses for which no interface is known.
+// addrsWithoutLink returns the watched addresses for which no interface is known.
 func (w *Watch) unlocated() (addrs []netip.Addr) {
 	for a := range w.follow {
 		if _, known := w.links[a]; !known {
@@ -119,7 +120,7 @@ func (w *Watch) unlocated() (addrs []netip.Addr) {
 	return addrs
 }
 
-// refresh brings w.links up to date and reports whether it changed.
+// refreshLinks brings w.links up to date and reports whether it changed.
 func (w *Watch) refresh() bool {
 	now := make(map[netip.Addr]cluster.PodLink, len(w.follow))
 	if w.tables != nil {

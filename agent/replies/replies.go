@@ -19,10 +19,10 @@ type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
-	latest   map[sampleKey][]conntrack.Tuple
-	answered map[uint32]conntrack.Tuple // for each VIP's ct mark, a connection that the last check found answered
-	// mustDump forces the next Check to dump: the last dump has found unanswered flows, or a flow of a protocol without ports,
-	// such as ESP, has begun since. The sample has only TCP, and would miss that flow.
+	latest   map[sampleKey][]conntrack.Tuple // the most recent TCP connections
+	answered map[uint32]conntrack.Tuple      // for each VIP's ct mark, a connection that the last check found answered
+	// mustDump forces the next Check to dump. It is set if the last dump has found unanswered flows. It is also set when a flow
+	// of a protocol without ports begins, such as ESP, because the sample has only TCP and would miss that flow.
 	mustDump bool
 }
 
@@ -32,7 +32,7 @@ type sampleKey struct {
 	answered bool
 }
 
-// latestKept is how many connections are kept for each sampleKey.
+// sampleSize is how many connections are kept for each sampleKey.
 const latestKept = 16
 
 // New returns a Watch that has observed nothing.
@@ -70,8 +70,9 @@ func (w *Watch) Check() *Flows {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-			// The second argument is the entry's idle time. Raising it above answerWithin makes even a new connection without a
-			// reply count as unanswered. That causes a dump, which finds any older ones that the sample has dropped.
+			// A new connection normally gets answerWithin to receive a reply. Here it counts as unanswered at once, because the
+			// entry's idle time, the second argument, is raised above that. The resulting dump then finds any older unanswered
+			// connections that have dropped out of the sample.
 			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin))
 		})
 	}
@@ -96,6 +97,7 @@ func (w *Watch) Dump() *Flows {
 	return w.remember(all)
 }
 
+// remember stores what the next Check needs from a result, and returns that result.
 func (w *Watch) remember(flows *Flows) *Flows {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,14 +12,14 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// End terminates connections. An entry for which resets is true gets a special ct mark, which makes the node's rules answer its
-// next packet with a TCP reset. The other entries are deleted. The node sends the reset itself, because a partner's firewall
-// may silently drop a packet of an unknown connection.
+// End terminates connections of this node's pods. An entry for which needsReset is true gets a special ct mark, which makes the
+// node's rules answer its next packet with a TCP reset. The other entries are deleted. The node sends the reset itself, because a
+// partner's firewall may silently drop a packet of an unknown connection.
 func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.Entry) bool, log *slog.Logger) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	var marked, replaced, deleted, attempts, open []conntrack.Entry // open are those whose pods are prompted below
+	var marked, replaced, deleted, attempts, open []conntrack.Entry // open: established TCP connections
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
@@ -47,6 +47,7 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 		return err
 	}
 	defer w.Close()
+	// An attempt that was answered in the meantime is a connection now, so the recursive call resets it.
 	answered, err := deleteConnects(marks, attempts)
 	err = errors.Join(err, w.Update(marked), w.Put(replaced), w.Delete(deleted), End(marks, answered, always, log))
 	if err != nil || len(open) == 0 {
@@ -67,9 +68,10 @@ func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
 	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.ResetMark(marks).Value}
 }
 
-// deleteConnects deletes the entries of unanswered TCP connection attempts, so that the next SYN is classified again. A
-// handshake that completed just before the deletion would leave a connection without an entry. So it first stops the pod's
-// packets by the ct mark, and reads the entries again. It returns those that were answered meanwhile, which need a reset.
+// deleteConnects deletes the entries of unanswered TCP connection attempts, so that the next SYN is classified again. But if the
+// handshake completed just before the deletion, a live connection would be left without an entry. So deleteConnects first sets
+// the reset mark, which stops the pod's packets, and then reads the entries again. It deletes only those that are still
+// unanswered, and returns the others.
 func deleteConnects(marks tunnel.Marks, attempts []conntrack.Entry) (answered []conntrack.Entry, err error) {
 	var stopped, unanswered []conntrack.Entry
 	var tuples []conntrack.Tuple

@@ -17,15 +17,16 @@ type FormerVIPs struct {
 	current      map[string][]netip.Addr        // the VIPs of each route
 	formerRoutes map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
 	prunedAt     time.Time                      // when their connections were last checked
-	// longestLived has, for each ct mark, the entry that had the longest timeout at prunedAt. While that entry exists, its VIP
-	// is known to be in use, and prune needs no dump.
+	// longestLived saves most dumps of conntrack. It has one entry for each VIP's ct mark: the one with the longest timeout at
+	// prunedAt. While that entry exists, its VIP is known to be in use.
 	longestLived map[uint32]conntrack.Entry
 }
 
 // unknownRoute stands for a route from before this agent's start, of which only the VIP's mark is left.
 const unknownRoute = ""
 
-// follow records the VIPs that the plan's routes have lost, and forgets those that are in use again or whose routes are gone.
+// recordPlan records the VIPs that the plan's routes have lost. It forgets a former VIP that is in use again, or whose routes are
+// gone.
 func (f *FormerVIPs) follow(plan cluster.Plan) {
 	now := make(map[string][]netip.Addr, len(plan.Routes))
 	for _, r := range plan.Routes {
@@ -104,7 +105,8 @@ func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
 	return f
 }
 
-// Needed returns the VIPs that need a policy route on this node: the current and the former VIPs of routes.
+// UpdateNeeded takes in a new plan, and returns the VIPs that need a policy route on this node: the current and the former VIPs
+// of routes.
 func (f *FormerVIPs) Needed(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr, error) {
 	f.follow(plan)
 	if err := f.prune(marks, time.Now()); err != nil {

@@ -1,24 +1,22 @@
-// Package sweep deletes or resets the conntrack entries that a change of the plan (the routes and the pods that they select) has
-// made stale. Each time that the agent has applied its view of the cluster to the kernel, the package reads the entries that the
-// change may concern, and does to each what package verdict decides. That pass is a sweep. The package also keeps the policy
-// routes of former VIPs while they have connections.
+// Package sweep deletes or resets the conntrack entries that have become stale, for example because their pod or route was
+// deleted. It also keeps the policy routes of former VIPs while they have connections.
 //
-// A connection is ended only on evidence that it is stale. Each item names one kind of evidence, and then how it could mislead
-// or what guards against that:
+// In an "apply", the agent writes its view (the cached cluster state) to the kernel. Each apply ends with a "sweep". The sweep
+// reads the entries that the change may concern, and does to each what package verdict decides.
 //
-//   - The view has lost the connection's pod, or the pod's interface is gone. The view does not lose a pod merely
-//     because the source of the cluster state, such as the API server, is unreadable.
-//   - No route gives the connection its VIP. The route may be about to be replaced, so the agent waits 5 s, unless the
-//     VIP has no route left.
-//   - No route gives the connection its VIP, and the holder has no entry for it. A new holder may still be fetching its
-//     entries, so the holder is asked twice unless the pod has just lost a route.
+// A connection is ended only on evidence that it is stale. That is in these cases:
+//
+//   - Its pod has left the view, or the pod's interface is gone. An unreachable API server does not remove pods from the view.
+//   - No route gives the connection its VIP any more. The agent first waits 5 s, because the route may be about to be replaced.
+//     It does not wait if the VIP has no route left.
+//   - No route gives the connection its VIP, and the holder has no entry for it. A new holder may still be fetching its entries,
+//     so the holder is asked twice unless the pod has just lost a route.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
-//   - An edit has given a TCP connection attempt (a connect) another VIP or none, and it has no reply half a second later.
-//     The partner may only be slow. The client then gets an error, and can connect again.
-//   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
-//     flow.
-//   - A former VIP answers neither pings nor TCP for 30 s, or refuses the agents' TCP port, while a current VIP
-//     answers. Only a firewall that blocks just the former VIP looks the same.
+//   - It is a TCP connection attempt (a "connect") to which an edit has given another VIP or none, and half a second later it
+//     still has no reply. If the partner was only slow, the client gets an error and can connect again.
+//   - It is a flow without a reply, and its route or VIP has changed. One-way UDP then continues as a new flow.
+//   - It uses a former VIP that seems dead, while a current VIP answers. A VIP seems dead if it answers neither pings nor TCP for
+//     30 s, or refuses the agents' TCP port. Only a firewall that blocks just the former VIP looks the same.
 package sweep
 
 import (
@@ -45,18 +43,19 @@ import (
 // Scope selects the conntrack entries that a dump passes to Stale. The dump deletes those for which Stale returns true.
 type Scope struct {
 	Everything bool
-	Pods       []netip.Addr // whose entries may be stale, unless it is Everything
-	Callbacks  bool         // a pod may have entries of which it is not the source
+	Pods       []netip.Addr // the pods whose entries are read, if Everything is false
+	Callbacks  bool         // pods may have inbound connections, whose entries have another source
 	Stale      func(*conntrack.Entry) bool
 }
 
 // Config of a Sweeper.
 type Config struct {
 	Marks *ctmark.Marks
-	// Dump reads the entries of a Scope. The agent's search for leaks (connections that bypass the VIP) implements it, because
-	// that search must see a stale entry before it is deleted: the entry may be the only evidence of a leak.
+	// Dump reads the entries of a Scope. The agent's search for leaks (connections that bypass the VIP) implements it. A stale
+	// entry may be the only evidence of a leak, so that search must see it before it is deleted.
 	Dump func(Scope) error
-	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive).
+	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive). The
+	// packet that triggers such an ACK is a "prompt".
 	Prompt func(context.Context, []conntrack.Entry) error
 	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. If the VIP has no holder, the
 	// call blocks for minutes.
@@ -72,7 +71,8 @@ type View struct {
 	Plan             cluster.Plan
 	PolicyRoutes     []tunnel.PolicyRoute
 	IPv6             bool // whether the node has IPv6 rules; they are removed with the last IPv6 route
-	// RulesWereMissing means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
+	// RulesWereMissing is true if the kernel may have lacked some of the agent's rules before this apply. The dump then covers
+	// all selected pods, to find their leaks.
 	RulesWereMissing bool
 }
 
@@ -80,9 +80,9 @@ type View struct {
 type Sweeper struct {
 	cfg             Config
 	change          verdict.Change                // the state at the last sweep and now
-	pods            []cluster.Pod                 // that change.Owners was built from
+	pods            []cluster.Pod                 // the pods from which change.Owners was built
 	policyRoutes    map[uint32]tunnel.PolicyRoute // of the last sweep, by the VIP's mark
-	connects        []batch                       // unanswered TCP connections that are to be judged again, the oldest first
+	connects        []batch                       // connects to judge again after answerWithin, the oldest first
 	toRecover       []batch                       // connections to prompt, or to look up at the holder, the oldest first
 	watched         watched                       // connections that would hang if the holder lost them; see pollHolders
 	mayRevoke       bool                          // a route may have stopped allowing a namespace since the last sweep
@@ -167,7 +167,7 @@ func (s *Sweeper) postpone(queue *[]batch, tuples []conntrack.Tuple, wait time.D
 	}
 }
 
-// follow adds the next view to the change.
+// recordView updates s.change with the view that has just been applied.
 func (s *Sweeper) follow(v View) {
 	c := &s.change
 	if c.Owners == nil {
@@ -197,7 +197,7 @@ func isConnect(e *conntrack.Entry) bool {
 	return e.Original.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0
 }
 
-// endStaleConnects judges the connects whose time is up by the current plan.
+// endStaleConnects handles the due batches of s.staleConnects. It judges each connect again, by the current plan.
 func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
 	// An earlier change has made these connects stale. With an empty Before, every route that matches them counts as new.
@@ -217,8 +217,9 @@ func (s *Sweeper) endStaleConnects(v View) error {
 	return nil
 }
 
-// promptAgainAfter is the delay of a second prompt. The node resets a connection by answering the pod's next packet, so a prompt
-// makes an idle pod send an ACK. But for up to a second, the fast path may carry that ACK past the nftables rule that resets.
+// promptAgainAfter is the delay between the two prompts that reset an idle connection. An nftables rule answers the pod's next
+// packet with a TCP reset, and End sends a first prompt to get such a packet. But for up to a second, the fast path may carry the
+// pod's ACK past that rule.
 const promptAgainAfter = 2 * time.Second
 
 // reset resets the connections. If the node has no rules for an entry's address family, it deletes the entry and leaves the
@@ -242,9 +243,9 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 // triggers, and a connection gets only a few prompts (see package prompt).
 const holderLag = 3 * time.Second
 
-// recoverConnections handles the due batches of s.toRecover. These are connections of pods whose route was deleted, so that the
-// holder may have lost their entries. It prompts those that a current route allows. For those that a prompt would harm or
-// cannot help, it asks the holder whether it still has an entry.
+// recoverConnections handles the due batches of s.toRecover. A route of these connections' pods was deleted, so the holder may
+// have deleted their entries too. If a current route allows a connection, the pod gets a prompt. If a prompt would harm the
+// connection or cannot help it, the holder is asked whether it still has an entry.
 func (s *Sweeper) recoverConnections() error {
 	c := &s.change
 	for ; len(s.toRecover) > 0 && !time.Now().Before(s.toRecover[0].due); s.toRecover = s.toRecover[1:] {
@@ -273,7 +274,8 @@ func (s *Sweeper) recoverConnections() error {
 	return nil
 }
 
-// handleMissingAtHolder judges the connections that the holders lack by the current plan.
+// handleMissingAtHolder handles the connections for which a holder has said that it has no entry. The current plan decides
+// whether each is reset, deleted or prompted.
 func (s *Sweeper) handleMissingAtHolder(v View) error {
 	var tuples []conntrack.Tuple
 	for tuple := range s.missingAtHolder.Range {

@@ -15,26 +15,26 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// VIPProbe finds the former VIPs that no gateway holds any more. A former VIP is one that has left its route, and that open
-// connections still use. Once no gateway holds it, those connections must be ended, or they would hang for ever.
+// VIPProbe finds the former VIPs that no gateway holds any more. A former VIP is one that no route has now, but that open
+// connections of this node still use. Once no gateway holds it, those connections must be ended, or they would hang for ever.
 //
-// The probe pings each VIP, and connects to the TCP port on which holders serve agents. A former VIP counts as gone if it answers
-// neither, or if it refuses the connection, as another machine that has got the address does. The current VIPs are probed for
-// comparison.
+// The probe pings each VIP, and connects to the TCP port on which holders serve agents. A former VIP misses a probe if it answers
+// neither. It also misses it if the connection is refused, which means that another machine has got the address. The current VIPs
+// are probed too, to show whether these tests work on this network.
 type VIPProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
 	dial    func(ctx context.Context, addr netip.Addr) error // connects to the port on which holders serve agents
 	changed func()
 
 	mu              sync.Mutex
-	former, current []netip.Addr       // the addresses to which the node tunnels, for each kind of VIP
+	former, current []netip.Addr       // the VIPs, each as the address to which the node tunnels (Inside)
 	misses          map[netip.Addr]int // consecutive probes that each former VIP did not answer
 }
 
 const (
 	// pingEvery is how often former VIPs are pinged.
 	pingEvery = 10 * time.Second
-	// goneAfterMisses unanswered probes tell a VIP that is gone from one that is changing its holder.
+	// goneAfterMisses is how many probes in a row a VIP must miss to count as gone. One miss may be only a failover.
 	goneAfterMisses = 3
 )
 
@@ -43,7 +43,8 @@ func NewVIPProbe(changed func(), dial func(context.Context, netip.Addr) error) *
 	return &VIPProbe{changed: changed, dial: dial, misses: map[netip.Addr]int{}, answers: AnswersPings}
 }
 
-// AnswersPings is false only if a ping was sent and got no reply.
+// AnswersPings reports whether addr answers a ping. If the ping cannot be sent, the result is true, so that the VIP does not
+// count as gone.
 func AnswersPings(ctx context.Context, addr netip.Addr) bool {
 	const small = 84 // bytes, the size of an ordinary ping
 	size, err := pathmtu.Largest(ctx, addr, small)

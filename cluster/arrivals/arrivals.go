@@ -10,8 +10,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// An arrival is a node's report of the addresses that its CNI has given to a new pod. The API server shows them only later. The
-// view (the cached cluster state) confirms an arrival if it has the pod on that node, and no other pod with those addresses.
+// A new pod should get its rules before the API server shows its addresses, which takes a while. So its node reports the
+// addresses as soon as the CNI has assigned them. Such a report is an "arrival". It is checked against the view (the cached
+// cluster state), and gets one of three states:
+//   - Unconfirmed: the view lacks the pod on that node, or has another pod with one of the addresses.
+//   - Accepted: the reported addresses are used for the pod.
+//   - Obsolete: the API server now shows the pod's addresses, or its end.
+//
+// The last two both count as confirmed.
 
 // ErrUnconfirmed means that the view did not confirm an arrival in time.
 var ErrUnconfirmed = errors.New("the cluster state does not show the pod on this node, or shows another pod with its address")
@@ -27,7 +33,7 @@ type List struct {
 // entry is one report: the addresses that a node's CNI has given to a pod.
 type entry struct {
 	cluster.Arrival
-	state   cluster.ArrivalState // in the view that is being applied
+	state   cluster.ArrivalState // according to the view that is being applied
 	applied chan struct{}        // closed when the kernel has a view that confirms the arrival
 	done    bool                 // applied is closed
 	waiting int                  // calls of Add and Renew that have not returned
@@ -92,8 +98,8 @@ func (l *List) release(e *entry) {
 	l.prune()
 }
 
-// prune drops the entries for which nobody waits, and which have no effect. Only an Accepted entry has one: its addresses stand
-// in for the pod's until the API server reports some.
+// prune drops the entries for which nobody waits, and which have no effect. Only an Accepted entry has an effect: it supplies the
+// pod's addresses.
 func (l *List) prune() {
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.state != cluster.Accepted })
 }
@@ -112,8 +118,8 @@ func (l *List) AddToPods(pods []cluster.Pod) []cluster.Pod {
 	return l.AddToPartialView(func([]netip.Addr) []cluster.Pod { return pods })
 }
 
-// AddToPartialView is AddToPods for a view that lacks some pods. view returns the pods. They must include any pod that has one
-// of the claimed addresses, because such a pod contradicts an arrival.
+// AddToPartialView is AddToPods for a view that lacks some pods. podsWith gets the arrivals' addresses, and returns the view's
+// pods. It must add any other pod that has one of those addresses, because such a pod contradicts an arrival.
 func (l *List) AddToPartialView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,9 +8,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Store has all pods of the cluster in a compact form (Entry). It selects those that the gateway needs in its view, the cluster
-// state from which it builds its rules (see cluster.PodFilter). It is safe for concurrent use. The methods that change it
-// report whether View has to be called again.
+// Store has all pods of the cluster in a compact form (Entry). A gateway needs only some of them to build its rules, such as
+// those that a route selects (see cluster.PodFilter). That subset is called the view, and the method View returns it.
+//
+// A Store is safe for concurrent use. The methods that change it report whether View has to be called again.
 type Store struct {
 	node string // the gateway's node
 
@@ -22,18 +23,19 @@ type Store struct {
 	inView    []cluster.Pod
 	viewIndex map[string]int // in inView, by Key
 
-	filter      *cluster.PodFilter // nil: the next view filters all pods again
+	filter      *cluster.PodFilter // nil: the next call of View filters all pods again
 	filterInput cluster.Snapshot   // what filter was made from
-	// A Fact is a property of the cluster that one pod is enough to show, such as "pods are dual-stack". examples has the pod
-	// that the view keeps for each.
+	// The gateway also has to know certain Facts about the cluster, such as "pods are dual-stack". One pod is enough to show a
+	// Fact, so the view includes one example of each.
 	examples    map[cluster.Fact]examplePod
-	wantedAddrs map[address]bool // the last view wanted the pods at these addresses
+	wantedAddrs map[address]bool // the last call of View asked for the pods at these addresses
 
 	putCallbacks []*putCallback // the subscriptions of OnPut
 
-	// These are sets of the addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
+	// These two sets have the addresses that were passed to Keep, because they have connections through the gateway. They are
+	// sync.Maps, because Keep must not wait for mu.
 	connected sync.Map // the addresses whose pod is not known to be in the view yet
-	unchecked sync.Map // those of connected that no view has looked up yet
+	unchecked sync.Map // those of connected that View has not looked up yet
 }
 
 // New returns an empty Store for the gateway on a node.
@@ -82,8 +84,8 @@ func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 	return r.Replace(byKey)
 }
 
-// Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections through the
-// gateway. A route may have selected that pod only before this process started, so the filter would leave it out.
+// Keep brings the pod at the address into the view, now or when it appears. Call it for a pod that has connections through the
+// gateway. The filter may not pick that pod: for example, its route may have stopped selecting it before this process started.
 func (r *Store) Keep(addr netip.Addr) bool {
 	_, known := r.connected.LoadOrStore(addr.As16(), true)
 	if !known {
@@ -129,7 +131,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 	r.all[e.Key()] = e
 	r.notify(e)
 	r.owners.add(e)
-	// The view gets the pod if Keep has asked for it, if it has an older version of it, or if it needs one of its addresses.
+	// Add the pod to the view if Keep has asked for it, if an older version is in the view, or if one of its addresses is wanted.
 	if r.takeConnected(e) || r.isInView(e) || r.atWantedAddress(e) {
 		r.addToView(e)
 	}

@@ -8,9 +8,12 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// View returns the "view": those of the Store's pods that the gateway needs. These are the pods that cluster.PodFilter picks
-// for the routes, namespaces and nodes of s, and the pods with an address in extraAddrs. View ignores s.Pods. A pod that has
-// entered the view stays in it until it is deleted.
+// UpdateView brings the "view" up to date, and returns it. The view is the part of the Store's pods that the gateway needs:
+//   - the pods that cluster.PodFilter picks for the routes, namespaces and nodes of s (s.Pods is ignored),
+//   - the pods with an address in extraAddrs or s.ReferencedAddrs,
+//   - the pods that have connections through the gateway (Store.Keep).
+//
+// A pod that has entered the view stays in it until it is deleted.
 func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -19,8 +22,8 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 		r.wantedAddrs[addr.As16()] = true
 		r.addToViewAt(addr.As16())
 	}
-	// Keep has recorded the addresses that have connections, in both r.unchecked and r.connected. Look each up once. An address
-	// without a pod stays in r.connected until its pod appears.
+	// Add the pods that have connections. r.unchecked has the addresses that Store.Keep has received since the last call.
+	// r.connected has them too, and keeps an address until a pod with that address is in the view.
 	for key := range r.unchecked.Range {
 		r.unchecked.Delete(key)
 		if r.addToViewAt(key.(address)) {
@@ -29,7 +32,7 @@ func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod 
 	}
 	input := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
 	if r.filter == nil || !reflect.DeepEqual(input, r.filterInput) {
-		// The filter's input has changed, so all pods are filtered again.
+		// The filter is missing or outdated, so all pods are filtered again.
 		r.filter = cluster.NewPodFilter(input, r.node)
 		r.examples = map[cluster.Fact]examplePod{}
 		buffer := make([]netip.Addr, 2) // reused for each pod's addresses
@@ -52,9 +55,9 @@ type examplePod struct {
 	added bool
 }
 
-// beats reports whether w is a better example of the fact than other. If a Problem's message names the example (f.Named), the
-// lowest address always wins. Otherwise the choice keeps the view small: an example that is already in the view stays, and a
-// pod that the view needs anyway comes next. The lowest address breaks a tie.
+// isBetterThan reports whether w is a better example of the fact than other. If a Problem's message names the example, the lowest
+// address always wins. Otherwise the choice keeps the view small: an example that is already in the view stays, and a pod that
+// the view needs anyway comes next. The lowest address breaks a tie.
 func (w examplePod) beats(other examplePod, f cluster.Fact) bool {
 	switch {
 	case f.Named():
@@ -132,7 +135,7 @@ func (r *Store) takeConnected(e *Entry) (awaited bool) {
 	return awaited
 }
 
-// atWantedAddress reports whether the last View asked for one of e's addresses, or a pod in the view has one of them.
+// atWantedAddress reports whether the last UpdateView asked for one of e's addresses, or a pod in the view has one of them.
 func (r *Store) atWantedAddress(e *Entry) bool {
 	for addr := range e.owned {
 		if r.wantedAddrs[addr] || slices.ContainsFunc(r.owners.of(addr), r.isInView) {

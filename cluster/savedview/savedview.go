@@ -14,11 +14,12 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// version is raised whenever the meaning of a field changes, or a view would be harmful without a new field. A reader ignores
-// unknown fields instead of rejecting the file, because a host without a view sends no traffic through a VIP.
+// version is the version of the file format. A reader rejects a file of any other version, and a host without a view sends no
+// traffic through a VIP. So a new field normally keeps the version, and older readers ignore the field. Raise it only if a
+// field's meaning changes, or if ignoring a new field would do harm.
 const version = 1
 
-// Most is the largest size of a saved view, in bytes.
+// MaxSize is the largest size of a saved view, in bytes.
 const Most = 1 << 30
 
 const header = "sallyport-view %d crc32c %08x\n"

@@ -27,8 +27,8 @@ const optionalLookupTimeout = 3 * time.Second
 // maxIDFileSize is the size limit of the file of IDs.
 const maxIDFileSize = 4 << 10
 
-// idFile returns the path of the file that caches the cloud's resource IDs from the last successful run with the verb vip.Check,
-// or "" without VIP_STATE_DIR. Each combination of settings gets its own file.
+// idFile returns the path of the file that caches the cloud's resource IDs, or "" if VIP_STATE_DIR is not set. Each successful
+// run with the verb vip.Check updates the file. Each combination of settings gets its own file.
 func idFile(cloud, server string, v vip.VIP) string {
 	dir := os.Getenv("VIP_STATE_DIR")
 	if dir == "" {
@@ -56,7 +56,7 @@ func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (readEr
 			readErr = cmp.Or(readErr, err)
 		case requestFailed:
 			return nil, err
-		// The API has answered, and its answer is not what the VIP needs. The cached IDs can no longer be trusted.
+		// If the API has answered, but not with what the VIP needs, the cached IDs can no longer be trusted.
 		case err != nil:
 			if removal := os.Remove(file); !errors.Is(removal, fs.ErrNotExist) {
 				err = errors.Join(err, removal)

@@ -43,8 +43,8 @@ type auditCoverage struct {
 	readFailed bool // a log could not be read
 }
 
-// incomplete reports whether connections may be missing from the result. found is the number of matching connections. LaterGaps
-// count only if found is 0.
+// incomplete reports whether connections may be missing from the result. found is the number of matching connections. A gap
+// after the range (LaterGaps) makes the result incomplete only if nothing was found.
 func (a *auditCoverage) incomplete(found int) bool {
 	return a.readFailed || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
 }
@@ -95,8 +95,9 @@ func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, log
 	return s.askPods(ctx, shells, logs)
 }
 
-// askPods searches through the gateways' pods, and then, if necessary, through the agents' pods on the hosts that are still
-// unread. A shell runs a command in one pod. Without logs, it takes the files from the pods' arguments.
+// askPods searches through the gateways' pods. If a holder's log is still missing then, it searches through the agents' pods on
+// the hosts that have not answered. Each shell runs a command in one pod. logs are the paths of the files to search. If there are
+// none, askPods takes the paths from the pods' arguments.
 func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs []string) error {
 	if len(logs) == 0 {
 		logs = auditLogsOf(shells)

@@ -69,7 +69,9 @@ func valuesOf(f *pflag.Flag, value string) (values []string) {
 			// label selector of a "kube:" entry of --join.
 			return []string{strings.Join(words, ",")}
 		}
-	case "stringArray": // --vip, whose options follow its address after commas
+	// This is --vip, whose options follow its address after commas. Each address begins a new value, so
+	// "192.0.2.10,via=10.0.0.10,192.0.2.11" gives two.
+	case "stringArray":
 		for _, word := range words {
 			if len(values) == 0 || startsWithAddress.MatchString(word) {
 				values = append(values, word)
@@ -118,8 +120,9 @@ func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string)
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
 		short, ours := strings.CutPrefix(name, envPrefix)
-		// Kubernetes sets NAME_PORT to a URL, such as tcp://10.0.0.1:80. With any other value, a name that ends in _PORT is the
-		// user's, and may be a misspelt port flag.
+		// Skip the variables without our prefix, the known ones, and those that Kubernetes sets for a Service. A name that ends
+		// in _PORT could also be a misspelt port flag. It counts as Kubernetes' only if its value is a URL, such as
+		// tcp://10.0.0.1:80.
 		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
 			continue
 		}

@@ -82,9 +82,12 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	return g.Wait()
 }
 
-// ready returns an error while clients should go to another proxy. A missing EgressRoute is no such error: no other proxy would
-// do better, and this one tells its clients what is wrong. Unknown pod CIDRs are one, because this proxy then refuses all
-// clients. A rolling upgrade then stops, and the old proxy keeps serving.
+// ready returns an error while clients should go to another proxy: while this one is stopping, has not read the cluster state, or
+// does not know the pod CIDRs. Without the pod CIDRs it refuses all clients. Being unready then stops a rolling upgrade, and the
+// old proxy keeps serving.
+//
+// If the EgressRoute is missing, the proxy stays ready. No other proxy would do better, and this one tells its clients what is
+// wrong.
 func (p *resolvedProxy) ready() error {
 	if p.server.Stopping() {
 		return errors.New("stopping: draining open tunnels")

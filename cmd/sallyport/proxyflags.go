@@ -165,7 +165,7 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 	return listeners, errors.Join(errs...)
 }
 
-// cluster returns the source of the cluster state that --source names. internal has the CIDRs of --internal-cidr.
+// clusterSource returns the source of the cluster state that --source names.
 func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.Source, error) {
 	path, isDir := strings.CutPrefix(p.source, "dir:")
 	switch {

@@ -87,8 +87,9 @@ func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (
 	return len(shown) == len(faults)
 }
 
-// printHolders prints which VIPs each gateway holds. With few VIPs it prints nothing, unless only some of them have a block:
-// the table of printBlocks then shows only a part of the holders.
+// printHolders prints which VIPs each gateway holds. With few VIPs it normally prints nothing, because the other tables show
+// that. The exception is if some VIPs have a block and others have none: the table of printBlocks would then put only a part of
+// the holders in the summary.
 func (s statusSummary) printHolders(t io.Writer) {
 	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return

@@ -15,10 +15,10 @@ import (
 // inserted in bursts, and each burst waits until other software has read the events of the burst before.
 
 const (
-	// With more than shortBacklog bytes queued, a burst would leave little room for other events.
+	// A burst waits for a listener that has more than minBacklogToWait bytes queued, because it would leave little room for other
+	// events.
 	shortBacklog = 64 << 10
-	// With more than longBacklog bytes queued, a listener has a larger buffer, or has lost events already. Neither is waited
-	// for.
+	// It does not wait for one with more than maxBacklogToWait. Such a listener has a larger buffer, or has lost events already.
 	longBacklog = 200 << 10
 )
 

@@ -20,13 +20,16 @@ const (
 	distrustFor = time.Hour
 )
 
-// confirm walks the table for entries that the lists lack, of the pods that Forget has looked up. It deletes those that
-// x.MayDelete allows, because such an entry may belong to the previous pod with that address. If it belongs to the present pod,
-// the connection's next packet creates it again.
+// confirm checks that the recent calls of Forget have missed no entry. It walks the table for the entries of those calls' pods
+// (x.unconfirmed), and compares them with the lists. If the lists lack one, the Index is discarded for distrustFor.
+//
+// A missed entry may belong to the previous pod with that address, so confirm deletes it if x.MayDelete allows that. If it
+// belongs to the present pod, the connection's next packet creates it again.
 func (x *Index) confirm() {
 	x.mu.Lock()
 	pods := x.unconfirmed
-	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) { // a retired Index is about to drop its lists
+	// Wait until confirmAt, unless the Index is retired. It is then about to drop its lists, so this is the last chance.
+	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) {
 		x.mu.Unlock()
 		return
 	}
@@ -45,11 +48,13 @@ func (x *Index) confirm() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.confirmAt = time.Now().Add(confirmFactor * time.Since(began))
-	// Add the pending events to the lists. If the lists are incomplete for a known reason, discard them without distrust.
+	// Add the waiting events to the lists. A comparison would prove nothing if the Index was dropped meanwhile, if the socket has
+	// lost events, or if there are too many addresses to list. Then discard the lists, but without the pause of distrustFor.
 	if x.listener == nil || x.listener.drain(x.add) != nil || x.tooManySources() {
 		x.drop()
 		return
 	}
+	// Keep in found only the entries that the lists lack.
 	for pod := range pods {
 		for _, t := range x.lists[pod] {
 			delete(found, t)

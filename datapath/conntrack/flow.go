@@ -121,9 +121,8 @@ func (s Scope) toFlow(e *Entry) (flows.Flow, bool) {
 // Change converts an event to the change that is replicated. It returns false if the standbys need none.
 //
 // For TCP, three events are replicated: the connection is established, the first FIN, and the close. The states between the
-// first FIN and the close are not replicated. A standby that takes over learns them from packets, and until then the entry's
-// timeout is just as short as theirs. A Destroyed event is replicated only if the connection had not closed. Updates that this
-// process requested, such as a new timeout, stay local.
+// first FIN and the close are not. A standby that takes over learns them from packets, and all of them have short timeouts
+// anyway. Updates that this process requested, such as a new timeout, stay local.
 //
 // Without the first FIN, a new holder would never see a half-closed connection end. A client that then reconnects from the same
 // port would lose its first SYN.
@@ -132,9 +131,11 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	switch {
 	case ev.Kind == Updated && ev.ByThisProcess:
 		return flows.Change{}, false
+	// A connection's end is replicated once: when it closes or, if it has not closed, when its entry is destroyed.
 	case ev.Kind == Destroyed && !e.Over() || ev.Kind != Destroyed && e.Over():
 		f, ours := s.toFlow(e)
 		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // unanswered ones were never replicated
+	// Nothing is sent for the entry of a closed connection being destroyed, or for a state between the first FIN and the close.
 	case ev.Kind == Destroyed || e.TCPState > tcpFinWait:
 		return flows.Change{}, false
 	}
@@ -177,12 +178,12 @@ func (s Scope) hasSNATAddress(f flows.Flow) bool {
 // Flows returns the scope's flows in this host's kernel.
 func (s Scope) Flows() ([]flows.Flow, error) { return collect(s.Filter(), s.Flow) }
 
-// Table returns every entry of the scope that could ever be a Flow. A standby compares these with the holder's
-// snapshot, and deletes those that the holder does not have.
+// PossibleFlows is like Flows, but also returns the entries that need no replicating at present, such as unanswered or closed
+// ones. A standby compares these with the holder's snapshot, and deletes those that the holder does not have.
 func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.toFlow) }
 
-// Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.UpdateForHolder), and
-// returns how many it had to change.
+// RestoreForHolder prepares the scope's entries for a host that forwards their packets from now on (see
+// Timeouts.UpdateForHolder), and returns how many it had to change.
 func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	return s.updateEach(w, func(e *Entry) (Entry, bool) {
 		changed, needsUpdate := t.UpdateForHolder(*e)

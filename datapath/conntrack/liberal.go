@@ -10,9 +10,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// A liberal entry is that of a TCP connection whose packets conntrack does not all see, because they bypass netfilter in BPF or
-// passed another gateway. BE_LIBERAL turns off only the window check. Conntrack still uses the sequence numbers that it last
-// saw inside the window, in two ways (nf_conntrack_tcp_packet, net/netfilter/nf_conntrack_proto_tcp.c):
+// Conntrack does not see all packets of some TCP connections, because they bypass netfilter in BPF or have passed another
+// gateway. Their entries get the flag BE_LIBERAL, and are called liberal. That flag turns off only the window check. Conntrack
+// still uses the sequence numbers that it last saw inside the window, in two ways (nf_conntrack_tcp_packet,
+// net/netfilter/nf_conntrack_proto_tcp.c):
 //
 //   - With MAXACK_SET, an RST is invalid if it lies before the last ACK. Sequence numbers wrap at 4 GiB, so after 2 to
 //     4 GiB that conntrack has not seen, every RST seems to lie before it.
@@ -30,8 +31,8 @@ const (
 	maxAckSet      = 0x20
 
 	staleFlags = unacknowledged | maxAckSet
-	// prolongable marks the liberal entries whose short timeout Refresh may replace. Conntrack uses SACK_PERM only for the
-	// window check, so the flag is free for this, and it outlives the process.
+	// prolongable is Sallyport's own flag: Refresh may replace the short timeout of a liberal entry that has it. It reuses the
+	// bit of SACK_PERM, which conntrack needs only for the window check. Being in the kernel, it outlives the process.
 	prolongable = sackPermitted
 )
 
@@ -78,8 +79,8 @@ func correct(corrections []Entry) error {
 	return w.update(corrections, (*Entry).correction)
 }
 
-// RefreshEvery returns how often Refresh must run, which is five times within the shorter of the two short timeouts. With the
-// kernel's defaults that is once a minute.
+// RefreshEvery returns how often Refresh must run. Conntrack has two short timeouts, for unacknowledged data and for
+// retransmissions. The interval is a fifth of the shorter one, which is a minute with the kernel's defaults.
 func (t Timeouts) RefreshEvery() time.Duration {
 	return max(min(t.unacknowledged, t.retransmitted)/5, time.Second)
 }
@@ -139,13 +140,17 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 		return t.correctionForStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
-	// The partner has sent since the last prompt, which voids the count of prompts in promptFlags. Only maxAckSet records that,
-	// and this correction clears it. So clear the count too.
+	// promptFlags count the ACKs that the pod was made to send since the partner's last packet (prompted.go). If replyAcked is
+	// set, the partner has sent again and the count is void. replyAcked comes from maxAckSet, which this correction clears, so
+	// the count must be cleared with it.
 	if e.replyAcked {
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
-	// A long timeout that has almost run out looks like a short one, but must not be prolonged. On its way down it spends two
-	// passes between ending and short. Refresh sees it there and clears prolongable, so that the entry expires.
+	// An entry with little time left is one of two things. Conntrack may have shortened its timeout wrongly, and then it must be
+	// prolonged. Or its long timeout has almost run out, and then it must expire.
+	//
+	// With the defaults, short is 5 minutes and ending is 7. Only a long timeout ever has between 5 and 7 minutes left. Refresh
+	// runs twice in that time, and clears prolongable, so that the entry expires.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
 	mayProlong := e.tcpFlags&prolongable != 0
@@ -160,10 +165,12 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 	return c, c.change.mask != 0 || c.Timeout != 0
 }
 
-// correctionForStrict is correctionFor for an entry that is not liberal, and so sees all packets. Conntrack shortens its
-// timeout wrongly in only one case: it takes repeated ACKs, such as a pod's answers to prompts, for retransmissions. No data is
-// in flight then, so an entry with the flag unacknowledged is left alone. An entry whose long timeout is running out gets that
-// flag, so that it is not prolonged and expires. Its next packets would clear the flag.
+// correctionForStrict is correctionFor for an entry that is not liberal, and so sees all packets. Conntrack shortens its timeout
+// wrongly in only one case: it takes repeated ACKs, such as a pod's answers to prompts, for retransmissions. No data is in flight
+// in that case, so an entry with the flag unacknowledged is never prolonged.
+//
+// The same flag also lets an entry expire: it is set here when the long timeout is running out. If the connection sends again,
+// conntrack clears the flag.
 func (t Timeouts) correctionForStrict(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	c := Entry{Original: e.Original, Zone: e.Zone}
@@ -183,8 +190,9 @@ func (t Timeouts) shortAndEnding() (short, ending time.Duration) {
 	return short, short + 2*t.RefreshEvery()
 }
 
-// hasIdled reports whether an entry with a short timeout has seen no packet for idle, whichever short timeout its last
-// packet has set. The kernel reports the time left in whole seconds, rounded down.
+// hasIdled reports whether an entry with a short timeout has seen no packet for idle. Each packet restarts the timeout, so an
+// entry with 290 s left of 300 s has idled for 10 s. It is not known which short timeout the last packet has set, so all are
+// tried. The kernel reports the time left in whole seconds, rounded down.
 func (t Timeouts) hasIdled(e *Entry, idle time.Duration) bool {
 	return idle == 0 || !slices.ContainsFunc([]time.Duration{t.unacknowledged, t.retransmitted, t.tcp[tcpClose]}, func(set time.Duration) bool {
 		return e.Timeout <= set && e.Timeout+time.Second > set-idle

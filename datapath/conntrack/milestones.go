@@ -15,14 +15,16 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// A "walk" is one netlink dump of the conntrack table. The kernel blocks a CPU until the walk has filled one receive buffer
-// (ctnetlink_dump_table). Entries that it skips fill nothing: those of other network namespaces, and those that a filter rejects.
-// Skipping 250,000 takes as long as the election's lease, and so could cause a failover. So a walk reads into a small buffer, and
-// must return entries from all parts of the table.
+// A "walk" is one netlink dump of the conntrack table. This file keeps a walk from blocking a CPU for long.
 //
-// A "plain" walk has no filter, and usually the namespace's own entries fill its buffers often enough. Where they are too few, or
-// too many to read, the walk gets a filter and "milestones": temporary entries that match its filter, and that the table's hash
-// spreads evenly.
+// The kernel does not give up the CPU until it has filled one receive buffer (ctnetlink_dump_table). It skips the entries of
+// other network namespaces, and those that a filter rejects, and they fill nothing. Skipping 250,000 takes as long as the
+// election's lease, and so could cause a failover. So a walk reads into a small buffer, and must return entries from all parts of
+// the table.
+//
+// A "plain" walk has no filter, and usually this namespace's own entries fill its buffers often enough. If they are too few for
+// that, or too many to read, the walk gets a filter and "milestones". Milestones are temporary dummy entries that match the
+// filter. The table's hash spreads them evenly, so they fill a buffer at regular intervals.
 
 // smallBuffer is the least that the kernel fills (NLMSG_GOODSIZE). 4 KiB hold about 20 entries.
 var smallBuffer = min(os.Getpagesize(), 8<<10)
@@ -30,9 +32,9 @@ var smallBuffer = min(os.Getpagesize(), 8<<10)
 const (
 	// manyEntries take the kernel 3 ms to skip, and 25 ms to return.
 	manyEntries = 10_000
-	// A walk is dense if it returns denseFactor times as many entries as it needs milestones. A walk with milestones judges that
-	// from the entries that come with its first densitySample milestones. A dense walk fills even a large buffer soon, and that
-	// saves a third of the CPU time.
+	// A "dense" walk returns so many real entries that it fills even a large buffer soon. The large buffer saves a third of the
+	// CPU time. A walk is dense if it returns at least denseFactor entries for each milestone that it would need. A walk with
+	// milestones estimates that ratio when it has read densitySample of them.
 	denseFactor   = 16
 	densitySample = 16
 	// Milestones are inserted only if the table has room for spareFactor times as many. In a full table, a new entry evicts
@@ -61,8 +63,8 @@ func readTableUsage() tableUsage {
 	return tableUsage{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
 }
 
-// walks returns walks that together cover the filter, whose sources are sorted. No entry is in two of them. Without room in the
-// table for milestones, it returns one plain walk.
+// walks plans how to read the entries that f selects. f.Sources must be sorted. The result is one walk or several, and no entry
+// is in two of them. Without room in the table for milestones, it is one plain walk.
 func (c tableUsage) walks(f Filter) []walk {
 	needed := min(128+c.all/512, 4096) // milestones, for about 3 ms between two buffers
 	plain := []walk{{dense: c.own >= denseFactor*needed}}

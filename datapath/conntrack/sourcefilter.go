@@ -48,7 +48,7 @@ func acceptSources(sources []netip.Addr) []bpf.Instruction {
 	return append(program, bpf.RetConstant{})
 }
 
-// mostMuted is how many sources dropSources may drop. That many fit a socket filter with the smallest default of
+// mostDroppedSources is how many sources dropSources may drop. That many fit a socket filter with the smallest default of
 // net.core.optmem_max.
 const mostMuted = 24
 

@@ -8,10 +8,13 @@ import (
 )
 
 // A newly elected holder may have missed changes that a standby got from the previous holder. This file compares how far each
-// conntrack table has followed the replication, and merges such a standby's table into the holder's.
+// conntrack table has followed the replication, and merges such a standby's table into the holder's ("adopts" it).
+//
+// The standby's table is not newer for every flow. If the holder's kernel has reported an event for a flow since the election,
+// the holder knows better. Log.touched is the set of those flows.
 
-// Position says how much of the holders' replicated changes a conntrack table has received: everything from before the election
-// term Term, and the batches of Term up to Seq.
+// Position says how much of the holders' replicated changes a conntrack table has received. {Term: 5, Seq: 120} means everything
+// from before election term 5, and batches 1 to 120 of that term.
 type Position struct{ Term, Seq uint64 }
 
 // After reports whether p is later than q, so that a table at p has changes that one at q lacks.
@@ -29,8 +32,8 @@ func (l *Log) Position() Position {
 }
 
 const (
-	// adoptWindow is how long after an election a flow that is missing from a standby's table is taken to have ended.
-	// Later, either table may have lost entries merely because they saw no packets.
+	// adoptWindow limits how long after an election the holder deletes the flows that a newer standby's table lacks. Within the
+	// window, such a flow has ended. Later, a table may have lost an entry merely because it saw no packets.
 	adoptWindow = 10 * time.Second
 	// maxTouched is the most flows in Log.touched. Beyond that number, the Log stops tracking which flows had events.
 	maxTouched = 1 << 16
@@ -50,8 +53,8 @@ func (l *Log) AdvanceTerm(term uint64, now time.Duration) {
 	l.forbidResume() // the batches are of the earlier term
 }
 
-// touch records that the kernel reported an event for k. For such a flow the holder's table is newer than any standby's.
-// l.touched is nil once the Log has stopped tracking this.
+// touch records in l.touched that the kernel has reported an event for k. It ignores the event of a deletion that an Adoption has
+// caused (ownDeletes). After adoptWindow or maxTouched flows it stops tracking, and sets l.touched to nil.
 func (l *Log) touch(now time.Duration, k Key) {
 	if l.touched == nil {
 		return
@@ -66,19 +69,22 @@ func (l *Log) touch(now time.Duration, k Key) {
 	}
 }
 
-// IsBehind reports whether a standby's table has flows that the holder's lacks. That happens when the holder did not follow an
-// earlier holder to the end, or never heard of it. l.Have is the position of the holder's table. If neither table has a
-// position, as after a restart of all gateways, either may have more, so the holder counts as behind.
+// IsBehind reports whether the holder should adopt a standby's table, because that may have flows which the holder's lacks. This
+// happens when the holder did not follow an earlier holder to the end, or never heard of it. l.Have is the position that the
+// holder's table has reached under earlier holders, and l.ownTerms are the earlier terms in which this gateway was the holder.
 func (l *Log) IsBehind(standby Position, now time.Duration) bool {
 	late := l.touched == nil || now-l.termBegan > adoptWindow
 	switch {
 	case standby == (Position{}):
+		// If the holder has no position either, as after a restart of all gateways, either table may have more. The holder then
+		// counts as behind, but only at the beginning of its first term.
 		return l.Have == standby && len(l.ownTerms) == 0 && !late
 	case standby.Term == l.Have.Term:
-		// Long after the election, most of the missed flows have ended. The standby still lists them, so its table is of no use.
+		// Both have followed the same holder, and the standby may have got further. Long after the election, most of the missed
+		// flows have ended. The standby still lists them, so its table is then of no use.
 		return standby.Seq > l.Have.Seq && !late
 	}
-	// The standby has followed another holder, in a term of which this holder has received nothing.
+	// The terms differ. The holder is behind if the standby's is the later one, and another gateway was the holder in it.
 	return standby.Term > l.Have.Term && standby.Term != l.Term && !slices.Contains(l.ownTerms, standby.Term)
 }
 
@@ -111,8 +117,8 @@ func (a *Adoption) Step(now time.Duration, m Message) (changes []Change, done bo
 			own, there := a.unmatched[c.Flow.Key]
 			delete(a.unmatched, c.Flow.Key)
 			switch {
-			case a.log.touched.has(c.Flow.Key) || there && own.translatedAs(c.Flow): // the holder's is newer, or equal
-			case there && a.log.touched != nil: // known to have had no event here, so the standby's NAT is the newer
+			case a.log.touched.has(c.Flow.Key) || there && own.translatedAs(c.Flow): // the holder's is newer, or the same
+			case there && a.log.touched != nil: // the NAT differs, and the flow had no event here: the standby's is newer
 				changes = append(changes, Change{Op: Replace, Flow: c.Flow})
 				a.log.ownDeletes[c.Flow.Key] = true
 			case !there:

@@ -9,16 +9,18 @@ import (
 	"net/netip"
 )
 
-// This file has the wire format of conntrack replication. A message consists of version, kind, packing (plain or deflate),
-// term, seq and a body, which has the fields of a Hello or a list of changes. The body is compressed if that makes it shorter.
+// This file has the wire format of conntrack replication. A message's head has one byte each for version, kind and packing (plain
+// or deflate), and eight bytes each for the election's term and the sequence number. The body is either a standby's Hello, or a
+// list of changes to conntrack entries. It is compressed if that makes it shorter.
 const (
 	headLen = 3 + 8 + 8
 	plain   = 0
 	deflate = 1
 	// minPackedBody is the smallest body worth compressing, several flows long. A single flow would only grow.
 	minPackedBody = 128
-	// maxBody is the size of MaxChanges changes of the largest kind, an inbound IPv6 connection (callback). The terms are op and
-	// protocol, two addresses, two ports, SNAT port with state, status and mark, and the pod's address and port.
+	// maxBody is the size of MaxChanges changes of the largest kind, an inbound IPv6 connection (callback). Such a change has op
+	// and protocol (2 bytes), two addresses (2*16), two ports (4), SNAT port, state, status and mark (8), and the pod's address
+	// (16) and port (2).
 	maxBody = MaxChanges * (2 + 2*16 + 4 + 8 + 16 + 2)
 )
 
@@ -87,8 +89,8 @@ func (m *Message) appendTo(out []byte) []byte {
 	out = append(out, Version, byte(m.Kind), plain)
 	out = binary.BigEndian.AppendUint64(out, m.Term)
 	out = binary.BigEndian.AppendUint64(out, m.Seq)
-	// A Hello has two strings with a length byte, the position of the standby's table in the stream (Have), and whether the table
-	// has exactly that state (Exact).
+	// A Hello has two strings, each after a length byte. Have then says up to which batch the standby has the changes, and Exact
+	// whether its table has nothing beyond that batch.
 	if m.Kind == Hello {
 		for _, s := range []string{m.Name, m.VIP} {
 			s = s[:min(len(s), maxName)]
@@ -197,8 +199,8 @@ const (
 	flagBlock    = 0x20 // SNATed to one of the VIP's further egress IPs: that address follows
 )
 
-// appendChange writes op and flags in one byte, then protocol, addresses and ports. Except for a Delete, translation,
-// state and mark follow.
+// appendChange writes op and flags in one byte, then protocol, addresses and ports. Except for a Delete, the SNAT port, state,
+// status and mark follow, and then the address that a flag announces.
 func appendChange(out []byte, c *Change) []byte {
 	f := &c.Flow
 	kind, callback := byte(c.Op), c.Op != Delete && f.Callback()
@@ -239,7 +241,7 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 	return append(out, b[:]...)
 }
 
-// cutChange decodes the first change in b, as appendChange wrote it, and returns the rest of b.
+// decodeChange decodes the first change in b, as appendChange wrote it, and returns the rest of b.
 func cutChange(b []byte) (Change, []byte, error) {
 	op, callback, addrLen := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
 	if b[0]&flagIPv6 != 0 {

@@ -6,8 +6,11 @@ import (
 	"slices"
 )
 
-// Standby is the receiving end of the stream by which a holder replicates one VIP's connections. It turns the messages, first a
-// snapshot and then numbered batches, into changes to the local conntrack table.
+// Standby is the receiving end of the stream by which a holder replicates one VIP's connections. It turns the messages into
+// changes to the local conntrack table.
+//
+// A stream normally opens with a snapshot of the holder's table: Begin, any number of Snapshot messages, and End. If the local
+// table is already up to date, it opens with Resume instead. Numbered batches (Changes) follow, and a Beat is a keepalive.
 type Standby struct {
 	term      uint64   // the highest known election term
 	have      Position // the last term and batch that the local table had before this stream
@@ -29,8 +32,8 @@ const (
 // ErrStale means that the stream's term is over: another member has held the VIP since.
 var ErrStale = errors.New("the stream is of an earlier holder")
 
-// NewStandby returns a Standby that accepts the holder of term or of a later one. have and exact are the last Position
-// and Exact of the previous Standby.
+// NewStandby returns a Standby that accepts the holder of term or of a later one. startPosition and startedExact are the last
+// Position and Exact of the previous Standby.
 func NewStandby(term uint64, have Position, exact bool) *Standby {
 	return &Standby{term: term, have: have, exact: exact}
 }
@@ -49,8 +52,9 @@ func (s *Standby) Position() Position {
 	return Position{Term: s.term, Seq: s.next - 1}
 }
 
-// Exact reports whether the local table has nothing beyond its Position. A snapshot takes time, and so may already contain
-// changes of the batches before s.end.
+// Exact reports whether the local table has nothing beyond its Position. Only then may a later stream resume without a snapshot.
+// Right after a snapshot that is not so: the holder has taken time to read its table, so the snapshot may already contain changes
+// of the batches before firstBatchAfterSnapshot.
 func (s *Standby) Exact() bool {
 	return s.phase == fresh && s.exact || s.phase == streaming && s.next >= s.end
 }
@@ -106,7 +110,7 @@ func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error
 }
 
 // compare marks each flow of the snapshot as Put, or as Replace if the local entry has another NAT mapping. The local flows that
-// the snapshot does not list stay in unmatched, for sweep.
+// the snapshot does not list stay in unmatched, for deleteUnmatched.
 func (s *Standby) compare(flows []Change) []Change {
 	for i, c := range flows {
 		own, there := s.unmatched[c.Flow.Key]
@@ -119,7 +123,7 @@ func (s *Standby) compare(flows []Change) []Change {
 	return flows
 }
 
-// sweep returns a Delete for each local flow that the snapshot did not list.
+// deleteUnmatched returns a Delete for each local flow that the snapshot did not list.
 func (s *Standby) sweep() []Change {
 	ended := make([]Change, 0, len(s.unmatched))
 	for _, f := range s.unmatched {

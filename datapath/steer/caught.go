@@ -24,9 +24,11 @@ const Proxied = "l7_proxied"
 // toProxy is the fwmark of packets that Cilium redirects to a proxy.
 var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagicMask}
 
-// Caught describes the packets that the agent's nftables rules act on. Beside a CNI that bypasses netfilter, as Cilium does,
-// BPF programs use it to decide which packets to catch and redirect there. A source address maps to a class, which is a list of
-// destinations that pods with the same routes share.
+// Caught tells the BPF programs on a node with Cilium which packets to catch. Cilium forwards pods' packets past netfilter, so
+// the programs must redirect those that the agent's nftables rules act on.
+//
+// The lookup has two steps. A packet's source address gives a Sender, and the Sender's class gives the destinations to catch.
+// Pods with the same routes share a class.
 type Caught struct {
 	Pods   map[netip.Addr]Sender
 	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
@@ -49,15 +51,16 @@ func NewCaught() *Caught {
 	return &Caught{Pods: map[netip.Addr]Sender{}, Ranges: map[netip.Prefix]Sender{}, Classes: map[string][]nf.Target{}}
 }
 
-// Add adds one address family's packets: those that the rules of Table, AddHairpin and Responses.AddTo act on. podRanges has
-// the node's pod CIDRs and the pods that the agent knows. hairpin has the ports of VIPs that this node's pods may connect to,
-// and responses the pods whose DNS responses the agent inspects.
+// Add adds the packets of one address family that the agent's rules act on:
+//   - those that the plan's routes match, also from pods in podRanges that the agent does not know yet
+//   - hairpin connections, from this node's pods to a VIP's ports
+//   - the DNS responses to the pods in responses
 func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRanges, hairpin cluster.Hairpin, responses Responses) {
 	// A classifier's targets need a value other than 0. Only a match counts here, so all get the same value.
 	const found = 1
-	// plan.Excluded has the cluster's own CIDRs, which no route matches. But some packets to VIPs must be caught: those of
-	// hairpin connections, and those of pods without a usable route. So the excluded CIDRs that contain a VIP do not go into
-	// Except, and are subtracted only from the routes' own targets.
+	// plan.Excluded has the cluster's own CIDRs, which no route matches, so they normally go into c.Except. But Except overrides
+	// everything, and some packets to VIPs must be caught: those of hairpin connections, and those of pods without a usable
+	// route. So an excluded CIDR that contains a VIP is subtracted only from the routes' own destinations.
 	var ofVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
@@ -73,7 +76,8 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRan
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
 		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
 	}
-	// class adds the class that has its own targets and everyPod, and returns its name, or "" if it would be empty.
+	// addClass adds a class with the destinations in own and in everyPod. It returns the name of the class, or "" if it would be
+	// empty.
 	class := func(name string, own []nf.Target) string {
 		if len(own)+len(everyPod) == 0 {
 			return ""
@@ -104,7 +108,7 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRan
 	c.NonPodAddrs = append(c.NonPodAddrs, plan.VIPs...)
 }
 
-// without returns the targets with further exceptions.
+// withExceptions returns a copy of the targets, with the ranges added to their exceptions.
 func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 	targets = slices.Clone(targets)
 	for i := range targets {
@@ -119,8 +123,8 @@ func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.
 func AddInlets(t *nf.Table, cfg tunnel.Config) {
-	// This loop changes three kinds of chain: those that mark a packet for a VIP, the one that classifies pods' packets, and
-	// the one that masquerades hairpin connections.
+	// The cases are, in order: the chains that mark a packet for a VIP, the chain that classifies pods' packets, and the chain
+	// that masquerades hairpin connections.
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
 		case strings.HasPrefix(c.Name, toVIPPrefix):

@@ -7,22 +7,23 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// ByClusterIP names a counter of rejected packets. It counts this case: a route lists a Service's ClusterIP as a destination,
-// and kube-proxy DNATs the packet to an endpoint outside the cluster that none of the pod's routes lists. Routes match after
-// DNAT, so none steers the packet, and it would leave with the node's IP.
+// A route may list a Service's ClusterIP, such as 10.96.0.7, as a destination. kube-proxy may DNAT a packet for it to an endpoint
+// outside the cluster, such as 203.0.113.9. Routes match after DNAT. So unless one of the pod's routes lists that endpoint too,
+// the packet would leave with the node's IP. This file adds the rules that reject it instead.
+
+// ByClusterIP names the counter and the chain of those rejected packets.
 const ByClusterIP = "held_cluster_ip"
 
-// RejectClusterIPs adds the rules that reject the packets which ByClusterIP counts. The rules come after the route lookups of
-// Table and DropFromIPVS. They look up the destination twice: before DNAT in c.Listed (the routes' ClusterIPs), and after DNAT
-// in c.Outside (all addresses outside the cluster). DNS and the API servers stay reachable. s is used only for its list of API
-// servers.
+// RejectClusterIPs adds those rules to t. They come after the route lookups, so they see only packets that no route has matched.
+// A packet is rejected if its destination was in clusterIPs.Listed before DNAT, and is outside the cluster (clusterIPs.Outside)
+// after DNAT. DNS and exemptions.APIServers stay reachable. The other fields of exemptions are not used.
 func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 	if len(c.Listed.Sources) == 0 {
 		return
 	}
 	const listed, endpoints = "cluster-ips", "endpoints"
 	c.Listed.Name, c.Listed.BeforeDNAT = listed, true
-	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}} // every match in c.Listed has the value 1
+	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}} // a match in Listed always has the value 1
 	for i := range t.Chains {
 		switch chain := &t.Chains[i]; {
 		case chain.Hook == nf.PreroutingTranslated:

@@ -10,10 +10,11 @@ import (
 // FallbackName is the name of the table that Fallback returns.
 const FallbackName = TableName + "_shut"
 
-// Fallback returns a simpler nftables table that fails closed while the kernel rejects t, a result of Table. The fallback only
-// filters, so it needs no NAT. It rejects the connections that t would steer. It drops those that t would drop because the pod
-// is unknown or not selected. An earlier version of t may still be in the kernel, so the packets that are routed into the
-// tunnel device pass.
+// Fallback returns a simpler nftables table, which fails closed while the kernel rejects the agent's main table t. t is a result
+// of Table. The fallback only filters, so it needs no NAT:
+//   - It rejects the connections that t would send into the tunnel.
+//   - It drops those that t would drop because the pod is unknown or not selected.
+//   - It lets packets into the tunnel device pass, because an earlier version of t may still be in the kernel.
 //
 // The fallback is built from t. The chains that drop are copied, and every result of the route lookup leads to a reject instead
 // of a VIP's mark.
@@ -26,7 +27,8 @@ func Fallback(t nf.Table, device string) nf.Table {
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}}
 	for _, c := range t.Chains {
-		// Copy the chains that drop: those of unmatchedDrops, which begin at "pods", and those of DropRouteless.
+		// Copy the chains that drop. "pods" looks up the local pods' packets that no route has matched, and leads to UnknownPod
+		// and NotSelected. routeless does the same for pods that ask for an unusable route, and leads to NoRoute.
 		if slices.Contains([]string{"pods", UnknownPod, NotSelected, routeless, NoRoute}, c.Name) {
 			out.Chains = append(out.Chains, withoutRecording(c))
 		}
@@ -51,9 +53,9 @@ func Fallback(t nf.Table, device string) nf.Table {
 	return out
 }
 
-// Blocked returns what the kernel's routing must block while the kernel rejects the Fallback table too. destinations are those
-// of all routes, on every port. sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to
-// no known pod.
+// BlockedCIDRs is for the last resort: if the kernel rejects the Fallback table too, its routing must block the traffic from
+// sources to destinations. sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to no known
+// pod. destinations are those of all routes, on every port.
 func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	var from, to []nf.Target

@@ -12,10 +12,13 @@ const (
 	knownPodSet          = "known"     // has the node's pods that the agent knows
 )
 
-// unmatchedDrops has the rules for packets that no route has matched. They drop packets to a route's destination from pods that
-// the agent does not know yet, and packets to the destination of an exclusive route (spec.exclusive) from pods that it does not
-// select. The drop comes before conntrack confirms the connection, which happens on the way out
-// (net/netfilter/nf_conntrack_proto.c). So no entry with the wrong path is left, and a retransmission is classified again.
+// unmatchedDrops has the rules for packets that no route has matched. They drop two kinds:
+//
+//   - Packets to a route's destination from a pod that the agent does not know yet. The route may turn out to select that pod.
+//   - Packets to the destination of an exclusive route (spec.exclusive) from a pod that the route does not select.
+//
+// The drop comes before conntrack confirms the connection, which happens on the way out (net/netfilter/nf_conntrack_proto.c). So
+// no entry with the wrong path is left, and a retransmission is classified again.
 type unmatchedDrops struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
@@ -27,8 +30,8 @@ func newUnmatchedDrops(plan cluster.Plan, h cluster.UnknownPodRanges) unmatchedD
 	const found = 1 // what the classifiers yield for a match
 	forUnknown, forExclusive := cluster.FailClosedClassifier(unknownPodClassifier, plan, found), cluster.Exclusive(exclusiveClassifier, plan, found)
 	out := unmatchedDrops{sets: []nf.Set{{Name: knownPodSet, Addrs: h.Known}}}
-	// drop adds the classifier, and a chain that counts and drops its matches. It returns the rule that does the lookup, or nil
-	// if the classifier has no destinations.
+	// addDropLookup adds the classifier, and a chain that counts and drops its matches. It returns the rule that does the lookup,
+	// or nil if the classifier has no destinations.
 	drop := func(c nf.Classifier, match nf.Match, counter string) []nf.Rule {
 		if len(c.DefaultTargets) == 0 {
 			return nil
@@ -42,20 +45,21 @@ func newUnmatchedDrops(plan cluster.Plan, h cluster.UnknownPodRanges) unmatchedD
 	if len(unknown) == 0 && len(notSelected) == 0 {
 		return out
 	}
+	// The lookups are in the chain "pods", which only packets from pods reach.
 	for _, r := range h.Ranges {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcNet: r}, Action: nf.Goto{Chain: "pods"}})
 	}
 	if len(notSelected) > 0 {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcSet: knownPodSet}, Action: nf.Goto{Chain: "pods"}, Why: "a known pod, also outside the pod CIDRs"})
 	}
-	// Count the NotSelected packets by namespace too, before they are dropped.
+	// Count the packets that exclusive routes drop by namespace too.
 	for _, r := range h.CountedNamespaces {
 		if len(notSelected) == 0 {
 			break
 		}
 		set := "pods-of-" + r.Namespace
 		out.sets = append(out.sets, nf.Set{Name: set, Addrs: r.Addrs})
-		notSelectedRules := &out.chains[len(out.chains)-1].Rules // the chain that drop has added last
+		notSelectedRules := &out.chains[len(out.chains)-1].Rules // the chain NotSelected, which was added last
 		*notSelectedRules = append([]nf.Rule{{Match: nf.Match{SrcSet: set}, Count: NotSelectedOf(r.Namespace)}}, *notSelectedRules...)
 	}
 	out.chains = append([]nf.Chain{{Name: "pods", Rules: append(unknown, notSelected...)}}, out.chains...)

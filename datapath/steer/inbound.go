@@ -7,10 +7,13 @@ import (
 )
 
 // This file builds the agent's nftables chains for packets that arrive through the tunnel: replies to the pods' connections,
-// gateways' probes, and callbacks, which are partners' inbound connections through a VIP. b.noMark matches a fwmark or ct mark
-// in which Sallyport's bits are zero. HostZone matches conntrack zone 0, which the agent's connections use. A gateway on the
-// same host has a zone of its own. nodeSet has the nodes' addresses, and tunnelEndSet has those and the addresses from which the
-// VIPs' holders send tunnel packets.
+// gateways' probes, and callbacks, which are partners' inbound connections through a VIP. The rules use these names:
+//
+//   - b.noMark matches a fwmark or ct mark in which Sallyport's bits are zero.
+//   - HostZone matches conntrack zone 0, which the agent's connections use. A gateway on the same host has a zone of its own.
+//   - nodeSet has the nodes' addresses. tunnelEndSet has those, and the addresses from which the VIPs' holders send tunnel
+//     packets.
+//   - senderSet has the addresses of the pods that a route selects, or has selected.
 
 type receiveChains struct {
 	prerouting, atPort, input, unknownSender nf.Chain // for the outer packet
@@ -19,7 +22,7 @@ type receiveChains struct {
 
 // receiveFromTunnel accepts tunnel packets only from nodes and VIPs, and inner packets only for known connections.
 func (b *builder) receiveFromTunnel() (c receiveChains) {
-	// A packet to this host's tunnel port that has a mark was already checked by a gateway on this host.
+	// Only packets without a fwmark are checked. One that has a fwmark was already checked by a gateway on this host.
 	c.prerouting = nf.Chain{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
 		{Match: nf.Match{Mark: &b.noMark, Protocol: b.udp, DstPort: b.cfg.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
 	}}
@@ -30,20 +33,22 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	if len(b.chainByOuterSource) > 0 {
 		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.chainByOuterSource})
 	}
-	// The drop of unknown senders waits for the input hook. Before conntrack, such a packet may still be a reply to a pod whose
-	// source port was masqueraded to the tunnel's port.
+	// Unknown senders are dropped at the input hook, and not at prerouting. A pod's source port may have been masqueraded to the
+	// tunnel's port, and before conntrack a reply to that pod looks like a tunnel packet.
 	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: tunnelEndSet}, Action: nf.Goto{Chain: "stranger"}},
 	}}
 	c.unknownSender = nf.Chain{Name: "stranger", Rules: []nf.Rule{
 		{Match: nf.Match{NotMark: &b.noMark, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
-		// The inner packet is for a pod or a node, so the sender is probably a gateway and no port scan.
+		// If the inner packet is for a pod or a node, the sender is probably a gateway and no port scan.
 		{Match: nf.Match{InnerDstSet: innerDstSet}, Count: UnknownGateway},
 		{Count: UnknownSender, Action: nf.Drop{}},
 	}}
-	// Replies to the pods do not enter this chain, and the connections of a gateway on this host carry a VIP's ct mark. Any
-	// other packet belongs to a connection that this node does not know, and is dropped. Otherwise conntrack would record the
-	// connection as begun by the partner. The pod's packets would count as replies, and would miss the tunnel.
+	// This chain drops the inner packets of connections that this node does not know. Otherwise conntrack would record such a
+	// connection as begun by the partner. The pod's packets would then count as replies, and would miss the tunnel.
+	//
+	// Replies to the pods do not enter the chain. The connections of a gateway on this host do, and pass because they have a
+	// VIP's ct mark.
 	c.inner = nf.Chain{Name: "from-tunnel", Rules: []nf.Rule{
 		// If a route's VIP is an address of this host, the tunnel leads back here. No gateway SNATs such a packet.
 		{Match: nf.Match{HostZone: true, OriginalSrcSet: senderSet}, Count: NoConnection, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
@@ -58,8 +63,8 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 		// was tunnelled here after this host took over the VIP.
 		{Match: nf.Match{State: nf.Invalid}, Count: NoConnection, Action: nf.Drop{}},
 	}}
-	// Gateways ping a node through the tunnel. A pool is a route with several VIPs, and only agents that support pools have this
-	// chain.
+	// Gateways ping a node through the tunnel, to learn whether it has an agent and whether that agent supports pools. A pool is
+	// a route with several VIPs. Only agents that support pools have this chain.
 	c.poolProbe = nf.Chain{Name: PoolProbe, Rules: []nf.Rule{
 		{Match: nf.Match{SrcSet: tunnelEndSet, NotSrcSet: nodeSet}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
 		{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
@@ -75,12 +80,12 @@ type callbackChains struct {
 // receiveCallbacks pins a callback to the VIP that it came through, by giving it that VIP's ct mark, and sends the pod's replies
 // back to that VIP.
 func (b *builder) receiveCallbacks() (c callbackChains) {
-	// A callee is a pod that can receive callbacks. These rules send packets to a callee, and packets from one, to the two
-	// chains.
+	// A callee is a pod that can receive callbacks. The rules in toCallee send packets for a callee to the chain "called". Those
+	// in fromCallee send a callee's packets to the chain that picks the VIP by the ct mark.
 	toCallee, fromCallee := b.marked.calleeRules(b.v6, "called", byConnVIPChain)
-	// This chain gets the packets that have a fwmark, which pods' packets never have. On a packet out of the tunnel device, the
-	// fwmark identifies the VIP that it came through. Any other has its fwmark from a gateway on this host, which marks the
-	// packets that are tunnelled to it, and is left alone.
+	// This chain gets the packets that have a fwmark, which pods' packets never have. If the packet comes out of the tunnel
+	// device, its fwmark identifies the VIP that it came through. Otherwise a gateway on this host has set the fwmark, and the
+	// packet is left alone.
 	c.markedIn = nf.Chain{Name: "marked-in", Rules: []nf.Rule{
 		{Match: nf.Match{NotIn: b.cfg.Device}, Action: nf.Return{}},
 		{Match: nf.Match{HostZone: true, State: nf.New}, Action: nf.Goto{Chain: "new-call"}},

@@ -16,8 +16,8 @@ const fromIPVS = "from-ipvs"
 
 // DropFromIPVS adds the rules that drop the packets which ByIPVS counts. It uses the output hook, which a pod's packet passes
 // after IPVS has translated its destination (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Every tunnel packet passes
-// that hook too, so only a node with IPVS gets these rules. Of s, only the API servers' addresses are used. marked has the ct
-// marks that the agent gives to steered connections.
+// that hook too, so only a node with IPVS gets these rules. routeless supplies only the API servers' addresses, which stay
+// reachable. marked has the ct marks that the agent gives to steered connections.
 func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
 	// The classifier looks up a packet's source and destination, and yields found if any route matches.
 	const found = 1
@@ -29,8 +29,9 @@ func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.R
 		}},
 		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exemptDNSAndAPIServer(s), []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
-			// A connection that is already steered.
+			// Let a connection pass that already has the ct mark of a VIP.
 			{Match: nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
+			// If a route matches, go to the chain that counts and drops the packet.
 			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{found: ByIPVS}}},
 			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		})},

@@ -24,11 +24,12 @@ const (
 	questionAt = 8 + 12
 )
 
-// Responses hands the DNS responses for pods with FQDN destinations to the node's agent.
+// Responses builds the nftables rules that hand DNS responses to the node's agent, if they go to a pod with FQDN destinations.
+// The agent inspects each response, so that the pod gets only addresses that the rules send through the VIP.
 //
-// One chain marks the responses. Table sally_dns then queues them for the agent, whose verdict clears the mark. A
-// response that reaches the second chain with the mark was not inspected: it is dropped if it is about a route's name,
-// and passes otherwise, so that pods can resolve other names while the agent is down.
+// The chain dns-before-queue gives the responses a fwmark. Table sally_dns then queues them for the agent, whose verdict clears
+// the mark. A response that still has the mark in dns-after-queue was not inspected. It is dropped if it is about a route's
+// hostname. Otherwise it passes, so that pods can resolve other names while the agent is down.
 type Responses struct {
 	Tunnel tunnel.Config
 	// Pods are the known pods whose responses are inspected. Responses to pods that the agent does not know yet are inspected
@@ -38,9 +39,9 @@ type Responses struct {
 	Aliases []string
 }
 
-// Queue describes the packets that go to the NFQUEUE with this number. They have the same fwmark as the replies that a gateway
-// tunnels to pods, so NotOut excludes the packets that leave by the tunnel device. The mark does not touch the bits of
-// tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
+// Queue describes the packets that go to the NFQUEUE with this number. Their fwmark is the one that a gateway on this host gives
+// to the replies that it tunnels to pods. NotOut keeps those out of the queue, because they leave by the tunnel device. The mark
+// does not touch the bits of tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
 	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
@@ -81,7 +82,8 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 			{Match: nf.Match{Protocol: tcp}, Count: Uninspected, Action: nf.Drop{}, Why: "a rule cannot match names in DNS over TCP"},
 			{Action: nf.Goto{Chain: "dns-aliases"}},
 		}},
-		// The aliases have their own chain, because they change more often than the hostnames.
+		// The next chains drop the responses about aliases, then about wildcards, and then about the pod's exact hostnames. The
+		// aliases have their own chain, because they change more often than the hostnames.
 		nf.Chain{Name: "dns-aliases", Rules: append(dropResponses(r.Aliases), nf.Rule{Action: nf.Goto{Chain: "dns-hosts"}})},
 		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
 		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
@@ -89,14 +91,14 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 	addOwnHosts(t, plan, pods)
 }
 
-// mostOwnRules limits the number of rules that addOwnHosts adds. Pods whose chain would exceed the limit share the chain
+// maxPerPodRules limits the number of rules that addPerPodChains adds. Pods whose chain would exceed the limit share the chain
 // dns-exact, which drops the uninspected responses about the exact hostnames of all routes.
 const mostOwnRules = 4096
 
-// addOwnHosts adds chains that drop a pod's uninspected responses only if they are about an exact hostname of its own routes.
-// That keeps one team's route from affecting the DNS of other teams' pods: a team that may edit its own route can add exact
-// hostnames to it, but no wildcards. Pods with the same hostnames share a chain, so a new pod usually changes only the set of
-// that chain.
+// addPerPodChains adds chains that drop a pod's uninspected responses about the exact hostnames of its own routes, and of no
+// others. A team that may edit its route can add exact hostnames to it, and must not thereby affect the DNS of other teams' pods.
+// Wildcards need no such chains, because a team cannot add any. Pods with the same hostnames share a chain, so a new pod usually
+// changes only the set of that chain.
 func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 	podsOf, rules := map[string][]netip.Addr{}, 0 // podsOf is by chain name
 	chainOf := map[string]string{}                // a pod's routes, as text → the name of their chain

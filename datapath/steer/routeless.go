@@ -8,17 +8,18 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// A pod is routeless if it names an EgressRoute that it cannot use, such as one that does not exist. The intended destinations
-// are then unknown. To fail closed, its packets to addresses outside the cluster are dropped.
+// A pod is routeless if its annotation names an EgressRoute that it cannot use, such as one that does not exist. The intended
+// destinations are then unknown. To fail closed, its packets to addresses outside the cluster are dropped.
 
-// NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
-// packets to the destinations of a route that only drops traffic, such as a deleted one (cluster.PlannedRoute.Blocks).
+// NoRoute names the chain that drops a routeless pod's packets, and its counter. The counter also has the packets to the
+// destinations of a route that only drops traffic, such as a deleted one (cluster.PlannedRoute.Blocks).
 const NoRoute = "held_no_route"
 
 const (
+	// These are names of nftables objects. A classifier is a lookup of the destination in nftables maps.
 	routeless         = "routeless"   // the set of the pods that name an unusable route, and their chain
 	outsideClassifier = "outside"     // finds the addresses outside the cluster
-	inPool            = "masqueraded" // the classifier and the chain for the addresses of the CNI's pod pool
+	inPool            = "masqueraded" // the classifier and the chain for masqueraded packets into the pod pool
 )
 
 // exemptDNSAndAPIServer returns the rules that keep DNS and the API server reachable.
@@ -32,22 +33,22 @@ func exemptDNSAndAPIServer(s cluster.Routeless) []nf.Rule {
 	return rules
 }
 
-// DropRouteless adds the rules that block the external traffic of routeless pods. The rules come after those of Table and
-// DropFromIPVS, so that a pod's usable routes still apply, and so do the exclusive routes, which close their destinations to
-// other pods.
+// DropRouteless adds the rules that block the external traffic of routeless pods. Call it after Table and DropFromIPVS, so that
+// their rules come first. A pod's usable routes then still apply, and so do exclusive routes, which close their destinations to
+// the pods that they do not select.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
 	}
-	// s.Ranges has the node's pod CIDRs while a routeless pod has no known address yet. Any unknown sender there may be that
-	// pod.
+	// While a routeless pod's address is not known yet, any unknown sender in the node's pod CIDRs may be that pod. s.Ranges then
+	// has those CIDRs, and is otherwise empty.
 	dispatch := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
 	for _, pods := range s.Ranges {
 		dispatch = append(dispatch, nf.Rule{
 			Match: nf.Match{SrcNet: pods, NotSrcSet: knownPodSet}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
 		})
 	}
-	// Add the dispatch to each chain in which a pod's packet can end up after no route has matched it.
+	// Append these rules to each chain in which a pod's packet can end up after no route has matched it.
 	for i := range t.Chains {
 		if c := &t.Chains[i]; c.Hook == nf.PreroutingTranslated || c.Name == "pods" || c.Name == fromIPVS {
 			c.Rules = append(c.Rules, dispatch...)
@@ -60,8 +61,9 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 		nf.Chain{Name: routeless, Rules: append(exemptDNSAndAPIServer(s), drop)},
 		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
 	)
-	// s.InPool has the parts of the CNI's pod address pool that may also contain partners. There, only the node's masquerading
-	// shows that a packet goes to a partner and not to a pod. So these rules run after SNAT, in postrouting (BeforeQueue).
+	// The CNI's pod pool counts as inside the cluster, so the rules above let packets to it pass. But a wide pool, such as
+	// 10.0.0.0/8, may also contain partners. s.InPool has those parts of it. Only the node's masquerading shows that a packet
+	// there goes to a partner and not to a pod. So the following rules run after SNAT, in postrouting (BeforeQueue).
 	if len(s.InPool) == 0 {
 		return
 	}
@@ -80,7 +82,8 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 // AddRouteless adds the packets that DropRouteless drops to c, so that the BPF programs on a node with Cilium divert them to
 // netfilter. Call it after Caught.Add.
 func (c *Caught) AddRouteless(s cluster.Routeless) {
-	// widen moves a sender to a class that has its present destinations, plus all addresses outside the cluster.
+	// A sender's class is the list of destinations for which its packets are diverted. widen gives the sender a new class: its
+	// present destinations, plus all addresses outside the cluster.
 	widen := func(sender Sender) Sender {
 		name := sender.Class + " and " + s.Outside.CIDR.String()
 		c.Classes[name] = append(slices.Clone(c.Classes[sender.Class]), s.Outside)

@@ -9,9 +9,14 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// Table returns the agent's nftables table for one address family's part of a plan. vips are the VIPs that this node has policy
-// routes for. unknownPods has the pod CIDRs in which packets from unknown pods are dropped. marked describes the connections
-// that earlier plans have marked.
+// Table returns the agent's nftables table for one address family's part of a plan. The table sends the selected pods' packets
+// into the tunnel, and accepts the packets that come back.
+//
+// A classifier, a set of nftables maps, finds the VIP for a new connection by its source and destination. Each VIP has a mark. As
+// the fwmark it routes a packet to that VIP, and as the ct mark it "pins" the connection to that VIP.
+//
+// vips are the VIPs that this node has policy routes for. unknownPods has the pod CIDRs in which packets from unknown pods are
+// dropped. marked describes the connections that earlier plans have marked.
 func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, unknownPods cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
 	b := newBuilder(cfg, v6, plan, vips, marked)
 	drops := newUnmatchedDrops(plan, unknownPods)
@@ -42,7 +47,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, unknownPods cluster.Un
 	}
 }
 
-// builder has the values that the functions which build the table's chains share. Those are in outbound.go and inbound.go.
+// builder has the values that all chains of the table need. Its methods in outbound.go and inbound.go build those chains.
 type builder struct {
 	cfg    tunnel.Config
 	v6     bool
@@ -55,8 +60,8 @@ type builder struct {
 	marks          map[netip.Addr]uint32 // by VIP
 	vipTunnelAddrs []netip.Addr          // where tunnel packets for the VIPs go (PolicyRoute.Inside)
 
-	// The names of the chains of chainsOfVIPs, by a VIP's mark: for a new connection, for one that is pinned to the VIP, and
-	// for a callback. chainByOuterSource finds the chain by a tunnel packet's source instead.
+	// These map a VIP's mark to the names of its chains (see chainsOfVIPs): for a new connection, for a pinned one, and for a
+	// callback. chainByOuterSource maps a VIP's tunnel address to the chain for the tunnel packets from that address.
 	chainForNew, chainForPinned, chainForCallback map[uint32]string
 	chainByOuterSource                            nf.GotoBySource
 }
@@ -71,8 +76,8 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 		vip := v.VIP.String()
 		b.marks[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
 		b.chainForNew[v.Mark], b.chainForPinned[v.Mark], b.chainForCallback[v.Mark] = toVIPPrefix+vip, toVIPPrefix+"pinned-"+vip, "called-by-"+vip
-		// OfNode means that the VIP's tunnel address is, by mistake, also a node's address. Tunnel packets from it may then be
-		// replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
+		// Leave out a VIP whose tunnel address is, by mistake, also a node's address (OfNode). Tunnel packets from that address
+		// may be replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
 		if !v.OfNode {
 			b.chainByOuterSource[v.Inside] = atPortFromPrefix + vip
 		}
@@ -86,12 +91,12 @@ func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, 
 // replies, which no VIP has.
 func (b *builder) noVIPMark() nf.Masked { return b.mark(b.cfg.Marks.Value(b.cfg.Marks.ReplySlot())) }
 
-// blockedValue is the classifier's value for a route that is not in effect. It is no VIP's mark.
+// blockedValue is the classifier's value for a route whose packets are dropped. It is no VIP's mark.
 func (b *builder) blockedValue() uint32 { return ^b.noMark.Mask }
 
-// markOf returns the classifier's value for a route's packets.
+// classifierValue returns the classifier's value for a route's packets.
 func (b *builder) markOf(r cluster.PlannedRoute) uint32 {
-	if r.Blocks && !r.Rejects { // the route only drops traffic, for example because it is deleted or invalid
+	if r.Blocks && !r.Rejects { // a placeholder that only drops traffic, as for a deleted or invalid route
 		return b.blockedValue()
 	}
 	if mark, known := b.marks[r.VIP()]; known {
@@ -122,8 +127,8 @@ func (b *builder) chainsOfVIPs() (chains []nf.Chain) {
 				{Action: nf.SetMark(m)},
 				{Action: nf.SetConnMark(m), Why: "pin the connection to this VIP"},
 			}},
-			// The first packets of a partner that connects to a VIP have the VIP as the tunnel's outer source. They get that
-			// VIP's mark, which survives decapsulation and is then copied to the connection.
+			// A callback's first tunnel packets have the VIP as their outer source. This chain gives them that VIP's fwmark,
+			// which survives decapsulation. The next chain then copies it to the connection.
 			nf.Chain{Name: atPortFromPrefix + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: nf.NoTrack{}}}},
 			nf.Chain{Name: b.chainForCallback[v.Mark], Rules: []nf.Rule{
 				{Action: nf.SetConnMark(m)},

@@ -9,8 +9,8 @@ import (
 // On a gateway with several networks, each VIP has an outward table: a routing table with its routes to the partners.
 // A packet from the tunnel selects that table by the VIP's fwmark.
 
-// OutwardTable returns the number of a VIP's outward table. These tables follow the agent's last one, in the order of the VIPs'
-// own table numbers.
+// OutwardTable returns the number of a VIP's outward table. The outward tables follow BypassTable, the last table of an agent.
+// They are in the same order as the agent's tables for the VIPs (w.Table).
 func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
 
 // outwardPriority returns the priority of the ip rules for the outward tables. It comes before all rules of an agent, which
@@ -28,8 +28,9 @@ func (c Config) CheckOutwardRoom() error {
 	return nil
 }
 
-// ErrorBit returns the highest fwmark bit outside the mask. A gateway sets it, with the VIP's fwmark, on its own ICMP errors
-// for one route lookup. Without it, such an error would match the agent's ip rule and go into the tunnel.
+// ErrorBit returns the highest fwmark bit outside the mask. It marks the ICMP errors that a gateway itself sends to partners.
+// Such an error needs the VIP's fwmark to select the outward table. But that fwmark alone would match the agent's ip rule, and
+// send the error into the tunnel. The gateway sets the bit only for one route lookup.
 func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask) }
 
 // Outward returns a plan with the ip rules for the outward tables of one address family. The caller adds the routes. A packet
@@ -39,8 +40,8 @@ func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	if len(policyRoutes) == 0 {
 		return p
 	}
-	// Each VIP has two rules that look up its table: for packets from the tunnel, and for the host's own ICMP errors (iif lo).
-	// Two more rules jump to past, a no-op rule after all of Sallyport's, if that lookup has found no route.
+	// Each VIP has four rules. The first two look up its table: one for packets from the tunnel, and one for the host's own ICMP
+	// errors (iif lo). If the table has no route, the other two jump to a no-op rule that comes after all of Sallyport's rules.
 	lookUp := c.outwardPriority()
 	past := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()
@@ -57,9 +58,9 @@ func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	return p
 }
 
-// OutwardMarks returns the fwmark of each VIP for which Sallyport's ip rules select an outward table. The rules must be in the
-// kernel's order, in which the reservations are last. A reservation is a rule that routes nothing, and only records which VIP
-// (ReservedFor) has a fwmark.
+// OutwardMarks reads from the kernel's ip rules which VIPs have an outward table, and returns their fwmarks. A lookup rule has
+// only the fwmark. The VIP comes from a reservation: a rule that routes nothing, and only records which VIP (ReservedFor) has a
+// fwmark. The rules must be in the kernel's order, in which the reservations are last.
 func OutwardMarks(rules []Rule) map[netip.Addr]uint32 {
 	selects := map[uint32]bool{}
 	marks := map[netip.Addr]uint32{}

@@ -13,10 +13,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// If two members have the same name by mistake, names.go decides which of them is heard. It must first know that both exist. A
+// received datagram does not prove that: somebody without the gossip key may have recorded it earlier, and replayed it. So this
+// file pings the address.
+
 const (
-	// answerValidFor is how long an answered ping proves that a member is there; silenceValidFor is how long silence proves that
-	// it is not. muteFor is how long a member stops sending after it has heard an older one of its name, and nameBoundFor how
-	// long a name stays bound to an address (names.go).
+	// answerValidFor is how long an answered ping proves that a member is there (3 s). silenceValidFor is how long an unanswered
+	// one proves that it is not (1 s). Both reuse times of names.go.
 	answerValidFor, silenceValidFor = muteFor, nameBoundFor
 	// pingTimeout is how long a member is pinged before it counts as silent.
 	pingTimeout = nameBoundFor
@@ -28,8 +31,7 @@ type namedAddr struct {
 	addr netip.AddrPort
 }
 
-// pingResults records which addresses answer pings for a member name that several addresses seem to use (see names.go). A
-// received datagram is no proof that a member is there: somebody without the key may have recorded it earlier, and replayed it.
+// pingResults has the pings that runPings is asked to send, and the results of earlier ones.
 type pingResults struct {
 	requests chan namedAddr
 	found    map[namedAddr]pingResult

@@ -18,15 +18,15 @@ import (
 const (
 	// hellosPerSecond is the total rate of hellos that a holder aims at. The more nodes there are, the longer each agent waits.
 	hellosPerSecond = 80
-	// helloDelay allows for a hello that is late, as when its first SYN went to the previous holder.
+	// helloLateness allows for a hello that is late, as when its first SYN went to the previous holder.
 	helloDelay = 2 * time.Second
 	// helloValidFor is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
 	// rules stay.
 	helloValidFor = time.Minute
 )
 
-// helloEvery returns the time between two hellos of an agent. Again keeps it within the protocol's limits. It is a multiple of
-// holderapi.HelloEvery, the agents' tick.
+// helloEvery returns the time between two hellos of an agent. The method Welcome.Again clamps it to the protocol's limits. The
+// result is a multiple of holderapi.HelloEvery, the agents' tick.
 func helloEvery(nodes int) time.Duration {
 	return holderapi.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(holderapi.HelloEvery)
 }
@@ -35,9 +35,9 @@ func helloEvery(nodes int) time.Duration {
 type hello struct {
 	until time.Time             // when the hello expires
 	vips  map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
-	// dropFaults has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire after two
-	// missed hellos, at dropFaultsUntil. An agent that restarts after the repair has forgotten that it reported them, and so
-	// does not revoke them.
+	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire after two missed
+	// hellos, at dropFaultsUntil. They cannot wait to be revoked: an agent that restarts after the repair has forgotten that it
+	// reported them.
 	dropFaults      map[bool]cluster.Faults
 	dropFaultsUntil time.Time
 }
@@ -65,7 +65,8 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(interval.Seconds())}, nil
 }
 
-// confirmedByHello reports whether the node's last hello has the check's VIP and, for a check of a block, one of blockIDs.
+// confirmedByHello reports whether the node's last hello makes the probe q unnecessary. The hello must list q's VIP. If q is
+// about a block, it must also list one of blockIDs for that VIP.
 func (p *Probe) confirmedByHello(q nodeCheck, blockIDs []uint16) bool {
 	last, _ := p.hellos.Load(q.node)
 	h, _ := last.(hello)

@@ -80,9 +80,9 @@ func (p *Probe) Forget(from netip.Addr, lost []holderapi.Connection) error {
 	return table.Delete(entries)
 }
 
-// Lacking implements holderapi.Nodes. It returns those of a node's open connections that have no conntrack entry here. It
-// reveals nothing about the pods of other nodes. An address of no known pod counts as the node's own, so its connections are
-// returned too.
+// Lacking implements holderapi.Nodes. It returns those of a node's open connections that have no conntrack entry here. It leaves
+// out the connections of pods that are known to be on another node, so that it reveals nothing about them. A connection from an
+// address of no known pod is returned.
 func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking []holderapi.Connection, err error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
@@ -112,7 +112,7 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 		switch e, err := table.Find(tupleOf(c), p.env.SNAT.Zone); {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
-		// Protocol 0 means TCP. An entry of a closed TCP connection counts as missing.
+		// A connection is lacking if it has no entry (err), or if it is TCP (Protocol 0) and its entry is closed.
 		case isOwnPod[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
 			lacking = append(lacking, c)
 		}
@@ -125,9 +125,9 @@ func tupleOf(c holderapi.Connection) conntrack.Tuple {
 	return t.WithPorts(c.Pod.Port(), c.Partner.Port())
 }
 
-// SendTicket implements holderapi.Nodes. It sends the ticket, a secret, to the node in a ping through the tunnel. The ping's
-// source is inside, the address that nodes tunnel the VIP's packets to. The agent then presents the ticket, to prove that it
-// owns the node's address.
+// SendTicket implements holderapi.Nodes. It sends the ticket, a secret, to the node in a ping through the tunnel. The argument
+// inside is the ping's source: the address to which nodes tunnel the VIP's packets. The agent then presents the ticket, to prove
+// that it owns the node's address.
 func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	_, snap := p.env.Planned()
 	if _, err := nodeAt(snap, node); err != nil {

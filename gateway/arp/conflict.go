@@ -33,9 +33,9 @@ type conflicts struct {
 	now       func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
-	// claimed is told of each conflict, and may be nil. spare means that no route or connection uses the VIP, so this gateway
-	// does not defend it. withheld means that this gateway has not added or announced the VIP, so there is no conflict. See
-	// duplicateDetector.claimedByOther.
+	// onForeignUse is called when another host uses a held VIP, and may be nil. Its results say how to react. If the VIP is
+	// spare, no route or connection uses it, and this gateway does not defend it. If it is withheld, this gateway has not added
+	// or announced it, so there is no conflict. See duplicateDetector.claimedByOther.
 	claimed func(v vip.VIP) (spare, withheld bool)
 	log     *slog.Logger
 

@@ -47,13 +47,12 @@ type Observation struct {
 	VIP   netip.Addr
 	Port  uint16 // the VIP's port, as the partner sees it
 	Route uint16 // the ID of the EgressRoute
-	// Callback says that the partner opened the connection, and Caller is then the partner's source port. Key has the port that
-	// the pod sees. The two differ if the gateway had to change the port, because two callers' connections would otherwise have
-	// had the same tuple.
+	// Callback says that the partner opened the connection. CallerPort is then the partner's real source port, whereas Key has
+	// the one that the pod sees. They differ if the gateway had to change the port to keep two partners' connections apart.
 	Callback bool
 	Caller   uint16
 	Reset    bool // the connection was closed by a reset
-	Over     bool // the connection has closed
+	Over     bool // TCP has closed it; unlike Kind Closed, also set for an entry of a dump
 	Replied  bool // the side that did not open the connection has answered
 	// Expired says that a Gone connection timed out. Otherwise something deleted it.
 	Expired        bool

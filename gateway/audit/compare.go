@@ -15,9 +15,10 @@ type Missing struct {
 	id  uint32
 }
 
-// Compare reconciles the tracker with present, a dump of the table. It adds the connections that the tracker lacks. first is
-// true if a route has just become audited, as at the gateway's start. Connections that have closed already then get no record:
-// they are older than the audit, or recording them was an earlier run's job.
+// Compare adds to the tracker the connections that it lacks and that are in present, a dump of the table.
+//
+// first is true for the first dump after a route has become audited, as at the gateway's start. A connection that is closed in
+// that dump gets no record: it is older than the audit, or the gateway's previous run should have recorded it.
 //
 // Compare returns the connections that only the tracker has. It does not end them, because the kernel's events about their
 // deletion may still be on their way; see EndMissing.
@@ -33,14 +34,15 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		if known && e.id == s.ID {
 			continue
 		}
-		// The tracker has an earlier connection with the same key, and has missed its end.
+		// If the key is known but the conntrack ID differs, the tracker has missed the end of an earlier connection.
 		if known {
 			out = b.appendUnobserved(out, s.Key, e, at, d)
 		}
 		e = b.newEntry(s, d)
 		b.found++
-		// The connection has closed. written means that it needs no further end record, and skipped that it never got one. If
-		// the kernel counts traffic (Counting), the record waits for the entry's deletion, which brings the counters.
+		// A connection that has closed already gets its end record now, with two exceptions. In the first dump it gets none, so
+		// it is marked as written and skipped. If the kernel counts traffic (b.Counting), the record waits for the entry's
+		// deletion, which brings the counters.
 		if s.Over {
 			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
 			if !b.Counting && !e.written {
@@ -64,8 +66,8 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
-		// successorUnknown means that this gateway has lost the VIP, and does not know its new holder yet. The connection then
-		// stays, and Tracker.Holder later decides whether this gateway records its end.
+		// If this gateway has lost the VIP and does not know its new holder yet (successorUnknown), the connection stays.
+		// Tracker.Holder later decides whether this gateway records its end.
 		if known && e.id == m.id && !e.state.successorUnknown {
 			delete(b.open, m.key)
 			out = b.appendUnobserved(out, m.key, e, at, d)
@@ -74,9 +76,8 @@ func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *D
 	return out
 }
 
-// appendUnobserved appends the end record of a connection whose end the kernel's events did not show, if this gateway is the
-// one to record it. That requires that no end record is written yet. It also requires that the connection is known to have
-// closed, or that this gateway holds its VIP.
+// appendUnobserved appends the end record of a connection whose end the kernel's events did not show. It appends nothing if that
+// record is written already. It also appends nothing if the connection was last seen open and this gateway does not hold its VIP.
 func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
 	if e.written || e.closed == 0 && !e.state.held {
 		return out
@@ -99,7 +100,7 @@ func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 // other gateway has taken over.
 func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
-		// This gateway has lost the VIP, but has learnt of no other holder. So it records the ends that it had deferred.
+		// If this gateway has lost the VIP but has learnt of no other holder, it now records the ends that it had put off.
 		if p.successorUnknown {
 			p.held, p.successorUnknown = true, false
 			out = b.replayEnds(out, p, d)

@@ -15,7 +15,7 @@ type History struct {
 	Holders []Record `json:"holders"`
 	Losses  []Loss   `json:"losses"`
 
-	reading map[string]int // the index into Spans of each gateway in the log that is being read
+	reading map[string]int // by gateway: its index in Spans, for the log that is being read
 }
 
 // Span is the time that one log covers of one gateway.
@@ -83,9 +83,9 @@ type Gap struct {
 }
 
 const (
-	// agreeWithin is how far apart two gateways may record one change of the holder.
+	// holderRecordSkew is how far the times may differ at which two gateways record the same change of a VIP's holder.
 	agreeWithin = 5 * time.Second
-	// writtenWithin is how long after its time a record may be written. With conntrack accounting, a closed connection's record
+	// maxWriteDelay is how long after its time a record may be written. With conntrack accounting, a closed connection's record
 	// waits for the final byte counts: two minutes for the entry to expire, and up to one more for the kernel to collect it.
 	writtenWithin = 3 * time.Minute
 )
@@ -97,8 +97,8 @@ type term struct {
 	from, to time.Time
 }
 
-// holdersOf returns the holder records of the VIP that is the source address or has it in its block (a CIDR of further egress
-// IPs), or of all VIPs if source is zero, sorted by VIP and time.
+// holdersOf returns the HolderEvent records for one egress IP, sorted by VIP and time. source is a VIP, or an address in a VIP's
+// block (a CIDR of further egress IPs). If source is zero, it returns the records of all VIPs.
 func (h *History) holdersOf(source netip.Addr) []Record {
 	all := slices.DeleteFunc(slices.Clone(h.Holders), func(r Record) bool {
 		return source.IsValid() && r.VIP != source && !r.Block.Contains(source)
@@ -107,7 +107,7 @@ func (h *History) holdersOf(source netip.Addr) []Record {
 	return all
 }
 
-// HoldersAt returns, for each gateway and VIP, the last holder record up to a time. source is as in Gaps.
+// HoldersAt returns what each gateway last recorded about each VIP's holder, up to the time at. source is as in holdersOf.
 func (h *History) HoldersAt(source netip.Addr, at time.Time) []Record {
 	all := slices.DeleteFunc(h.holdersOf(source), func(r Record) bool { return r.Time.After(at) })
 	slices.Reverse(all)
@@ -134,8 +134,11 @@ func termsOf(holders []Record, end time.Time) (terms []term) {
 	return terms
 }
 
-// Gaps returns the parts of a range in which connections may have ended without a record in these logs, sorted. source
-// is a VIP or an address of a block, or zero for all VIPs.
+// Gaps returns the times between from and to in which a connection may have ended without a record in these logs, sorted. source
+// is as in holdersOf. A gap has one of these reasons:
+//   - The logs of the VIP's holder do not cover the time.
+//   - The holder has failed, or has lost events.
+//   - No holder is known.
 func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 	var gaps []Gap
 	add := func(g Gap) {
@@ -157,8 +160,8 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 		for _, l := range h.Losses {
 			switch r := &l.Record; {
 			case r.Cause == HolderFailed:
-				// The next holder has written this record. If it did so at the end of this term, this term's holder has failed,
-				// and may not have written its last records.
+				// The gateway that takes over from a failed holder writes this record. If its time is the end of this term, then
+				// this term's holder is the one that failed, and it may not have written its last records.
 				if r.Time.Sub(t.to).Abs() <= agreeWithin && t.to != to {
 					add(Gap{laterOf(t.from, t.to.Add(-writtenWithin)), t.to, t.vip, t.holder, r.Cause})
 				}
@@ -173,8 +176,9 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 	return mergeGaps(gaps)
 }
 
-// coveredSpans returns the time spans in which the holder's logs cover the term. Each begins at a record in which the holder
-// names itself. A gateway that has moved has a log on each of its nodes, and only the log with that record has the connections.
+// coveredSpans returns the parts of a term for which its holder's log has been read. A part begins at a record in which the
+// holder names itself, and ends where that log ends. The gateway's name alone is not enough: a gateway that has moved has a log
+// on each of its nodes, and only the log with that record has the connections.
 func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
 	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))
@@ -195,8 +199,8 @@ func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
 	return spans
 }
 
-// uncovered returns the parts of a range that no span covers, and that are longer than agreeWithin. Without any span, it returns
-// the whole range, however short. It sorts the spans.
+// uncovered returns the parts of a range that no span covers, and that are longer than holderRecordSkew. Without any span, it
+// returns the whole range, however short. It sorts the spans.
 func uncovered(from, to time.Time, spans []Span) (parts []Span) {
 	if len(spans) == 0 {
 		return []Span{{From: from, To: to}}

@@ -36,9 +36,9 @@ type Search struct {
 	Question
 	// Found gets each matching record with its line of the log. It must copy whatever it keeps, including the strings.
 	Found func(r *Record, line string)
-	// Partial says that another Search combines the results with those of other logs. Found then also gets the ends from before
-	// From of connections that may have begun in such a log. Without the end, the other Search would take such a connection for
-	// still open.
+	// Partial is set if this Search sees only some gateways' logs, and another Search combines the results. A connection may
+	// have its start in another log, and end in this one before From. Found then gets that end too. Without it, the combining
+	// Search would take the connection for still open.
 	Partial bool
 
 	open  map[connection][]opened // the records that no end has superseded yet
@@ -61,20 +61,21 @@ func connectionOf(r *Record) connection {
 	return c
 }
 
-// opened is a record after which its connection may still have been open: a start record, or the end record of a gateway that
-// stopped. An end record at or after until, in Unix milliseconds, supersedes it.
+// openRecord is a record after which its connection may still have been open: a start record, or the end record of a gateway
+// that stopped. An end record at or after supersededFrom, in Unix milliseconds, closes the connection.
 type opened struct {
 	until int64
 	line  string
 }
 
-// endsInAnyOrder is the number of connections whose ends a Search remembers, in case their start record is added later. Beyond
-// that, it remembers only the ends of connections that may have begun in another log. That is enough, because within one log a
-// gateway writes a start before its end.
+// mostRememberedEnds is the number of connections whose ends a Search remembers, in case their start record is added later.
+// Beyond that, it remembers only the ends of connections that may have begun in another log. That is enough, because within one
+// log a gateway writes a start before its end.
 const endsInAnyOrder = 10_000
 
 // Add takes a start or end record, and its line.
 func (s *Search) Add(r *Record, line string) {
+	// Skip the connections that do not match, or that began after the range.
 	if !s.matches(r) || r.Start.After(s.To) || r.Event == StartEvent && r.Time.After(s.To) {
 		return
 	}
@@ -96,6 +97,7 @@ func (s *Search) Add(r *Record, line string) {
 		s.ended[c] = max(s.ended[c], at)
 	}
 	switch {
+	// Report an end that is not before the range, or that the combining Search needs (see Partial).
 	case !r.Time.Before(s.From) || s.Partial && inherited:
 		s.Found(r, line)
 	case r.Reason == Stopped:
@@ -104,7 +106,7 @@ func (s *Search) Add(r *Record, line string) {
 	}
 }
 
-// keep stores o as open, unless an end that supersedes it was added already.
+// keepOpen stores o as open, unless an end that supersedes it was added already.
 func (s *Search) keep(c connection, o opened) {
 	if s.ended[c] < o.until {
 		s.open[c] = append(s.open[c], opened{o.until, strings.Clone(o.line)})

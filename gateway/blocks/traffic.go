@@ -10,9 +10,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// When the routers do not answer pings from a VIP or from its block (a CIDR of further egress IPs), real traffic shows whether
-// they drop its packets or only filter pings. This file has the two measures: nftables counters, and samples of TCP
-// acknowledgements.
+// A holder checks that the network carries a VIP and its block (a CIDR of further egress IPs) by pinging the routers from those
+// addresses. If no reply comes, the routers may drop all their packets, or only filter pings. Real traffic tells which. This file
+// has the two ways to measure it: nftables counters, and samples of TCP acknowledgements.
 
 // traffic is a reading of the nftables counters of a block or VIP. They miss packets on the fast path, but each direction of a
 // busy connection passes through netfilter once a second.
@@ -21,8 +21,7 @@ type traffic struct {
 	replies uint64
 }
 
-// ofBlock and ofVIP are the values of the parameter "of". They say whether counters are for a VIP's block, or for the VIP
-// itself.
+// The subjects of a pair of counters: a VIP's block, or the VIP itself.
 const (
 	ofBlock = "block"
 	ofVIP   = "vip"
@@ -32,8 +31,8 @@ func counterNames(of string, vip netip.Addr) (sent, replies string) {
 	return fmt.Sprintf("%s_sent_%x", of, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", of, vip.AsSlice())
 }
 
-// CounterChains returns the chains, for the gateway's table of one address family, that count the traffic of the blocks and of
-// the VIPs whose pings get no reply.
+// CounterChains returns the chains with those counters, for the gateway's table of one address family. Every block is counted. A
+// VIP itself is counted only while its pings get no reply.
 func (w *Watch) CounterChains(v6 bool) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}
@@ -60,7 +59,8 @@ func (w *Watch) traffic(ctx context.Context, of string, vip netip.Addr) (traffic
 	return traffic{counts[sent].Packets, counts[replies].Packets}, err
 }
 
-// progressWatch samples a block's TCP traffic while nothing has proved that this holder can carry it.
+// progressWatch samples the TCP segments that arrive for a block or VIP. It runs only while nothing has proved that this
+// holder's traffic passes.
 type progressWatch struct {
 	sample      *layer2.TCPSampler
 	connections layer2.TCPProgress
@@ -81,8 +81,8 @@ func (p *progressWatch) stop() {
 	*p = progressWatch{}
 }
 
-// seen reports whether a connection has made progress since the previous call of seen: its partner has acknowledged more data,
-// or has sent more than it could without receiving acknowledgements.
+// hasProgressed reports whether a partner has shown, since the previous call, that it receives this holder's packets. Either it
+// has acknowledged more data, or it has sent more than it could without receiving acknowledgements.
 func (p *progressWatch) seen() bool {
 	return slices.ContainsFunc(p.read(), p.connections.Advances)
 }

@@ -1,17 +1,19 @@
 package blocks
 
-// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop, which probes the routers
-// by ARP, sees no fault. The holder therefore pings the routers from each VIP, as it does from a block (a CIDR of further egress
-// IPs that moves with a VIP). A ping from the host's own address shows whether the router replies to pings at all.
+// This file detects a network that drops a held VIP's IP packets although its ARP works, as a switch port with IP Source Guard
+// does. Package nexthop probes the routers by ARP, and so sees no fault. The holder therefore pings the routers from each VIP. A
+// ping from the host's own address shows whether a router replies to pings at all. The same test exists for a VIP's block, a CIDR
+// of further egress IPs that moves with it, and both use the type deliveryTest.
 //
-// A VIP is "in doubt" while its routers reply to pings from the host, and to nothing from the VIP. A router that filters pings
-// may still reject a UDP datagram, as at the end of a traceroute, and that counts as a reply too. nftables rules count only the
-// traffic of a VIP in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the
-// router merely ignores the VIP's pings, and lost pings prove nothing from then on.
+// A VIP is "in doubt" while its routers reply to the host's pings, but not to the VIP's. A router may merely filter those pings,
+// so three other signs can clear the VIP:
+//   - The router answers a UDP datagram from the VIP with an ICMP error, as at the end of a traceroute.
+//   - A TCP connection of the VIP makes progress. The pings then count as "filtered", and their loss proves nothing from then on.
+//   - A partner replies. That outweighs the lost pings until the next unanswered segment.
 //
-// Any reply from a partner also outweighs lost pings, until the next unanswered segment. A TCP segment counts as a reply only
-// if it differs from the connection's last one. A partner's retransmissions and keepalives continue even while the switch port
-// drops the VIP's packets.
+// nftables rules count the sent packets and the replies, but only for a VIP in doubt. So a healthy VIP's packets pass no further
+// rule. A TCP segment counts as a reply only if it differs from the connection's last one, because a partner's retransmissions
+// and keepalives continue even while the switch port drops the VIP's packets.
 //
 // VIPs that move by BGP or by a cloud's API (VIP.Routed) are not tested. Their replies may come through another gateway, or not
 // at all from a first hop.
@@ -40,7 +42,7 @@ type vipWatch struct {
 	progress progressWatch // samples the VIP's incoming TCP segments
 	index    int           // of the router's interface
 	advanced bool          // a connection has made progress since the last test
-	// latest has the last sampled segment of each connection, and newSegments counts those that differed from the one before.
+	// lastSegments has the last sampled segment of each connection. newSegments counts those that differed from the one before.
 	latest      map[[2]netip.AddrPort]layer2.Acknowledgement
 	newSegments uint64
 }
@@ -48,7 +50,7 @@ type vipWatch struct {
 // maxSampled bounds the connections that a vipWatch remembers.
 const maxSampled = 10000
 
-// read takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
+// readSegments takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
 // router's interface counts.
 func (v *vipWatch) read() {
 	if v.latest == nil || len(v.latest) > maxSampled {
@@ -94,8 +96,9 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 				continue
 			}
 			watches[i].stop()
-			// Forget the last result, unless it is a fault of this gateway (impairs). A fault is kept for a while after the VIP
-			// has left: only a holder can repeat the test, and a gateway that forgot at once would get the VIP back.
+			// The VIP is unused, or not held here. Forget its last result, unless that is a fault of this gateway (impairs). A
+			// fault is kept for vip.RefusalLasts after the VIP has left: only a holder can repeat the test, and a gateway that
+			// forgot at once would get the VIP back.
 			if last := w.vipTests.last(v.Addr); !used || !last.impairs || time.Since(last.at) > vip.RefusalLasts {
 				w.recordVIPTest(v.Addr, deliveryTest{})
 			}
@@ -106,7 +109,7 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 	}
 }
 
-// sendsAs reports whether the route's packets have the VIP as their source, and not an address of its block.
+// usesVIPAsSource reports whether the route's packets have the VIP as their source, and not an address of its block.
 func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
 	return slices.Contains(r.VIPs, addr) && !r.Sources[addr].IsValid()
 }
@@ -114,7 +117,8 @@ func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
 	t.filtered = t.allLost && watch.advanced
-	// Reach tells all gateways, through the election, whether a router is known to reply to this VIP's pings.
+	// The election replicates the VIP's Reach to all gateways. Answered means that a router is known to reply to the VIP's pings,
+	// and Announced that none is.
 	switch reach := w.env.State(addr).Reach; {
 	case reach == election.Announced && t.passed:
 		w.env.Owner.SetReach(addr, election.Answered)
@@ -144,6 +148,8 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 		if lost, err := w.env.Host.UnansweredPings(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
 			return deliveryTest{passed: true}
 		}
+		// This router has not answered the VIP. Ping it again, from the VIP and from the host's own address (router.Own). If only
+		// the VIP's pings are lost, try UDP. One such router is enough, so later routers get just the ping above.
 		if !t.allLost && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
 			if w.env.Host.ElicitsICMPError(router.Hop, addr, routerTimeout) {
 				return deliveryTest{passed: true}
@@ -185,10 +191,11 @@ func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 	}
 }
 
-// vipCounterRules returns the rules for the VIPs in doubt. out counts the sent packets that need a reply, and in counts the
-// replies. A SYN always needs a reply. Other segments also go unanswered on a healthy site, after a firewall has forgotten an
-// idle connection. So keepalives never count. Data, and the datagrams of flows that have had a reply, count only if a router has
-// answered the VIP's pings before, on any gateway.
+// vipCounterRules returns the rules for the VIPs in doubt. in counts the replies, and out counts the sent packets that need one:
+//   - A SYN always counts.
+//   - A keepalive never counts. It goes unanswered on a healthy site too, after a firewall has forgotten an idle connection.
+//   - Data can go unanswered for the same reason. So it counts only if a router has answered the VIP's pings before, on any
+//     gateway. The same holds for the datagrams of UDP flows that have had a reply.
 func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 	zone := w.env.SNAT.Zone
 	for _, v := range w.env.VIPs {
@@ -208,7 +215,8 @@ func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 		}
 		in = append(in,
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply, Protocol: nf.Protocols{"tcp"}, SYN: true}, Count: replies},
-			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Action: nf.Return{}}, // vipWatch.read judges these
+			// vipWatch.readSegments judges the other TCP segments, except for resets.
+			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply}, Count: replies})
 	}
 	return out, in

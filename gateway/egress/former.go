@@ -29,8 +29,8 @@ const (
 	heldPollEvery = 250 * time.Millisecond
 )
 
-// former is a "former partner": an address that is no longer a destination of any route, but to which a VIP still has
-// connections.
+// vipPartner is a VIP and a partner's address to which it has connections. The partner is a "former partner" once no route has
+// its address as a destination any more.
 type former struct {
 	VIP     netip.Addr `json:"vip"`
 	Partner netip.Addr `json:"partner"`
@@ -51,10 +51,11 @@ func (f former) isDestinationOf(routes []cluster.PlannedRoute) bool {
 // sourceroute).
 type formerPartners struct {
 	file string
-	// connected returns the partners of the outbound connections.
+	// connectedPartners returns the partners of the outbound connections.
 	connected func() (map[former]bool, error)
 
-	// recovered maps each former that recoverFromConntrack has found to its VIP's interface, until follow takes it over.
+	// recovered has the former partners from before this gateway started, each with the name of its VIP's interface.
+	// recoverFromConntrack adds them, and update moves them to kept.
 	recovered sync.Map
 
 	kept   []former                     // the current former partners
@@ -62,7 +63,7 @@ type formerPartners struct {
 	routes map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
 }
 
-// restore loads the former partners that the previous gateway process has saved.
+// load reads the former partners that the previous gateway process has saved.
 func (p *formerPartners) restore() error {
 	p.pruned, p.routes = time.Now(), map[bool][]sourceroute.Route{}
 	text, err := safefile.Read(p.file, savedview.Most)
@@ -75,7 +76,7 @@ func (p *formerPartners) restore() error {
 	return json.Unmarshal(text, &p.kept)
 }
 
-// follow is given the shared table's new routes for one address family. It records the partners that have lost their route but
+// update is given the shared table's new routes for one address family. It records the partners that have lost their route but
 // still have connections, prunes those without connections, and saves the list.
 func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Time) error {
 	lost := sourceroute.Lost(p.routes[v6], routes)
@@ -96,12 +97,12 @@ func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Ti
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f former) bool { return prune && !connected[f] })
 	for f := range connected {
-		// To is not empty if one of the lost routes covered the partner.
+		// Keep the partner if one of the lost routes covered it. sourceroute.To then returns that route's interface.
 		if len(kept) < maxFormerPartners && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
 			kept = append(kept, f)
 		}
 	}
-	// The first entries of an empty list also get a whole interval.
+	// Restart the interval after a pruning, and also if the list was empty, so that its first entries get a whole interval.
 	if p.routes[v6] = routes; prune || len(p.kept) == 0 {
 		p.pruned = now
 	}
@@ -126,7 +127,7 @@ func (p *formerPartners) addToPlan(v6 bool, plan cluster.Plan) cluster.Plan {
 	return plan
 }
 
-// connected returns the VIP and partner of each outbound connection in conntrack that has not closed.
+// connectedPartners returns the VIP and partner of each outbound connection in conntrack that has not closed.
 func (o *Routes) connected() (map[former]bool, error) {
 	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
@@ -180,6 +181,6 @@ func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 		}
 	}
 	if found > 0 {
-		o.Moved() // asks for an apply, which calls follow
+		o.Moved() // asks for an apply, which calls update
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
-// unnumberedInterfaces returns those of the VIPs' interfaces that have no IPv4 address. The kernel's reverse-path filter
-// (rp_filter) is strict on such an interface even in loose mode: it accepts a partner's packet only if the route back uses the
-// same interface. sourceroute.ThroughUnnumbered builds such routes, in the routing table that all VIPs share.
+// unnumberedInterfaces returns those of the VIPs' interfaces that have no IPv4 address, because they need special routes. The
+// kernel's reverse-path filter (rp_filter) is strict on such an interface even in loose mode: it accepts a partner's packet only
+// if the route back uses the same interface. sourceroute.ThroughUnnumbered builds those routes.
 //
-// The result is nil if the sysctl makes any of the interfaces strict, because that interface needs the usual routes in that
-// table.
+// All VIPs share the routing table for them. If the sysctl makes one of the interfaces strict (rp_filter=1), that interface needs
+// the usual routes in the table instead, and the result is nil.
 func (o *Routes) unnumberedInterfaces(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 		// A VIP that names no interface uses that of the host's default route.

@@ -23,10 +23,10 @@ const (
 	// prepareTimeout is how long the successor, the gateway that gets the VIP, may take to catch up on the replicated
 	// connections while traffic still flows.
 	prepareTimeout = 500 * time.Millisecond
-	// pauseTimeout is the longest that packets wait for the successor to catch up, before this gateway takes the VIP back.
-	// The waiting packets are then lost: they are queued for a neighbour, and a host is not its own neighbour. The
-	// timeout must leave room for an election within the 3 s after which the kernel drops the queue (three probes,
-	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
+	// pauseTimeout limits the second wait for the successor, during which this gateway has removed the VIP and queues its packets
+	// (see HandOver). The queue is the kernel's, for an unresolved neighbour. The kernel drops it after 3 s, so the timeout must
+	// leave room for an election (three probes, retrans_time apart: neigh_timer_handler, net/core/neighbour.c). At the timeout
+	// this gateway takes the VIP back. The queued packets are then lost, because a host is not its own neighbour.
 	pauseTimeout = 2 * time.Second
 )
 
@@ -37,9 +37,10 @@ var errAlone = errors.New("no other gateway is reachable")
 type handovers struct {
 	mu         sync.Mutex
 	active     map[netip.Addr]bool
-	successors map[string]string // by VIP, for the active handovers that have one
+	successors map[string]string // by VIP, the successor of an active handover, once it is chosen
 }
 
+// begin marks a handover of the VIP as active until end is called. ok is false if one is active already.
 func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -67,7 +68,7 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 // HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
 // the name of a gateway or of its node; "" means any eligible gateway.
 //
-// Nothing changes until the successor has all connections but the latest. Then:
+// First the successor catches up on the replicated connections, while traffic still flows. Then:
 //  1. This gateway removes the address. Its relay (package vip/relay) queues the packets that still arrive.
 //  2. The successor gets the remaining connections.
 //  3. This gateway gives up its lease, and its kernel stops using the VIP.
@@ -79,7 +80,7 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (statu
 // successorChoice has the constraints on the successor in a handover.
 type successorChoice struct {
 	to string // the name of a gateway; "": any
-	// leaving is true if this gateway stops, so that an impaired successor is better than none.
+	// leaving is true if this gateway is stopping. A successor whose host has faults (an impaired one) is then better than none.
 	leaving bool
 }
 
@@ -102,6 +103,7 @@ func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, choice su
 	if choice.to, err = o.resolveGateway(choice.to); err != nil {
 		return fail(err)
 	}
+	// The VIP's option node= may restrict it to the gateways on some nodes.
 	if gateways := o.roster(); choice.to != "" && !o.selection(gateways).Admits(addr.String(), choice.to) {
 		return fail(fmt.Errorf("%s may not hold it: it is held %s", choice.to, gateways.describe(v)))
 	}
@@ -212,8 +214,8 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorC
 		var why, suitable []string
 		willing := o.electionLoop.accepted(v.Addr, began)
 		waited := o.electionLoop.now() - began
-		// Consider the voters, and also those that have accepted an offer: while the list of voters changes, such a gateway may
-		// have no vote here.
+		// Consider the voters, and the gateways that have accepted an offer (s.Willing). The two differ while the list of voters
+		// changes, when a new gateway may have no vote here yet.
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
 			if name == o.cfg.Name || (choice.to != "" && name != choice.to) {
 				continue
@@ -221,7 +223,7 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorC
 			_, accepts := willing[name]
 			impaired := choice.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
 			switch whyNotSynced := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
-			case !accepts && !selection.Admits(v.Addr.String(), name): // the VIP's node= excludes it, which needs no mention
+			case !accepts && !selection.Admits(v.Addr.String(), name): // not allowed to hold the VIP: no reason to report
 			case !accepts:
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
 			case impaired != "":
@@ -246,11 +248,11 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorC
 	}
 }
 
-// transfer lets the successor catch up, withdraws the address, and gives up the lease. It returns the time at which packets
-// began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
+// transfer lets the successor catch up, withdraws the address, and gives up the lease. It returns the time of the withdrawal,
+// from which packets are queued. After an error the VIP is held as before, unless it was lost in the meantime.
 func (o *Owner) transfer(ctx context.Context, v vip.VIP, successor string) (since time.Time, err error) {
-	// Let the successor work off its present backlog of replicated connections before packets have to wait. Mirror.Finish waits
-	// until the successor has them all.
+	// Mirror.Finish waits until the successor has all replicated connections. This first call clears the backlog while traffic
+	// still flows, so that the second call, during which packets are queued, is short.
 	prepareCtx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	if err := o.cfg.Mirror.Finish(prepareCtx, v.Addr, successor); err != nil {

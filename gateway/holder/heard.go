@@ -8,10 +8,11 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 )
 
-// CheckVotersReachable is a readiness check. It returns an error unless this gateway could form a quorum with each of the live
-// voters (the gateways whose votes count): they must count each other's votes, and gossip datagrams must pass both ways. Once
-// all live voters have replied (votersReached), replies are no longer required. Otherwise a gateway that later stops receiving
-// would make all others unready.
+// CheckVotersReachable is a readiness check. It returns an error unless this gateway could form a quorum with each live voter,
+// which is a gateway whose vote counts. That needs two things:
+//   - The two gateways count each other's votes.
+//   - Gossip datagrams pass both ways. This is checked only until it has been true once for all live voters (o.votersReached).
+//     Otherwise one gateway that later stops receiving would make all others unready.
 func (o *Owner) CheckVotersReachable() error {
 	e := o.electionLoop
 	e.mu.Lock()
@@ -24,7 +25,7 @@ func (o *Owner) CheckVotersReachable() error {
 	live := slices.DeleteFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		return m.Self || m.Name == "" || (!m.Alive && !slices.Contains(recent, m.Name))
 	})
-	// A member with an RTT has answered a gossip probe, and needs no ping.
+	// A member with an RTT has answered a gossip probe already. Any other is pinged now, by Gossip.Answers.
 	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
 	if err == nil && len(live) > 0 {
 		o.votersReached.Store(true)
@@ -32,9 +33,9 @@ func (o *Owner) CheckVotersReachable() error {
 	return err
 }
 
-// checkReachable implements CheckVotersReachable for the gateway named self. e has the voters that this gateway counts.
-// othersVoters are the voters that the others count, or nil if that is not known. answers reports whether a member replies to
-// datagrams.
+// checkReachable implements CheckVotersReachable for the gateway named self. The receiver lists the voters as this gateway is
+// configured. othersVoters lists them as the other gateways are configured, and is nil if that is not known. answers reports
+// whether a member replies to datagrams.
 func (e electors) checkReachable(self string, live []gossip.Member, othersVoters []string, answers func(gossip.Member) bool) error {
 	if othersVoters != nil && !slices.Contains(othersVoters, self) {
 		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(othersVoters, ", "), self, e.flag())

@@ -45,7 +45,7 @@ type Config struct {
 	VoteOnly         bool
 	VoteOnlyNodes    []string
 	Timing           election.Timing
-	Longest, Slowest time.Duration // election.Config's LongestLease and SlowestLease
+	Longest, Slowest time.Duration // as in election.Config
 	HandoverTimeout  time.Duration
 	// Configured are the VIPs as the flags give them, without this host's uplinks and anchors (the private addresses that a cloud
 	// maps the VIPs to). So they are the same on all gateways.
@@ -68,8 +68,8 @@ type Config struct {
 	Examine func()
 	// Reassess asks for a call of Owner.SetFaults. It must not block.
 	Reassess func()
-	// Reapply is called when the result of Owner.Occupied has changed: the VIPs that must have no rules, because some host uses
-	// the address. It must not block.
+	// Reapply asks for the gateway's rules to be written again, because the result of Owner.Occupied has changed. Those VIPs must
+	// have no rules, because some host already uses their address. Reapply must not block.
 	Reapply func()
 }
 
@@ -80,9 +80,9 @@ type Owner struct {
 	cfg     Config
 	log     *slog.Logger
 	started time.Time
-	lease   time.Duration
-	// The gateways take turns to hand over VIPs until they are spread evenly. spreadSlot is the length of a turn; 0: spreading is
-	// off.
+	lease   time.Duration // the longest that a lease can become
+	// To spread the VIPs evenly, the gateways take turns at handing VIPs over. spreadSlot is the length of a turn, or 0 if
+	// spreading is off.
 	spreadSlot time.Duration
 
 	announcers    announcers      // add the VIPs to this host and announce them
@@ -91,17 +91,18 @@ type Owner struct {
 	leaseApplier  *leaseApplier   // opens the fence and adds the address for each lease
 	handovers     handovers       // those in progress
 	impairedMoves *reconcile.Loop // hands VIPs over while this gateway has a fault
-	assessed      atomic.Bool     // SetFaults was called since impairedMoves last asked to confirm the faults
+	assessed      atomic.Bool     // SetFaults has run since the last pass of impairedMoves, so the faults are current
 	listings      *nodeListings   // the Nodes that list a VIP as their address
 	votersReached atomic.Bool     // all live voters have answered once
 }
 
-// periodsKept is how many periods, each with one holder or none, the status page shows of a VIP: some weeks of a healthy
-// cluster, and enough of an unhealthy one to see what is wrong.
+// periodsKept limits the history of a VIP on the status page. Each change of the holder begins a new period. The limit covers
+// some weeks of a healthy cluster, and enough of an unhealthy one to see what is wrong.
 const periodsKept = 64
 
-// New returns an Owner without Announcers. It starts nothing.
+// New returns an Owner. It starts nothing. The caller adds the Announcers, which put VIPs on the network, with Announce.
 func New(cfg Config, log *slog.Logger) (*Owner, error) {
+	// electors has the names of the voting gateways.
 	electors, err := cfg.electors()
 	if err != nil {
 		return nil, err
@@ -165,6 +166,7 @@ func (o *Owner) Start(ctx context.Context) (err error) {
 		}
 	}
 	o.cfg.Fence.SetAnchors(anchors)
+	// Find the VIPs whose address some host already uses.
 	o.updateOccupied()
 	// Install the fence at ordinary priority: no VIP is held yet, and the nftables transaction must not take the CPU from other
 	// hosts' packets.
@@ -251,8 +253,8 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(untilApplierEnds) }})
 	}
 	err := task.RunTasks(ctx, tasks)
-	// Wait before the process ends, if it has promised a lease that is longer than the shortest one. The next process may not
-	// know of that promise, and would wait out only the shortest lease.
+	// With an adaptive lease, this gateway's last vote may bind it for longer than Timing.Lease. The process that replaces it may
+	// not know that, and would wait only Timing.Lease before it votes. So wait out the difference here.
 	o.electionLoop.mu.Lock()
 	exitAt := o.electionLoop.machine.ExitAt()
 	o.electionLoop.mu.Unlock()
@@ -260,7 +262,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 	return err
 }
 
-// either returns a context that ends with a or with b.
+// untilEitherEnds returns a context that ends with a or with b.
 func either(a, b context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(a)
 	stop := context.AfterFunc(b, cancel)
@@ -298,12 +300,13 @@ func (o *Owner) fenceInterface(ctx context.Context, iface string) (err error) {
 	return err
 }
 
-// Learn takes note of this Node's labels, of the Nodes that list a VIP as their address, and of the VIPs that routes use (used).
+// Learn passes on the cluster state that concerns the VIPs: this Node's labels, and the Nodes that list a VIP as their address.
+// used has the VIPs that routes use.
 func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
-	o.updateExclusions(nodes)
+	o.updateExclusions(nodes) // a VIP's option node= may exclude this gateway by its Node's labels
 	for _, addr := range o.Occupied() {
-		// Another host has this address, and no route uses the VIP. Mark it as never announced, or the next route to use the VIP
-		// would take the address from that host.
+		// Another host has this address. If no route uses the VIP (it is spare), mark it as never announced. Otherwise the next
+		// route to use the VIP would take the address from that host.
 		if o.listings.isSpare(addr) {
 			o.setAnnounced(addr, false)
 		}

@@ -99,10 +99,12 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	_ = o.impairedMoves.RunNow(stop) // it has no error
 }
 
-// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. It returns them only if a health check
-// has called SetFaults since the previous call of confirmedImpairedMoves, and otherwise requests such a check. Routine checks
-// are further apart than the time for which the election tolerates a fault. So without a fresh check, a fault that lasted a
-// millisecond would still be on record then, and would move a VIP.
+// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. A fault must be confirmed first: a
+// health check must have called SetFaults since the previous call of this function. If none has, it requests a check and
+// returns nil.
+//
+// The reason is that a fault stays on record until the next check. Routine checks are further apart than the time for which the
+// election tolerates a fault, so even one that lasted a millisecond would move a VIP.
 func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	assessed := o.assessed.Swap(false)
 	due := map[string][]string{}
@@ -122,15 +124,15 @@ func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	return due
 }
 
-// tooImpaired returns why the faults of the gateway name keep it from being the successor now, or "". accepted has the gateways
-// that have agreed to take the VIP, including that one. own are the holder's faults, and voters counts the holder too. The
+// whyTooImpaired returns why the candidate called name may not be the successor now because of its faults, or "" if it may.
+// accepted has the gateways that have agreed to take the VIP, including the candidate. voterCount includes the holder. The
 // handover has lasted for waited, and fails at timeout.
 func (w successorChoice) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
 	switch {
 	case faults == 0, w.leaving && waited > timeout/2: // a holder that is stopping takes any successor in the end
 		return ""
-	// The holder is healthier and can stay, or another candidate is healthier.
+	// Refuse the candidate if the holder is healthier and can stay, or if another candidate is healthier.
 	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
 		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
 	case len(accepted) < voters-1 && waited < min(waitForAllAnswers, timeout/2): // a healthier gateway may still answer

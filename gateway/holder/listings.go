@@ -10,18 +10,21 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// nodeListings tracks the VIPs that appear in a Node's status.addresses. It distinguishes a VIP that is the Node's own address
-// from one that is listed only because a gateway there held it: cloud providers list every address that they find on a host's
-// interfaces. A kubelet can even list a VIP in place of the node's address, as that of Talos does with a routed IPv6 VIP.
+// nodeListings tracks the VIPs that appear in a Node's status.addresses. That has one of two causes:
+//   - The VIP is the Node's own address. That is a misconfiguration, and no gateway may hold the VIP.
+//   - A gateway on the node has held the VIP, and a cloud provider has listed every address that it found on the interfaces. A
+//     kubelet can even list a VIP in place of the node's address, as that of Talos does with a routed IPv6 VIP.
+//
+// It tells them apart by whether a gateway on that node was ever seen to hold the VIP.
 type nodeListings struct {
-	// holds reports whether a gateway on the node holds the VIP now.
+	// isHeldOn reports whether a gateway on the node holds the VIP now.
 	holds func(vip netip.Addr, n cluster.Node) bool
 
 	mu    sync.Mutex
 	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
-	all   []cluster.Node              // every Node of the cluster
-	used  []netip.Addr                // the VIPs of routes
-	held  map[listing]bool            // a gateway on the node was seen to hold the VIP
+	all   []cluster.Node
+	used  []netip.Addr     // the VIPs that routes use
+	held  map[listing]bool // a gateway on the node was seen to hold the VIP
 }
 
 type listing struct {
@@ -70,8 +73,9 @@ func (l *nodeListings) owner(vip netip.Addr) string {
 	return n.Name
 }
 
-// isNodeOf reports whether n, which lists the VIP, is the Node of the host with address host. If the VIP has replaced the
-// Node's address, n no longer lists host. n is then taken for the host's Node if no other Node lists host.
+// isNodeOf reports whether the gateway at gatewayAddr runs on the Node n, which lists the VIP. Normally n then lists gatewayAddr
+// too. But the VIP may have replaced that address. So n also counts if it lists only the VIP, and no other Node lists
+// gatewayAddr.
 func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
 	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
 	l.mu.Lock()
@@ -79,7 +83,7 @@ func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
 	return lists(n) || (hasOnly(n, vip) && !slices.ContainsFunc(l.all, lists))
 }
 
-// hasOnly reports whether the Node has no other address of the VIP's family.
+// listsOnlyVIP reports whether the Node has no other address of the VIP's family.
 func hasOnly(n cluster.Node, vip netip.Addr) bool {
 	return !slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
 }
@@ -124,7 +128,7 @@ func nodeAddressReason(node string) string {
 	return "an address of Node " + node + ", so no gateway holds it (that would cut the node off)"
 }
 
-// holdsOn implements nodeListings.holds.
+// holdsOn implements nodeListings.isHeldOn.
 func (o *Owner) holdsOn(vip netip.Addr, n cluster.Node) bool {
 	holder := o.electionLoop.State(vip).Holder
 	if holder == o.cfg.Name {

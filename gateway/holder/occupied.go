@@ -70,7 +70,8 @@ func (o *occupied) update() {
 	}
 }
 
-// of returns why a VIP or its via= address, to which nodes send tunnel packets, is occupied, or "".
+// of returns why a VIP is occupied, or "". It also checks the VIP's via= address (an option of --vip): a second floating address,
+// to which nodes send their tunnel packets.
 func (o *occupied) of(v vip.VIP) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -116,8 +117,8 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
 		switch {
 		case slices.Contains(own, addr), slices.Contains(floating, addr):
-		// If i < 0, addr is a via= address. Software such as keepalived would have left behind only a VIP, so addr is the host's
-		// own.
+		// The node's IP is the host's own. So is an address that is no VIP (i < 0) but a VIP's via= address, because software
+		// such as keepalived would have left behind only a VIP.
 		case addr == o.cfg.NodeIP, i < 0:
 			own = append(own, addr)
 		case o.cfg.VIPs[i].Cloud: // neither kind: a cloud's guest agent adds the VIPs that the cloud routes to the host
@@ -130,9 +131,10 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 	return own, floating
 }
 
-// occupant returns who else has the address, for a message, or "". It implements occupied.why. Each gateway judges by its own
-// copy of the cluster state whether a route uses a floating address, so a standby with an outdated copy cannot stop the holder.
-// Until a gateway has that state, every address counts as unused.
+// occupant returns who else has the address, for a message, or "". It implements occupied.why.
+//
+// A floating address is not occupied if a route uses it. Each gateway judges that by its own copy of the cluster state, so a
+// standby with an outdated copy cannot stop the holder. Until a gateway has that state, every address counts as unused.
 func (o *Owner) occupant(addr netip.Addr) string {
 	own, floating := o.hostAddresses()
 	o.electionLoop.mu.Lock()

@@ -11,15 +11,19 @@ import (
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
-// pauseLog logs each stall of the election loop that is nearly long enough for a failover, with its cause, such as page faults
-// or CPU throttling. The kernel's counters only grow, so finding the cause needs a reading from shortly before the stall: the
-// baseline. The loop starts a reading about once a second, in a goroutine, and does not wait for it.
+// A pause is a stall of the election loop. This file has two independent uses of pauses. pauseLog logs their causes, and
+// electionLoop.notePause remembers the long ones for the status.
+
+// pauseLog logs each pause that is nearly long enough for a failover, with its cause, such as page faults or CPU throttling.
+//
+// The cause shows in how much the kernel's counters have grown during the pause. That needs a reading from shortly before it: the
+// baseline. So the loop starts a reading about once a second, in a goroutine, and does not wait for it.
 type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
 
 	lastStep    time.Duration // when the loop last ran
-	tolerated   time.Duration // the longest time from lastStep to the next step that is no pause
+	tolerated   time.Duration // a longer time between two steps is a pause
 	nextReading time.Duration
 	baseline    *priority.Counters // the value of latest at lastStep; a later reading may include the pause
 	latest      atomic.Pointer[priority.Counters]
@@ -52,9 +56,9 @@ func (p *pauseLog) noteStep(now, lease time.Duration) {
 // maxPauses limits the pauses that a gateway remembers.
 const maxPauses = 64
 
-// notePause records the time since the loop's last step as a pause, if it is so long that VIPs may have moved unnoticed: at
-// least a second, and at least a lease. These pauses are for Owner.Pauses, and separate from pauseLog. The pause is extended by
-// one lease, in which the gateway learns the current holders. The caller holds e.mu.
+// notePause records the time since the loop's last step, if it is so long that VIPs may have moved unnoticed. That takes at least
+// a second, and at least a lease. The recorded period ends one lease after now, because the gateway needs that long to learn the
+// current holders. The caller holds e.mu.
 func (e *electionLoop) notePause(now time.Duration) {
 	gap := now - e.lastStep
 	if e.lastStep == 0 || gap < time.Second {

@@ -14,8 +14,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// This file finds the interfaces on which each VIP belongs, and follows their link state. It also detects the changes of the
-// host's own addresses and routers after which the gateway must restart.
+// This file finds the interfaces on which each VIP belongs, and follows their link state. Both decide whether this host is
+// eligible to hold the VIP, which the type watch tracks. The file also detects the changes of the host's own addresses and
+// routers after which the gateway must restart.
 
 // followHost keeps the state of the VIPs' interfaces, and the choice of those interfaces, up to date until ctx is done.
 func (w *watch) followHost(ctx context.Context) {
@@ -35,12 +36,13 @@ func (w *watch) followHost(ctx context.Context) {
 			}
 		}
 		moved, err := w.resolveInterfaces()
-		if err = errors.Join(err, w.readAdded()); err != nil { // VIP addresses that other software has added
+		if err = errors.Join(err, w.readAdded()); err != nil { // readAdded looks for VIPs that other software has added
 			w.log.Warn("cannot read the host's interfaces", "error", err)
 			retry = time.After(time.Second)
 		}
 		if w.readLinks(ctx) || linksChanged || moved {
 			w.changed()
+			// w.moved has the callbacks of Owner.OnMove.
 			for _, tell := range w.moved {
 				tell()
 			}
@@ -53,8 +55,9 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 	var names []string
 	needsFence := map[string]bool{}
 	for _, v := range w.vips() {
-		// Interface has the VIP, and ViaInterface the separate address that nodes tunnel to, if any. Both are announced, and so
-		// need the fence: nftables rules that stop announcements without a lease. Uplink only carries a routed VIP's packets.
+		// A VIP can have three interfaces. Interface has the VIP itself. ViaInterface has the address that nodes tunnel to, if
+		// that is a separate one. Uplink only carries a routed VIP's packets. The first two send announcements, and so need the
+		// fence: nftables rules that stop those without a lease.
 		names = append(names, v.Interface, v.ViaInterface, v.Uplink)
 		needsFence[v.Interface] = true
 		needsFence[v.ViaInterface] = true
@@ -116,7 +119,7 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 		w.absent[name] = !now.OnInterfaces(seen)
 		w.mu.Unlock()
 		switch {
-		case w.exclusions.excludes(configured): // node= excludes this gateway, so there is nothing to report
+		case w.exclusions.excludes(configured): // the VIP is limited to other nodes, so there is nothing to report
 		case faultChanged && err != nil:
 			w.log.Error("VIP cannot be held here", "vip", configured.String(), "error", err)
 		case faultChanged:
@@ -127,8 +130,11 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 	return changed, nil
 }
 
-// resolve returns the VIP with its interfaces, or an error and the VIP as it was before. The VIP stays on its interface
-// while no interface has its subnet, because a network manager removes the addresses for a moment when it restarts.
+// resolve returns the VIP with the interfaces that it has now. configured is the VIP as its flag gives it, and before is the
+// previous result. With an error, resolve returns before.
+//
+// If no interface has the VIP's subnet, the VIP stays on its previous interface. A network manager removes the addresses for a
+// moment when it restarts.
 func (w *watch) resolve(configured, before vip.VIP, seen []vip.Interface) (vip.VIP, error) {
 	if err := w.host.CheckFamily(configured); err != nil {
 		return before, err
@@ -178,7 +184,8 @@ func (w *watch) interfaces() []vip.Interface {
 	return w.seen
 }
 
-// holdable returns the VIPs whose interfaces exist here, and whose option node= does not exclude this gateway.
+// holdable returns the VIPs whose interfaces exist here. It leaves out those that are limited to other nodes, by the option node=
+// of --vip.
 func (w *watch) holdable() (vips []vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -210,8 +217,8 @@ type Outdated struct {
 	MayReturn bool
 }
 
-// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the election
-// were set up to leave alone those that it had then, so a change needs a restart.
+// OwnOutdated reports if a VIP has become this host's own primary address since the start, or has ceased to be one. The fence and
+// the election leave such a VIP alone, but learn of it only at the start. So a change needs a restart.
 func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	own, err := h.PrimaryAddrs(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
@@ -226,13 +233,14 @@ func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
 	if err != nil {
 		return Outdated{}, err
 	}
-	// A default route that is missing for the moment does not free the router's address.
+	// Ignore an address family that has no router now. Its default route may be missing only for a moment, and that does not free
+	// the router's address.
 	addrs := slices.DeleteFunc(vip.Addrs(o.cfg.VIPs), func(a netip.Addr) bool { return len(layer2.FamilyOf(a).Of(routers)) == 0 })
 	return difference(addrs, o.watch.routers, routers, "this host's router"), nil
 }
 
-// difference describes one of addrs that has gained a role, or else one that has lost it. before and now are the addresses with
-// that role.
+// describeChange describes one of addrs that has gained a role, such as "this host's router". If there is none, it describes one
+// that has lost the role. before and now are the addresses with that role.
 func difference(addrs, before, now []netip.Addr, role string) (lost Outdated) {
 	for _, a := range addrs {
 		switch is := slices.Contains(now, a); {

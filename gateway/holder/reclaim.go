@@ -8,17 +8,20 @@ import (
 // These methods make the leaseApplier, which applies the election's leases to the kernel, repeat the claim of a VIP that this
 // gateway already holds. A claim adds the VIP's addresses to the interface, and announces them.
 
-// reclaimMissing adds the addresses of held VIPs again if they are missing from addrs, the VIP addresses that the host has. A
-// network manager or "ip addr flush" may have removed them. So may the agent, while the kernel had no running lease for the VIP
-// (the fence was closed).
+// reclaimMissing restores the addresses of held VIPs that have disappeared from the host. addrs are the VIP addresses that the
+// host still has. A network manager or "ip addr flush" may have removed the others. The agent also removes a VIP if it finds that
+// the lease has expired in the kernel.
 func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, p := range k.states {
 		missing := slices.DeleteFunc(p.vip.Addrs(), func(a netip.Addr) bool { return slices.Contains(addrs, a) })
-		// An address is missing on purpose if it was never added (claimed), is withdrawn for a handover, is withheld because
-		// another host may have it, or if the lease has ended. A claim that is running (busy) may be about to end the
-		// withholding.
+		// Do nothing if no address is missing, or if it is missing on purpose:
+		//   - It was never added (not claimed).
+		//   - It was withdrawn for a handover.
+		//   - The last claim withheld it, because another host may have it. That does not count while a new claim is running
+		//     (busy), which may add it.
+		//   - The lease has ended.
 		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.until <= k.now() {
 			continue
 		}

@@ -15,9 +15,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// The option node= of a --vip flag *excludes* the gateways of all other nodes. They vote, but are not candidates for the VIP
-// and do not receive its conntrack entries. Each gateway excludes only itself, so gateways that see different Node labels
-// cannot cause two holders.
+// The option node= of a --vip flag limits a VIP to the gateways on certain nodes, chosen by name or by label. The gateways on all
+// other nodes are "excluded": they vote, but are not candidates for the VIP and do not receive its conntrack entries. Each
+// gateway excludes only itself, so gateways that see different Node labels cannot cause two holders.
 //
 // Removing a label from a Node must not stop any traffic. The gateway that last held a VIP is therefore not excluded until
 // another one holds it, even if its lease lapses meanwhile.
@@ -55,15 +55,15 @@ func (x *exclusions) ownNode() (node cluster.Node, seen bool) {
 	return x.node, x.seen
 }
 
-// update takes in the current Nodes and holders, and returns the VIPs whose exclusion has changed. If nodes lacks this
-// gateway's Node, the labels seen last still apply. self is this gateway's name, and holder returns the name of a VIP's holder,
-// or "".
+// update records this gateway's Node and who holds each VIP, and returns the VIPs whose exclusion has changed. If nodes lacks
+// that Node, the labels seen last still apply. self is this gateway's name, and holder returns the name of a VIP's holder, or "".
 func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip.Addr) string) (changed []vip.VIP) {
 	x.updating.Lock()
 	defer x.updating.Unlock()
 	before, heldLast := map[netip.Addr]bool{}, map[netip.Addr]bool{}
 	for _, v := range x.restricted {
 		name := holder(v.Addr)
+		// This gateway is the last known holder if it holds the VIP now, or if it was before and nobody holds the VIP now.
 		before[v.Addr], heldLast[v.Addr] = x.excludes(v), name == self || name == "" && x.heldLast[v.Addr]
 	}
 	x.mu.Lock()
@@ -117,8 +117,8 @@ func (o *Owner) followSelection(ctx, stop context.Context) {
 		o.electionLoop.machine.Select(selection)
 		o.electionLoop.mu.Unlock()
 		for _, v := range o.watch.exclusions.restricted {
-			// The list includes this gateway as long as it holds the VIP, so another candidate exists only if there are two or
-			// more.
+			// While this gateway holds the VIP, it is in the list itself. A second name therefore means that another gateway
+			// could take over.
 			if successors := selection[v.Addr.String()]; len(successors) > 1 && o.misplaced(v) {
 				moving.Go(func() { o.moveToMatchingNode(ctx, v, successors) })
 			}
@@ -140,6 +140,7 @@ func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []
 	o.electionLoop.offer(v.Addr)
 	reconcile.Pause(ctx, max(offerEvery, o.cfg.Timing.Spread))
 	accepted := o.electionLoop.accepted(v.Addr, began)
+	// Drop the gateways that do not match node=, that have worse faults than this one, or that lack the conntrack entries.
 	maps.DeleteFunc(accepted, func(name string, h election.Health) bool {
 		return !slices.Contains(successors, name) || h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0 || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
 	})
@@ -158,8 +159,8 @@ func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []
 	}
 }
 
-// selection returns the gateways that may hold each VIP with node=. all lists the gateways with their nodes. This gateway is
-// included while it is not excluded, even if its node no longer matches.
+// selection returns the gateways that may hold each VIP with node=. all lists the gateways with their nodes. If this gateway's
+// node no longer matches, the gateway is still listed for the VIPs that it held last.
 func (o *Owner) selection(all roster) election.Selection {
 	selection := election.Selection{}
 	for _, v := range o.cfg.VIPs {
@@ -175,8 +176,8 @@ func (o *Owner) selection(all roster) election.Selection {
 	return selection
 }
 
-// CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, so that the VIP could not fail over. A
-// node= that just names one gateway's node is accepted.
+// CheckNodeSelector returns an error if the VIP's node= matches fewer than two gateways, so that the VIP could not fail over. It
+// accepts a single gateway if node= gives just the name of that gateway's node.
 func (o *Owner) CheckNodeSelector(addr netip.Addr) error {
 	terms := o.electionLoop.vips[addr.String()].Nodes
 	if terms == nil {

@@ -43,8 +43,8 @@ func (o *Owner) spread(ctx, stop context.Context) {
 	})
 }
 
-// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections. It first asks
-// the other gateways whether they would take each VIP, and waits for their answers.
+// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections. To find that
+// out, it sends an "offer" of each VIP, which asks the other gateways whether they would take it, and waits for their answers.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	offered, began := map[string]bool{}, o.electionLoop.now()
 	for _, m := range moves {
@@ -66,7 +66,8 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	return election.Move{}, false
 }
 
-// pools returns one list of VIPs (a pool) for each route and address family, as election.Layout needs them.
+// pools returns the groups of VIPs that should be on different gateways. A group (a pool) is the VIPs of one route in one
+// address family.
 func (o *Owner) pools() (pools [][]string) {
 	plan, _ := o.cfg.View()
 	for _, vips := range plan.Pools() {
@@ -126,6 +127,7 @@ func (o *Owner) wouldSpread(holder string, voters []string) bool {
 	return o.spreadSlot > 0 && len(o.layout().Moves(holder, voters)) > 0
 }
 
+// spread returns the moves that this gateway may begin now, the best first. since is when the pools last changed.
 func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time.Duration) []election.Move {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -20,7 +20,8 @@ import (
 // VIPs returns all VIPs by their names in the election, with their interfaces filled in.
 func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
 
-// Holdable returns the VIPs whose interfaces exist here now, and whose node= does not exclude this gateway.
+// Holdable returns the VIPs whose interfaces exist here now. It leaves out those that are limited to other nodes, by the option
+// node= of --vip.
 func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
 
 // Interfaces returns the host's interfaces as of the last change of an address, without listing them again. A gateway
@@ -40,12 +41,13 @@ func (o *Owner) Compare() election.Comparison {
 	return o.electionLoop.machine.Compare()
 }
 
-// CanBeHeld reports whether this gateway or another live one is configured with the VIP, and no host uses its address otherwise.
+// CanBeHeld reports whether the VIP can get a holder. This gateway or another live one must be configured with it, and no host
+// may already use its address for something else.
 func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
 		state := o.State(addr)
-		// If a VIP has a holder but is still unannounced, the holder is probing the address, or has found that another host has
-		// it.
+		// occupied.of says why the address is in use, or "". It may also be in use if the VIP has a holder but is still
+		// unannounced. That holder is probing the address, or has found that another host has it.
 		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Unannounced || state.Holder == "")
 	}
 	o.electionLoop.mu.Lock()
@@ -132,7 +134,8 @@ func (o *Owner) Describe(s *status.Status) {
 
 // Problems returns what keeps this gateway from holding VIPs or from voting.
 func (o *Owner) Problems() []cluster.Problem {
-	// occupied reports the VIPs whose address this host uses otherwise. others are the remaining addresses of the VIPs.
+	// occupied has the problems of the VIP addresses that this host uses for something else. others has the remaining VIP
+	// addresses, which are checked for leftovers of other software.
 	occupied, others := o.occupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	for _, p := range o.cfg.Gossip.Problems() {
@@ -147,7 +150,7 @@ func (o *Owner) Problems() []cluster.Problem {
 // Voters is the reason of a note about who votes.
 const Voters cluster.Reason = "Voters"
 
-// Notes returns the settings of the election that may be intended, but have a price.
+// Notes returns a note for each setting of the election that has a drawback, but may be intended.
 func (o *Owner) Notes() []cluster.Problem {
 	notes := o.placementNotes()
 	note := func(flag, message string) {

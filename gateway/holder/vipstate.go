@@ -8,9 +8,12 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// vipState is the leaseApplier's state of one VIP: its lease, whether its fence is open, and how far its claim has got. The
-// fence is the nftables rules that drop the VIP's packets, except while a lease keeps it "open". A claim adds the VIP's address
-// to an interface and announces it. All times are of CLOCK_BOOTTIME.
+// vipState is the leaseApplier's state of one VIP. The leaseApplier turns the election's leases into kernel state, in two parts:
+//
+//   - It renews the fence. The fence is the nftables rules that drop the VIP's packets, except while a lease keeps it "open".
+//   - It claims the VIP: it adds the address to an interface, and announces it.
+//
+// All times are of CLOCK_BOOTTIME.
 type vipState struct {
 	vip         vip.VIP
 	until       time.Duration // end of the lease; 0: no lease
@@ -23,20 +26,21 @@ type vipState struct {
 	renewFailures claimBackoff // lengthens the pause each time that renewErr makes this gateway give the VIP up
 
 	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
-	reclaim bool // the address must be put back
-	// withdrawn is true while the address is off on purpose although the VIP is held.
+	reclaim bool // claim again, because the address or its announcement may have been lost
+	// withdrawn is true while a handover has removed the address, although the lease continues.
 	withdrawn bool
-	withheld  bool          // the last claim left the address out, as another host may have it
+	withheld  bool          // the last claim did not add the address, because another host may have it
 	warnAfter time.Duration // no further warning about a removed address before this time
 	// busy is true while the address is being added or removed.
 	busy bool
-	// busySince is when the change began. The end of another VIP's change resets it, because this one may have waited for that.
+	// busySince is when that change began, for detecting a hang. It is set to the current time whenever another VIP's change
+	// ends, because this change may only have been queued behind that one.
 	busySince time.Duration
 	failed    string        // why the last claim failed
 	tries     *claimBackoff // when to retry or give up; nil unless the last claim failed or hangs
 }
 
-// noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
+// noteRenewal records the result of renewing the fence up to leaseEnd. It reports whether that is the first failure in a row.
 func (p *vipState) noteRenewal(now, until time.Duration, err error) (newError bool) {
 	switch {
 	case err == nil:
@@ -55,8 +59,8 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (newError bo
 	return false
 }
 
-// mustGiveUp returns why and for how long to leave the VIP to another gateway. That is needed if the lease continues, but
-// renewing the fence fails or a change of the address hangs. Otherwise pause is 0.
+// mustGiveUp decides whether to leave the VIP to another gateway although the lease continues. That is needed if renewing the
+// fence keeps failing, or if a change of the address hangs. pause is how long to stay ineligible, or 0 to keep the VIP.
 func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duration) {
 	if p.until <= now {
 		p.renewErr = nil
@@ -87,7 +91,7 @@ func (p *vipState) hangs(now time.Duration) bool {
 const hangReason = "the kernel has not answered a request to add or remove the VIP for a second or more (rtnetlink): check this host's kernel log"
 
 // wantsClaim reports whether the address should be put in place now. That needs an open fence, because a closed one would drop
-// the announcement.
+// the announcement. A claim is then due if it is the first, if mustReclaim asks for it, or if it is time for a retry.
 func (p *vipState) wantsClaim(now time.Duration) bool {
 	if p.until <= now || p.openUntil <= now {
 		return false
@@ -110,7 +114,7 @@ func (p *vipState) shouldWarn(now time.Duration) bool {
 	return true
 }
 
-// begin marks the start of a change to the address. The VIP counts as claimed even if the change fails half way, so
+// beginAddrChange marks the start of a change to the address. The VIP counts as claimed even if the change fails half way, so
 // that the part that succeeded is undone later.
 func (p *vipState) begin(now time.Duration) {
 	p.busy, p.busySince, p.claimed, p.reclaim, p.withdrawn = true, now, true, false, false

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// watch tracks whether this host is eligible to hold each VIP. It needs an interface that has a link and whose subnet contains
-// the address, and the SNAT rules in the kernel. Without the rules, packets from the tunnel would leave with the host's
+// watch tracks whether this host is eligible to hold each VIP. The host needs an interface that has a link, and whose subnet
+// contains the VIP. It also needs the SNAT rules in the kernel. Without them, packets from the tunnel would leave with the host's
 // address, like those of its own pods.
 type watch struct {
 	host    *layer2.Host
@@ -30,24 +30,24 @@ type watch struct {
 
 	voteOnly   bool      // no VIP may be held here
 	configured []vip.VIP // as the flags give them
-	// own are the configured VIP addresses that are, by mistake, this host's own primary addresses. routers are the host's
+	// ownAddrs are the configured VIP addresses that are, by mistake, this host's own primary addresses. routers are the host's
 	// routers. Both are read once, at the start: see Owner.OwnOutdated.
 	own, routers []netip.Addr
-	// moved are called when a VIP's interface has come, gone or changed. They must not block.
+	// onInterfaceChange are called when a VIP's interface has come, gone or changed. They must not block.
 	moved      []func()
-	occupied   occupied    // VIP addresses that some host uses outside the election
-	exclusions *exclusions // VIPs whose node= does not match this node
+	occupied   occupied    // VIPs that by mistake are also some host's addresses, so nobody may hold them
+	exclusions *exclusions // VIPs that the option node= of --vip limits to other nodes
 	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
 	unannounceable func(v vip.VIP) string
 
-	kick          chan struct{} // signals a change of the fields below
+	kick          chan struct{} // wakes run after a change of the fields below
 	mu            sync.Mutex
 	resolved      map[string]vip.VIP     // the VIPs by address, with their interfaces as far as these are known
 	misconfigured map[string]string      // why each VIP cannot be held here, or ""
 	absent        map[string]bool        // whether an interface of each VIP is missing
 	links         map[string]layer2.Link // the state of the VIPs' interfaces, by name
 	seen          []vip.Interface        // the host's interfaces, as resolveInterfaces last listed them
-	// unfit has the reason for each VIP that could not be claimed here and is left to other gateways for a while.
+	// whyGivenUp has the reason for each VIP that this host has failed to set up, and leaves to other gateways for a while.
 	unfit map[string]string
 	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
 	rulesApplied map[netip.Addr]bool

@@ -7,12 +7,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// giveUpFunc returns the callback for a held VIP that the leaseApplier cannot add to this host. The callback calls
-// setIneligible, which leaves the VIP to the other gateways for the length of the pause.
+// giveUpFunc returns the function by which the leaseApplier gives up a VIP: this gateway has won the lease, but cannot add the
+// address to its host. The function calls setIneligible, which leaves the VIP to the other gateways for the duration pause.
 //
-// If the kernel has merely not answered yet (hangReason), the callback first asks whether another gateway would take the VIP,
-// because the other hosts may be just as slow. If none would, this gateway keeps the VIP, and the leaseApplier reports the hang
-// again after claimTimeout.
+// There is one exception: the kernel has not refused the address, but has not answered yet (hangReason). The other hosts may be
+// just as slow, so the function first asks whether another gateway would take the VIP. If none would, this gateway keeps the VIP,
+// and the leaseApplier calls the function again after claimTimeout.
 func (e *electionLoop) giveUpFunc(setIneligible func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
 	return func(v vip.VIP, why string, pause time.Duration) {
 		if why != hangReason {

@@ -14,10 +14,11 @@ import (
 // tunnel. But the tunnel device's reverse-path filter, although loose, drops a pod's packet if there is no route to its source.
 // IPv6 has no such filter.
 //
-// It asks the kernel about one pod of each other node. It skips this node's pods: a deleted one loses its route before the
-// gateway learns of the deletion, and Calico's blackhole route for the node's pod CIDR then makes it look unreachable. A dead
-// node's pods can lose their route too. So the problem makes the gateway give up its VIPs (Harm) only if none of the pods has a
-// route.
+// It asks the kernel about one pod of each other node. This node's own pods would give false alarms: a deleted one loses its
+// route before the gateway learns of the deletion, and then falls under Calico's blackhole route for the node's pod CIDR.
+//
+// The pods of a dead node can lose their route too. So the problem gets a Harm, which makes the gateway give up its VIPs, only if
+// none of the sampled pods has a route.
 //
 // vips are the VIPs that this gateway may hold. egressMark returns the fwmark with which a VIP's packets to partners are
 // routed.
@@ -57,8 +58,8 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
 	}
 	if len(unrouted) == len(asked) {
-		// The fault stops all (AsTotal) IPv4 traffic (OfFamily(false)). The subject tells it from other faults of the same
-		// filter.
+		// The Harm says that all traffic (AsTotal) of IPv4 (OfFamily(false)) is dropped. The subject "pods" tells it from other
+		// faults of rp_filter.
 		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()
 	}
 	return []cluster.Problem{p}

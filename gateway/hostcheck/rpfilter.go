@@ -23,11 +23,11 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	// strictness caches each interface's mode. An interface that has a problem becomes NotStrict, so it is reported only once.
 	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict}
 	var checked netip.Addr // the VIP that the loop below is at
-	// unnumbered has the reported interfaces without an IPv4 address. They are made strict again for each VIP, because their
-	// problem names one VIP.
+	// unnumbered has the reported interfaces without an IPv4 address. Their problem harms only one VIP, so they are checked
+	// again for each VIP.
 	var unnumbered []string
-	// check asks the kernel whether it would accept a packet on iface with the source from and the destination end, which is the
-	// address after any NAT. to is the VIP to name in the problem, and who says whether from is a node or a partner.
+	// check asks the kernel whether it would accept a packet on iface, and adds a problem if not. The packet has the source
+	// from and the destination dstAfterNAT. The problem's text names the VIP to, and senderKind, which is "node" or "partner".
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := strictness[iface]; !known {
 			strictness[iface] = env.Tunnel.StrictnessOf(iface)
@@ -60,13 +60,15 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, iface := range unnumbered {
 			strictness[iface] = vxlan.StrictWithoutAddress
 		}
-		// Peers are the nodes' addresses. They send tunnel packets to v.Inside(): the VIP's via= address, or else the VIP.
+		// Peers are the nodes' addresses. They send tunnel packets to v.Inside(), which is the VIP unless its option via= gives
+		// another address.
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
 			check(nodeFacingInterface(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
-		// Check partners' packets with a pod as their destination: only then does the kernel consult package sourceroute's
-		// table. Any pod will do, such as plan.Members[0]. v.Outside() is the interface that faces the partners.
+		// checkPartner checks a partner's packet as it is after NAT, with a pod as its destination. Only then does the kernel
+		// consult the gateway's routing table for partners (package sourceroute). Any pod will do, such as plan.Members[0].
+		// v.Outside() is the interface that faces the partners.
 		partner := func(within netip.Prefix, pod netip.Addr, mark uint32) {
 			if asked++; asked > rpFilterSamples {
 				return
@@ -87,6 +89,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 				}
 			}
 		}
+		// If the interface is strict and has no problem yet, also check the destinations that it shares with another interface.
 		if strictness[v.Outside()] != vxlan.NotStrict && len(plan.Members) > 0 {
 			asked = 0
 			for _, part := range overlappingDestinations(v, vips, plan) {
@@ -110,7 +113,7 @@ func nodeFacingInterface(v vip.VIP) string {
 }
 
 // rpFilterOutages returns an outage for each VIP if rp_filter drops the packets of every node, and for each route if it drops
-// those of every destination. It checks only the VIPs for which watched, the host's current problems, has one of rp_filter.
+// those of every destination. It checks only the VIPs for which hostProblems already has a problem with rp_filter.
 func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []cluster.Problem) (outages []cluster.Outage) {
 	marks := env.SNAT.Tunnel.Marks
 	for _, v := range vips {
@@ -143,8 +146,9 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []
 	return outages
 }
 
-// overlappingDestinations returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter
-// accepts the replies from such a range on only one interface.
+// overlappingDestinations returns the address ranges that v shares with a VIP on another interface. For example, v has the
+// destination 10.0.0.0/8 on eth0, and the other VIP has 10.1.0.0/16 on eth1. The result is 10.1.0.0/16, whose replies the
+// filter accepts on only one of the interfaces.
 func overlappingDestinations(v vip.VIP, vips map[string]vip.VIP, plan cluster.Plan) []netip.Prefix {
 	var own []cluster.Destination
 	var others []netip.Prefix

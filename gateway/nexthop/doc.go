@@ -2,9 +2,11 @@
 // neighbour discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also
 // teaches the new holder to a router that ignores gratuitous ARP.
 //
-// Silence is counted in timer ticks and not in elapsed time, so a stall of this host does not count as missed answers. A standby
-// reports silence sooner and for longer than a holder. A VIP moves to a standby that looks healthier than its holder, and this
-// margin prevents such a useless move when the router is down for all gateways.
+// Silence is counted in timer ticks and not in elapsed time, so a stall of this host does not count as missed answers.
+//
+// A VIP moves to a standby that looks healthier than its holder. If the router is down for all gateways, such a move would be
+// useless. So a standby reports silence sooner than a holder, and keeps reporting it for longer. It then never looks healthier
+// during a shared outage.
 //
 // Working traffic is better evidence than these requests. While no next hop of an interface answers, the holder samples the TCP
 // headers that arrive there for the VIP. An acknowledgement number that advances proves that both directions work. For the next
@@ -21,16 +23,18 @@
 //
 //   - Each router of a multipath route or a nexthop group, up to eight for a VIP.
 //   - For a VIP that no route uses, the router of gateway=, or of the interface's default route.
-//   - For a VIP with via=, also the routers to the nodes in other subnets, from the via= address, to which nodes tunnel.
+//   - For a VIP with via=, also the routers that lead to nodes in other subnets. They are asked from the via= address, to
+//     which the nodes send their tunnel packets.
 //   - A destination on the link that is a single address, up to four for a VIP.
-//   - For a VIP that the network delivers by a route, or for an IPv4 route with an IPv6 next hop, the router only from the
-//     host's own address.
+//
+// In two cases a router is asked only from the host's own address, and not from the VIP: if the network delivers the VIP by a
+// route, and if an IPv4 route has an IPv6 next hop.
 //
 // Some next hops need not answer, so their silence counts only after they have answered once:
 //
 //   - A destination on the link, or a next hop with a static neighbour entry.
-//   - An IPv4 router, for a source address outside its subnet. An onlink router must answer if the VIP is in the
-//     gateway's own subnet.
+//   - An IPv4 router that is asked from an address outside its subnet. The exception is an onlink router, which must answer
+//     if the VIP is in this gateway's own subnet.
 //   - An IPv6 router, for a standby whose interface has only a link-local address.
 //
 // A holder whose router answers neither its own address nor the VIP reports a fault, so that a healthier gateway can take over.

@@ -44,8 +44,8 @@ type finder struct {
 	static map[int]map[netip.Addr]net.HardwareAddr // the MACs of static neighbour entries, by interface
 }
 
-// lookup is one query of the kernel's routes. With from, it is for a packet forwarded from the tunnel, and otherwise for one of
-// the host's own. index, unless 0, is the only interface that counts.
+// lookup is one query of the kernel's routes, like "ip route get". If from is set, it is for a packet that is forwarded from the
+// tunnel. Otherwise it is for one of the host's own packets. If ifindex is not 0, only the next hops on that interface count.
 type lookup struct {
 	from, to netip.Addr
 	index    int
@@ -79,23 +79,23 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 			continue // the hypervisor answers for the router, whatever the state of the network
 		}
 		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
-		// The last argument of paths says whether the hops are routers.
+		// f.paths takes true for routers, and false for partners on the link. toPartners collects both kinds.
 		toRouters := f.paths(v, v.Addr, routers, true)
 		toPartners := toRouters
 		for _, p := range f.paths(v, v.Addr, partners, false) {
 			p.reportOnly = len(toRouters) > 0 // with a router, a silent partner is no fault of this gateway
 			toPartners = append(toPartners, p)
 		}
-		// Record which next hops each route depends on, for the reports of outages.
+		// f.needs lists the next hops of each route. Store them in the paths, so that an outage can name the affected routes.
 		paths = append(paths, attachRouteHops(f.needs(v), toPartners)...)
-		if v.Via.IsValid() { // nodes reach the VIP at a second address, on another network
+		if v.Via.IsValid() { // the option via=: nodes tunnel to a second address, on another network
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
 	}
 	return paths, nil
 }
 
-// toPartners returns the next hops of a VIP's traffic on the interface with the index, or on any if the index is 0.
+// toPartners returns the next hops of a VIP's traffic on the interface ifindex, or on any if that is 0.
 // A partner on the link is its own next hop.
 func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Hop) {
 	routed := map[uplink.Hop]bool{}
@@ -113,8 +113,8 @@ func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Ho
 	return firstSorted(maxRouters, routed), firstSorted(maxPartners, onLink)
 }
 
-// flows returns one flow for each destination and each CIDR that may open inbound connections. A VIP without any uses the
-// default route.
+// flows returns samples of the traffic of the VIP addr. There is one for each destination of its routes, and one for the replies
+// to each CIDR that may open inbound connections. If there are none, it returns one flow to /0, which takes the default route.
 func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	for i, route := range f.plan.Routes {
 		if !slices.Contains(route.VIPs, addr) {
@@ -139,9 +139,14 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	return flows
 }
 
-// hopsOf returns the flow's next hops. It asks the kernel how it would forward the flow, which takes ip rules and the VIP's
-// table into account. That lookup fails without a pod, or if the reverse-path filter rejects it. hopsOf then chooses as package
-// sourceroute does: the VIP's configured router, or else the host's own route.
+// hopsOf returns the flow's next hops, from the first of these sources that has any:
+//
+//  1. The kernel's route for the flow's forwarded packets, which takes ip rules and the VIP's table into account. That lookup
+//     fails if the flow has no pod, or if the reverse-path filter rejects it.
+//  2. The VIP's configured router.
+//  3. The route of the host's own packets.
+//
+// Package sourceroute chooses between the last two in the same way.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.DefaultRouteProbe(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {

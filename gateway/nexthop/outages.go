@@ -18,8 +18,8 @@ type routeHops struct {
 	hops  []uplink.Hop
 }
 
-// needs returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own next hop.
-// An on-link subnet gives a Hop without a Router, which is never probed and so never fails.
+// hopsByRoute returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own
+// next hop. An on-link subnet gives a Hop without a Router, which is never probed and so never fails.
 func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 	index := f.host.Link(v.Outside()).Index
 	for i, route := range f.plan.Routes {
@@ -46,7 +46,8 @@ func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 	return needs
 }
 
-// attachRouteHops attaches each routeHops to the path of its first next hop, so that Outages checks it once. It returns paths.
+// attachRouteHops stores each routeHops in the path of its first next hop, and returns paths. A route can have an outage only
+// if that path has failed too, so Outages finds the route there, and checks it only once.
 func attachRouteHops(needs []routeHops, paths []path) []path {
 	for i, p := range paths {
 		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n routeHops) bool { return n.hops[0] != p.hop() })
@@ -80,9 +81,10 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 	return outages
 }
 
-// isDown reports whether a path with a problem is known to carry no traffic. Missing ARP or NDP replies do not prove that if the
-// next hop has a static neighbour entry, or if connections have recently worked despite them. trustedFor is the time, in ticks,
-// for which the last working connection still counts.
+// isDown reports whether a path with a problem is known to carry no traffic. It returns false in two cases:
+//
+//   - The next hop does not answer ARP or NDP (vip.Silent), but has a static neighbour entry, which needs no answer.
+//   - A connection has worked recently despite the problem. trustedFor counts down the ticks for which that is proof.
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.traffic[vipLink{p.vip, p.index}]
 	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)

@@ -9,27 +9,29 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// path is one next hop of one VIP, with the source addresses from which to send it ARP or NDP requests.
+// path is one next hop of one VIP. The gateway checks it by ARP or NDP requests from two source addresses: this host's own, and
+// the VIP. The fields say which silence is a fault.
 type path struct {
 	link
 	vip.Request // Hop is the next hop. From is the VIP's address to ask from; zero if the VIP cannot ask
 	vip         netip.Addr
 	iface       string
-	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
+	own         netip.Addr // the source of this host's own ARP requests; zero if it has none, and for IPv6
 	own6        netip.Addr // a global IPv6 address of this host on the interface, if the next hop has IPv6
-	// answersOwn and answersVIP are true if a working next hop is certain to reply to a request from this host's own address,
-	// and from the VIP.
+	// surelyAnswersOwn is true if a working next hop is certain to reply to a request from this host's own address.
+	// surelyAnswersVIP is the same for a request from the VIP.
 	answersOwn, answersVIP bool
-	// mustAnswer is true if no traffic passes unless the next hop answers this host's own address or the VIP.
+	// mustAnswer is true if no traffic passes unless the next hop answers at least one of those two addresses.
 	mustAnswer bool
 	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
 	reportOnly bool
-	static     string // the MAC of the next hop's static neighbour entry, or ""
+	static     string // of the next hop's static neighbour entry, or ""
 
-	needs []routeHops // of the routes whose first next hop this is; see attachRouteHops
+	// firstHopOf lists the EgressRoutes whose first next hop this is, each with all its next hops; see attachRouteHops.
+	needs []routeHops
 
-	sources []netip.Prefix // the source addresses whose working connections prove that the VIP's traffic passes
+	sources []netip.Prefix // a working connection from one of these proves that the VIP's traffic passes
 	subnets []netip.Prefix // of the interface
 }
 
@@ -72,9 +74,9 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 	return paths
 }
 
-// chooseSource sets p.own or p.own6, p.answersOwn and p.answersVIP. Many routers ignore ARP from outside their subnet, whereas a
-// neighbour solicitation may have any source. For IPv6 only a global address makes an answer certain, because a link-local one
-// may still be tentative.
+// chooseSource picks this host's own source address for the requests, and sets p.surelyAnswersOwn and p.surelyAnswersVIP. Many
+// routers ignore ARP from outside their subnet, whereas a neighbour solicitation may have any source. For IPv6 only a global
+// address makes an answer certain, because a link-local one may still be tentative.
 func (f *finder) chooseSource(p *path) {
 	p.answersVIP = p.v6
 	for _, subnet := range f.subnets[p.iface] {
@@ -90,7 +92,9 @@ func (f *finder) chooseSource(p *path) {
 			p.answersOwn = true
 			p.answersVIP = subnet.Contains(p.From)
 			return
-		case subnet.Contains(p.From): // a router outside this subnet (onlink) that ignores own would ignore the VIP too
+		// If the VIP is in this subnet and the router is not (onlink), a router that ignores this host's address would ignore the
+		// VIP too. So a working one answers both.
+		case subnet.Contains(p.From):
 			p.own = own
 			p.answersOwn = true
 			p.answersVIP = true

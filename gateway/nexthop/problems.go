@@ -27,17 +27,18 @@ func (w *Watch) publish(problems []cluster.Problem) {
 	}
 }
 
-// secondHopAfter is for how many ticks a VIP must have had a failed next hop, before a second failed one is reported as the
-// further fault SecondNextHop. Each new fault makes the election wait again before it hands the VIP over. When one cut hits
-// several next hops, that must not delay the handover.
+// secondFaultAfterTicks delays the fault cluster.SecondNextHop, which says that two of a VIP's next hops have failed. It is
+// reported only once the VIP has had a problem for this long. The election waits again after each new fault before it hands the
+// VIP over. So without the delay, one cut cable that silences two routers a moment apart would postpone the handover.
 const secondHopAfter = int(5 * time.Second / vip.ProbeTick)
 
-// evaluatePaths turns the state of each path into a problem or a note, and records the failed paths for Outages.
+// evaluatePaths turns the state of each path into a problem or a note. It also stores the paths that carry no traffic, from
+// which Watch.Outages finds the affected routes.
 func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
-	unheardFor := map[netip.Addr]int{} // the next value of w.unheardFor: for how many ticks each VIP has had a problem
+	unheardFor := map[netip.Addr]int{} // for how many ticks each VIP has had a problem; replaces w.unheardFor below
 	for _, p := range w.paths {
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
 		message := p.explain(verdict, w.replyMACs[neighbour{p.link, p.Hop}])
@@ -50,7 +51,8 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 			notes = append(notes, problem)
 			continue
 		}
-		// This is a partner on the link, and the VIP has routers too. The partner's silence is no fault of this gateway.
+		// If the next hop is a partner on the link, and the VIP has routers too, its silence is no fault of this gateway. The
+		// problem then gets no Harm, so the election ignores it.
 		if p.reportOnly {
 			problems = append(problems, problem)
 			continue
@@ -58,7 +60,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		fault := cluster.NextHop
 		if verdict == vip.Refused {
 			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
-		} else if unheardFor[p.vip] > secondHopAfter { // it is 0 for the VIP's first failed path in this loop
+		} else if unheardFor[p.vip] > secondHopAfter { // never true for the VIP's first failed path: the entry is set below
 			fault |= cluster.SecondNextHop
 		}
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
@@ -73,8 +75,8 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	return problems, notes
 }
 
-// Undecided reports whether it is too early to judge the VIP's next hops: they have not been looked up yet, or one that must
-// answer has neither answered nor been silent for long enough to be a problem.
+// Undecided reports whether it is too early to judge the VIP's next hops. That is so before they have been looked up. It is also
+// so while a next hop that must answer has not answered yet, but has missed too few requests to count as silent.
 func (w *Watch) Undecided(addr netip.Addr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,8 +103,9 @@ func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	return fmt.Sprintf("the next hop %s on %s does not answer %s: check that it is up, and the VLAN and STP state of this gateway's switch port", p.Hop, p.iface, protocol)
 }
 
-// Routers returns the routers of a VIP's traffic that have an address of the VIP's family. A next hop counts if the traffic
-// depends on it (mustAnswer), and the requests to it come from the VIP or from the host's own address (From is zero).
+// Routers returns the routers that a VIP's traffic depends on, if they have an address of the VIP's family. It takes the paths
+// that are probed from the VIP or from the host's own address (From is zero). That leaves out the paths from the VIP's via=
+// address, which lead to the nodes and not to partners.
 func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

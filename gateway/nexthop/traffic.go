@@ -9,13 +9,14 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A next hop may ignore ARP or NDP requests and still forward packets. So while none answers, the holder samples the VIP's TCP
-// segments for advancing acknowledgements. A "path" is one next hop of one VIP, and a tick is one round of requests.
+// A next hop may ignore ARP or NDP requests and still forward packets. So while no next hop of a link answers, the holder samples
+// the partners' TCP segments to the VIP. If their acknowledgement numbers advance, packets pass in both directions. A "path" is
+// one next hop of one VIP, and a tick is one round of requests.
 
-// progressLasts is for how many ticks an advancing TCP acknowledgement outweighs unanswered ARP or NDP requests.
+// progressLasts is how long, in ticks, a path counts as working after an acknowledgement has advanced.
 const progressLasts = int(2 * time.Second / vip.ProbeTick)
 
-// trustLasts is for how many ticks the same evidence keeps the EgressRoutes' condition Ready true. It is longer than
+// trustLasts is how long, in ticks, such an acknowledgement keeps the EgressRoutes' condition Ready true. It is longer than
 // progressLasts, so that the condition does not flap when traffic is sparse.
 const trustLasts = int(time.Minute / vip.ProbeTick)
 
@@ -80,7 +81,7 @@ func (w *Watch) unansweredPaths() map[vipLink][]path {
 	for _, p := range w.paths {
 		switch l := (vipLink{p.vip, p.index}); {
 		case p.reportOnly: // a partner on the link, whose silence is no fault of this gateway
-		// The next hop has left a request unanswered, and this gateway has the VIP's lease.
+		// A path counts as unanswered if its next hop has missed a request, and this gateway has the VIP's lease.
 		case w.nextHopProbers[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
 			paths[l] = append(paths[l], p)
 		default:

@@ -31,29 +31,31 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Watch sends ARP and NDP requests to the VIPs' next hops, and reports those that do not reply.
+// Watch sends ARP and NDP requests to the VIPs' next hops, and reports those that do not reply. It has two loops. Search looks up
+// the next hops, and RunProbes sends the requests at each tick of a timer. A "path" is one next hop of one VIP, and a "link" is
+// one interface in one address family.
 type Watch struct {
 	cfg    Config
 	search *reconcile.Loop
-	// These are atomic, so that Search and the readers of problems need no mu. Claim, which runs during a failover, therefore
-	// never waits for their threads of lower priority.
+	// These are atomic, so that Search and the readers of problems need not lock mu. Their threads have a low priority, and Claim
+	// must not wait for them during a failover.
 	found    atomic.Pointer[[]path] // the result of Search, until the next tick takes it
 	problems atomic.Pointer[[]cluster.Problem]
 	notes    atomic.Pointer[[]cluster.Problem]
 	failures atomic.Pointer[[]failure] // the paths that carry no traffic
 
 	// If no next hop of a VIP answers, its TCP traffic is sampled, which may prove that the link works anyway.
-	traffic map[vipLink]*trafficProof // only the goroutine of Ask uses it
+	traffic map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
 	closing sync.WaitGroup            // waits for the samplers that are being closed
 
 	mu             sync.Mutex
 	claimed        map[netip.Addr]bool // the VIPs' addresses between Claim and Release
 	paths          []path              // one for each next hop of each VIP
 	nextHopProbers map[link]*vip.NextHopProber
-	macs           map[neighbour]net.HardwareAddr // where to unicast the next request; each request uses its entry up
+	macs           map[neighbour]net.HardwareAddr // the MAC for the next request; deleted when that is sent
 	replyMACs      map[neighbour]string           // the MAC of the last ARP reply
-	searched       bool                           // paths is the result of a search
-	// unheardFor counts the ticks for which each VIP has had a problem.
+	searched       bool                           // a search has set paths at least once
+	// problemTicks counts the ticks for which each VIP has had a problem.
 	unheardFor map[netip.Addr]int
 }
 
@@ -101,7 +103,7 @@ func (w *Watch) Search(ctx context.Context) error {
 // Kick asks for a search, because the VIPs' interfaces or destinations may have changed. It never blocks.
 func (w *Watch) Kick() { w.search.Kick() }
 
-// Ask sends the requests and judges the answers until ctx is done.
+// RunProbes sends the requests and judges the answers until ctx is done.
 func (w *Watch) Ask(ctx context.Context) error {
 	answers, err := w.cfg.Host.ListenAnswers()
 	if err != nil {
@@ -175,9 +177,10 @@ func (w *Watch) setPaths(paths []path) {
 	w.paths = paths
 	w.searched = true
 	maps.DeleteFunc(w.replyMACs, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
-	// Each next hop is asked from the VIP, and from the host's own address (a Request without From). The value says whether a
-	// working next hop is certain to answer that request.
+	// Each next hop gets two requests: one from the VIP, and one from the host's own address (a Request without From). A
+	// request's value in the map is true if a working next hop is certain to answer it.
 	requests := map[link]map[vip.Request]bool{}
+	// Without an answer from these next hops, to either request, no traffic passes.
 	needed := map[link][]netip.Addr{}
 	for _, p := range paths {
 		if p.mustAnswer {
@@ -207,6 +210,7 @@ func (w *Watch) pathTo(n neighbour) (p path, found bool) {
 	return w.paths[i], true
 }
 
+// recordAnswer credits a next hop's reply to the request from the VIP, or to that from the host's own address.
 func (w *Watch) recordAnswer(a layer2.Answer) {
 	n := neighbour{link{a.Index, a.From.Is6()}, a.From}
 	p, found := w.pathTo(n)
@@ -215,7 +219,9 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 		return
 	case w.claimed[a.To]:
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
-	case n.v6 || a.To == p.own || a.To.IsUnspecified(): // a broadcast ARP reply may be for another host
+	// An ARP reply may be a broadcast that is meant for another host. So it counts only if it is to this host's own address, or
+	// to 0.0.0.0.
+	case n.v6 || a.To == p.own || a.To.IsUnspecified():
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From})
 	default:
 		return
@@ -228,7 +234,7 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 // report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
-	// The next hop has ignored this request while it answered others.
+	// If the next hop has ignored this request while it answered others, do not unicast it.
 	if w.nextHopProbers[l].HasStrikes(r) { // some routers answer only broadcasts
 		delete(w.macs, n)
 	}

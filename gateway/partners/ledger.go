@@ -13,7 +13,11 @@ import (
 )
 
 // This file decides when a partner counts as failing: it has answered a route before, and now leaves its new TCP connections
-// unanswered. Watch feeds it from conntrack events.
+// unanswered. Watch feeds it from conntrack events, once in each period (evaluateEvery).
+//
+// Say a route lists 203.0.113.0/24. That CIDR is a "destination", and 203.0.113.9:443 is a "target" in it. A target is "known"
+// once it has answered any gateway. Only attempts to known targets count, so a connection to an unused address of the CIDR proves
+// nothing.
 
 const (
 	// A destination is failing after minAttempts new connections without a reply, if the first and the last are at least
@@ -48,8 +52,8 @@ type destination struct {
 type history struct {
 	known    map[netip.AddrPort]time.Time // when each address and port last answered any gateway
 	answered time.Time                    // the last answer that this gateway saw as the holder
-	// attempts counts the connection attempts since the last answer, and first and last are their times. tried is the target of
-	// the last attempt. It stays fixed once failing is set, so that the report keeps naming one target.
+	// attempts counts the connection attempts since the last answer. first and last are the times of the first and the last.
+	// lastTried is the target of the last one. It stays fixed once failing is set, so that the report keeps naming one target.
 	attempts    int
 	first, last time.Time
 	tried       netip.AddrPort
@@ -69,8 +73,8 @@ func (h *history) clear() { h.attempts, h.failing = 0, false }
 type ledger struct {
 	routes    map[uint16]*cluster.PlannedRoute
 	histories map[destination]*history
-	// known has the time of each target's last answer, merged over all destinations and egress IPs of its route. So its keys
-	// leave source zero. markFailing rebuilds it.
+	// known merges the known maps of all histories by route, so that a target which has answered one egress IP is known for the
+	// route's others too. Its keys leave source zero. markFailing rebuilds it.
 	known map[target]time.Time
 }
 
@@ -131,11 +135,12 @@ func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	}
 	d, _ := l.destinationOf(t)
 	h := l.histories[d]
-	// The target has answered under another egress IP or destination of the route. Carry that answer over.
+	// If the target has answered only under another egress IP or destination of the route, copy that answer to this history.
 	if h == nil || h.known[t.to].IsZero() {
 		h = l.recordKnown(t, at)
 	}
-	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) { // Equal: answered in this period
+	// Count nothing if the target could not be recorded, or if the destination has answered in this very period.
+	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
 		return
 	}
 	if h.attempts == 0 {
@@ -175,8 +180,9 @@ func (l *ledger) markFailing(now time.Time) {
 	}
 }
 
-// adopt takes over advertised, another gateway's list of failing partners. holds reports whether that gateway holds an egress
-// IP. For those IPs, the list replaces this gateway's own results.
+// adopt copies another gateway's results, so that a standby reports the same failures as the holder. advertised is that gateway's
+// list of failing partners, and holds reports whether it holds an egress IP. For those IPs, the list replaces this gateway's own
+// results.
 func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Failing, now time.Time) {
 	for d, h := range l.histories {
 		if holds(d.source) {

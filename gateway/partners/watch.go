@@ -27,7 +27,7 @@ import (
 const (
 	// evaluateEvery is the period of the evaluation. The conntrack events of new connections wait in the kernel until then.
 	evaluateEvery = 2 * time.Second
-	// maxPending limits the targets of one period, which a crawler or a scan could make countless.
+	// maxTalliedTargets limits the size of a tally. A crawler or a scan could otherwise make it grow without end.
 	maxPending = 8192
 )
 
@@ -40,8 +40,8 @@ func (t tally) add(to target) {
 	}
 }
 
-// Watch tracks whether the partners of all routes accept new connections. Answered and Replicated may be called on the zero
-// value.
+// Watch tracks whether the partners of all routes accept new connections. It compares the TCP connections that pods attempt with
+// those that a partner answers. Answered and Replicated may be called on the zero value.
 type Watch struct {
 	mu sync.Mutex
 	// answers and replicated count the calls of Answered and of Replicated since the last evaluation.
@@ -130,6 +130,7 @@ type evaluator struct {
 // evaluate feeds the connection attempts and answers of the past period to the ledger, and publishes the failing partners.
 func (ev *evaluator) evaluate(now time.Time) {
 	held := ev.env.Held()
+	// holds reports whether an egress IP is a held VIP, or in the block of one.
 	holds := func(source netip.Addr) bool { return held[ev.env.Blocks.VIP(source)] }
 	tried := ev.drain(len(held) > 0)
 	ev.mu.Lock()
@@ -139,6 +140,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 
 	l := &ev.ledger
 	l.setRoutes(ev.env.Plan().Routes)
+	// An answer to another holder shows only that the target is known to work. It says nothing about this gateway's attempts.
 	for t := range replicated {
 		l.recordKnown(t, now)
 	}
@@ -146,7 +148,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 		l.recordAnswer(t, now)
 	}
 	ev.adopt(now)
-	l.markFailing(now)
+	l.markFailing(now) // before this period's attempts are recorded, so that each attempt has had time for its answer
 	for t, n := range tried {
 		if holds(t.source) {
 			l.recordAttempts(t, n, now)
@@ -173,7 +175,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	ev.totals = totals
 }
 
-// drain returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
+// drainAttempts returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
 func (ev *evaluator) drain(isHolder bool) tally {
 	tried := tally{}
 	if !isHolder {
@@ -186,8 +188,8 @@ func (ev *evaluator) drain(isHolder bool) tally {
 	return tried
 }
 
-// adopt copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's report only for
-// the VIPs which that gateway holds.
+// adoptOthersFailures copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's
+// report only for the VIPs which that gateway holds.
 func (ev *evaluator) adopt(now time.Time) {
 	holders := map[netip.Addr]string{}
 	for _, s := range ev.env.States() {

@@ -13,12 +13,14 @@ import (
 // deleted one. A snapshot costs the holder a conntrack dump, so the reaction depends on the kind of deletion:
 //
 //   - Deletions by this gateway itself, and entries that expire, cause no snapshot.
-//   - A CNI deletes the entries of its node's pods when they end, and kube-proxy those of UDP Services. That is routine,
-//     and the connections are usually over. The replication stream continues, and restarts with a snapshot at most once in
-//     routineEvery.
-//   - Any other deletion, such as a flush, is damage. The stream ends at once, so the holder knows that this standby is
-//     not in sync. The next stream is the "repair". Two repairs begin at least repairEvery apart, or ten times the first one's
-//     duration, up to routineEvery.
+//   - A CNI deletes the entries of its node's pods when they end, and kube-proxy those of UDP Services. That is routine, and the
+//     connections are usually over. The replication stream continues, and restarts with a snapshot at most once in
+//     routineResyncEvery.
+//   - Any other deletion, such as a flush, is "damage". The stream ends at once, so the holder knows that this standby is not in
+//     sync. The next stream is the "repair".
+//
+// Repairs begin at least repairEvery apart. A slow repair lengthens that interval to ten times its own duration, up to
+// routineResyncEvery. So after a repair of 1 s, the next one begins no sooner than 10 s after the first began.
 const (
 	routineEvery  = 30 * time.Second
 	repairEvery   = 4 * time.Second
@@ -29,20 +31,21 @@ const (
 type deletions struct {
 	damaged     bool // no snapshot has arrived since the last damage
 	damagedAt   time.Time
-	repeatedAt  time.Time // when damage last followed soon after other damage
+	repeatedAt  time.Time // when damage last came within problemWindow of earlier damage; the status reports that
 	repairBegan time.Time
 	nextRepair  time.Time
-	nextRoutine time.Time // of the restart that is planned, or else of the last one
+	nextRoutine time.Time // when the stream restarts for routine deletions; in the past if no restart is planned
 }
 
 // noteDeletion is called for each entry that another program deletes while this gateway is a standby.
 func (p *replicator) noteDeletion(f flows.Flow) {
 	p.mu.Lock()
-	known := p.deletions.damaged && p.interrupt == nil // the damage is on record, and no stream is running
+	known := p.deletions.damaged && p.interrupt == nil // p.interrupt is nil while no stream is running
 	p.mu.Unlock()
 	if known {
 		return
 	}
+	// The tombstones know what has been removed from the cluster state, and have the current plan.
 	t := &p.mirror.tombstones
 	t.mu.RLock()
 	gone := t.has(f) // its pod, route or callback no longer exists
@@ -50,7 +53,8 @@ func (p *replicator) noteDeletion(f flows.Flow) {
 	t.mu.RUnlock()
 	switch {
 	case gone: // the entry is not needed any more
-	// Routine: the flow's pod is on this node, or the flow is an inbound one to a UDP Service.
+	// It is routine if the flow's pod is on this node, or if the flow is an inbound one (a callback) to a UDP Service. OwnEnd is
+	// this node's tunnel address.
 	case node == p.mirror.OwnEnd(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
 		p.planRoutineResync()
 	default:
@@ -117,8 +121,9 @@ func (p *replicator) awaitRepair(ctx context.Context) bool {
 	return d.damaged
 }
 
-// repaired is called when a stream has caught up, and reports whether the table is free of damage. snapshot says whether the
-// stream began with a snapshot. The caller holds p.mu.
+// noteCaughtUp is called when a stream has caught up with the holder, and reports whether the table is free of damage. snapshot
+// says whether the stream began with a snapshot. If damage remains, noteCaughtUp ends the stream, so that a repair follows. The
+// caller holds p.mu.
 func (p *replicator) repaired(snapshot bool) bool {
 	switch d := &p.deletions; {
 	case !d.damaged:

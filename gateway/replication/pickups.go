@@ -8,17 +8,19 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 )
 
-// After a failover, the new holder may lack the conntrack entry of a TCP connection. The kernel "picks it up": it creates an
-// entry from the pod's next packet, which the agent may have provoked. Until the partner sends, that entry is unreplied, so it
-// lasts only minutes and is not replicated. The holder therefore "confirms" the entries picked up soon after it got the VIP, by
-// marking them as replied and assured. Later ones are more likely stray packets.
+// After a failover, the new holder may lack the conntrack entry of a TCP connection. The agents therefore make the pods send an
+// ACK, and the kernel "picks up" the connection: it creates an entry from that packet. Until the partner sends something, the
+// entry is unreplied, so it lasts only minutes and is not replicated. An idle connection would then break.
+//
+// The holder therefore "confirms" such entries, by marking them as replied and assured. It does so only in the seconds after it
+// has got a VIP, because later pickups are more likely stray packets.
 
-// confirmPauses are the waits before each search for picked-up connections. The agents provoke packets in two rounds. The first
-// search comes between the rounds. If the VIP moves again before that search, the unconfirmed entries are not replicated, but
-// the second round is still to come and recreates them on the next holder.
+// confirmPauses are the waits before each search for picked-up connections, so the searches come 3 s and 10 s after this gateway
+// has got a VIP. The agents make the pods send ACKs twice, once before the first search and once after it. If the VIP moves again
+// before that search, the unconfirmed entries are lost, but the second round of ACKs recreates them on the next holder.
 var confirmPauses = []time.Duration{3 * time.Second, 7 * time.Second}
 
-// confirmPickups confirms the picked-up connections after each arrival of a VIP, until ctx ends.
+// confirmPickups confirms the picked-up connections whenever this gateway becomes the holder of a VIP, until ctx ends.
 func (m *Mirror) confirmPickups(ctx context.Context) {
 	var next <-chan time.Time
 	var pauses []time.Duration

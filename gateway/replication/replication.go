@@ -56,8 +56,8 @@ type Config struct {
 	Members  func() []gossip.Member
 	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
-	// Unplanned is called with the pod address of a replicated connection if this gateway's plan (its desired state) has no
-	// route to that pod. It must not block.
+	// Unplanned is called with a replicated connection's pod address if this gateway's plan (its desired state) has no route to
+	// that pod. It must not block.
 	Unplanned func(pod netip.Addr)
 	// Answered is called with each connection through this gateway that its destination has accepted. Replicated is called with
 	// each connection that another gateway, the holder, replicates to this one. They must not block.
@@ -66,7 +66,9 @@ type Config struct {
 	Recorder *recorder.Config
 }
 
-// Mirror replicates the conntrack entries of all VIPs on one gateway.
+// Mirror replicates the conntrack entries of all VIPs on one gateway, so that connections survive a failover. It has a replicator
+// for each VIP. While this gateway holds the VIP, the replicator's publisher has a feed, which streams each change to the
+// standbys. On a standby the feed is nil, and the replicator writes the holder's changes into the kernel.
 type Mirror struct {
 	Config
 	log *slog.Logger
@@ -74,7 +76,7 @@ type Mirror struct {
 	credentials *stream.Credentials
 	server      *stream.Server
 	timeouts    atomic.Pointer[conntrack.Timeouts]
-	tombstones  tombstones         // the deleted pods, routes and callbacks
+	tombstones  tombstones         // the deleted pods, routes and callbacks, whose entries are no longer written
 	audit       *recorder.Recorder // nil if nothing is recorded; its methods accept that
 
 	replicators  []*replicator // one for each VIP
@@ -168,7 +170,8 @@ func (m *Mirror) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		// After a failover, the kernel recreates missing entries from the pods' packets. This keeps those from expiring early.
+		// After a failover, the kernel recreates missing entries from the pods' packets ("pickups"). confirmPickups keeps those
+		// from expiring early.
 		priority.Ordinary(func() { m.confirmPickups(ctx) })
 		return nil
 	})
@@ -199,12 +202,12 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
 				p.publisher.add(c, ev.ByThisProcess)
-				// The destination has accepted the connection: the entry has just become established, or was reset right after
-				// the SYN-ACK.
+				// Report the connection if its destination has accepted it: the entry has just become established, or was reset
+				// right after the SYN-ACK.
 				if (c.Opened || ev.ResetAfterSYNACK()) && !ev.ByOtherProcess {
 					m.Answered(p.scope.VIP, c.Flow)
 				}
-				// Only a holder has a feed. So other software has deleted a standby's entry, which must be fetched again.
+				// If other software has deleted an entry on a standby, which has no feed, the entry must be fetched again.
 				if ev.Kind == conntrack.Destroyed && ev.ByOtherProcess && p.publisher.feed.Load() == nil {
 					p.noteDeletion(c.Flow)
 				}
@@ -227,7 +230,7 @@ func (m *Mirror) address(name string) (netip.AddrPort, error) {
 	return netip.AddrPort{}, fmt.Errorf("the address of gateway %s is not known yet", name)
 }
 
-// maxHandOverLag is how far a standby may lag at the start of a handover, from which on packets are queued.
+// maxHandOverLag is how far a standby may lag at the start of a handover. The VIP's packets are queued while it catches up.
 const maxHandOverLag = 100 * time.Millisecond
 
 // WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
@@ -295,9 +298,9 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// StandbyFaults returns a Problem for each VIP whose replicated entries this standby's kernel rejects. Its Harm ranks this
-// gateway as a worse holder, so that no handover chooses it. Repeat keeps the Problem out of the status, because the method
-// Problems returns the message for the user.
+// StandbyFaults returns a Problem for each VIP whose replicated entries this standby's kernel rejects. These Problems are only
+// for the election: their Harm ranks this gateway as a worse holder, so that no handover chooses it. The status hides them
+// (Repeat), because the method Problems already has a message for the user.
 func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
@@ -316,9 +319,9 @@ func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End stops replicating the connections of deleted pods, routes and callbacks (inbound ports of a VIP). Its arguments are the
-// deleted pods' addresses, the current pod of each address, the previous plan and the new plan. When End returns, no write of
-// those connections to the kernel is in progress, and none will follow.
+// End stops replicating the connections of deleted pods, routes and callbacks (inbound ports of a VIP). now maps each address to
+// its current pod, before is the previous plan, and plan is the new one. When End returns, no write of those connections to the
+// kernel is in progress, and none will follow.
 func (m *Mirror) End(deletedPods []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	if m.tombstones.update(deletedPods, now, before, plan) { // true: the new plan may allow a connection that was rejected
 		m.Resync()

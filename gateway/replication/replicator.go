@@ -38,13 +38,13 @@ type replicator struct {
 	snapshots    uint64           // sent in streams that have ended
 	streamError  string           // why the last stream ended; "" while in sync
 	failingSince time.Time        // since when streamError has been set
-	have         flows.Position   // the election term and the last batch that this kernel has
+	have         flows.Position   // the last batch of changes that this kernel has, and its election term
 	exact        bool             // this kernel has no changes beyond that position
 	hadAllFlows  bool             // this kernel had all flows of the last holder
 	tableWasFull bool             // the kernel rejected entries for lack of room; they are yet to be fetched
 	rejectedSome bool             // the kernel rejected some of the current holder's entries
 	extendedAt   time.Time        // when all entries last got a standby's timeouts; zero: they are a holder's
-	refused      uint64           // entries that this kernel did not take
+	refused      uint64           // how many entries this kernel has rejected
 	refusal      string           // the kernel's last reason
 	refusedAt    time.Time
 	deletions    deletions // whether other software has deleted replicated entries ("damage")
@@ -55,7 +55,7 @@ type role struct {
 	holder   string
 	term     uint64
 	since    time.Duration // when the holder became known, by CLOCK_BOOTTIME
-	excluded bool          // the VIP's node= rules this gateway out, so it needs no entries
+	excluded bool          // this gateway's node does not match the VIP's option node=, so it needs no entries
 }
 
 // run follows the election until the context ends.
@@ -71,7 +71,7 @@ func (p *replicator) run(ctx context.Context) error {
 		excluded, sure := p.mirror.Election.ExcludedByNodeSelector(p.scope.VIP)
 		elected := role{s.Holder, s.Term, s.Since, excluded && s.Holder != p.mirror.Name}
 		switch feed := p.publisher.feed.Load(); {
-		// This gateway's Node labels are not known yet, as after a restart. Do nothing, so that its entries are kept.
+		// If this gateway's Node labels are not known yet, as after a restart, do nothing, so that its entries are kept.
 		case !sure:
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
 			// This gateway knows no holder now.
@@ -81,12 +81,14 @@ func (p *replicator) run(ctx context.Context) error {
 			}
 		case elected.holder != current.holder || elected.excluded != current.excluded:
 			end()
+			// failed is true if this gateway has just taken the VIP over from a holder that has failed.
 			failed := current.holder != "" && elected.holder == p.mirror.Name && p.mirror.Election.TookOver(p.scope.VIP)
 			end, current, holderUnknown = p.begin(ctx, elected), elected, false
 			if failed {
 				p.mirror.audit.TookOver()
 			}
-		// Only a holder has a feed, so this gateway was elected again.
+		// The feed sends the changes to the standbys. Only a holder has one, so a newer term means that this gateway was
+		// elected again.
 		case elected.term > current.term && feed != nil:
 			feed.RaiseTerm(elected.term)
 			current = elected
@@ -95,7 +97,7 @@ func (p *replicator) run(ctx context.Context) error {
 			default:
 			}
 		}
-		// The previous holder is back. No case above has told the audit log.
+		// If the holder was unknown for a while and the same one is back, no case above has told the audit log.
 		if holderUnknown && elected.holder == current.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
 			holderUnknown = false
 			p.mirror.audit.SetHolder(p.scope.VIP, elected.holder)
@@ -122,8 +124,8 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 		if p.clearExtended() {
 			wait = restoreDelay
 		}
-		// Events are published from here on, and snapshots cover the earlier ones. diverged means that this kernel's table had
-		// a change that came from no holder.
+		// Conntrack events are published from here on, and snapshots (copies of the whole table) cover the earlier ones.
+		// diverged means that this kernel's table had a change that came from no holder.
 		have, exact := p.position()
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
@@ -192,11 +194,12 @@ func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 	}
 }
 
-// position returns this kernel's position in the holders' streams, and whether it has nothing beyond that.
+// position returns the last batch of changes that this kernel has. exactlyAtPos means that the table has exactly the changes up
+// to there, so that a stream can resume without a snapshot.
 func (p *replicator) position() (have flows.Position, exact bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// Other software has deleted entries, so claim to have nothing. If this gateway is elected now, it then fetches another
+	// If other software has deleted entries, claim to have nothing. Should this gateway be elected now, it then fetches another
 	// standby's table.
 	if p.deletions.damaged {
 		return flows.Position{}, false
@@ -393,8 +396,8 @@ func (p *replicator) problem() string {
 	return ""
 }
 
-// refuses reports whether the kernel has just rejected entries, or is a standby's kernel that still lacks those for which it
-// had no room. The caller holds p.mu.
+// rejectsEntries reports whether the kernel has rejected entries within problemWindow. On a standby, it also reports true for
+// as long as the entries for which the table had no room are missing. The caller holds p.mu.
 func (p *replicator) refuses() bool {
 	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
 }
@@ -414,7 +417,7 @@ func (p *replicator) refetchIfRoom() {
 	}
 }
 
-// refuse records that the kernel has rejected replicated entries.
+// recordRejection records that the kernel has rejected replicated entries.
 func (p *replicator) refuse(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -446,8 +449,8 @@ func (p *replicator) replication() status.Replication {
 	return r
 }
 
-// restore gives a standby's entries the normal timeouts, and exempts them from TCP window checks. It returns how many it had to
-// change, and stops early if the context ends.
+// restoreEntries gives a standby's entries the normal timeouts, and exempts them from TCP window checks. It returns how many it
+// had to change, and stops early if the context ends.
 func restore(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
 	w, err := conntrack.NewWriter()
 	if err != nil {

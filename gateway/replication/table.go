@@ -9,10 +9,12 @@ import (
 	"github.com/sallyport/sallyport/datapath/flows"
 )
 
-// This file adapts one VIP's conntrack entries to the two interfaces of package stream: one for a standby, and one for the
-// holder. A flow is a connection in the form in which it is replicated. A gateway with an older cluster state may still send
-// the flows of deleted pods, routes and callbacks. Mirror.tombstones records what is deleted, and both adapters keep those
-// flows out.
+// This file lets package stream, which carries the replication between gateways, read and write one VIP's conntrack entries.
+// standbyTable is the adapter for a standby, and holderTable that for the holder. A flow is a connection in the form in which it
+// is replicated. replicator.scope selects the VIP's entries.
+//
+// A gateway with an older cluster state may still send the flows of deleted pods, routes and callbacks. Mirror.tombstones records
+// those deletions, and both adapters keep such flows out of the kernel.
 
 // standbyTable is this kernel's conntrack table as a stream.Table.
 type standbyTable struct {
@@ -40,7 +42,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 		if changes[i].Op != flows.Delete {
-			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // a callback of Config
+			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // Config.Replicated
 		}
 	}
 	m.reportUnplanned(changes)
@@ -61,8 +63,8 @@ func (h holderTable) Flows() ([]flows.Flow, error) { return h.replicator.scope.F
 
 func (h holderTable) Flush(ctx context.Context) error { return h.replicator.mirror.flush(ctx) }
 
-// Adopt is like standbyTable.Apply, for connections whose packets pass through this gateway from now on. It leaves the
-// tombstones' flows out instead of deleting them.
+// Adopt writes flows that another gateway had, and whose packets pass through this holder from now on. Unlike standbyTable.Apply,
+// it skips the flows that the tombstones list, instead of deleting them.
 func (h holderTable) Adopt(changes []flows.Change) error {
 	m := h.replicator.mirror
 	m.tombstones.mu.RLock()

@@ -26,7 +26,7 @@ const (
 type members struct {
 	cfg        Config
 	gateways   map[netip.Addr]*gateway
-	nodes      []netip.Addr               // as an earlier process left them; used until the cluster state is known
+	nodes      []netip.Addr               // the nodes that the previous process had; used until the cluster state is known
 	cloudCache cluster.Memo[cloudMembers] // the last result of withNodes
 }
 
@@ -40,7 +40,8 @@ type cloudMembers struct {
 type gateway struct {
 	name   string
 	listed time.Time // when the gossip protocol last listed it as a member
-	// quietSince is when it was last heard on the segment, or last known to be down.
+	// quietSince is when its silence on the segment began. A hello frame from it resets this time. So does gossip's finding that
+	// it is down, because its silence is then expected.
 	quietSince time.Time
 }
 
@@ -55,20 +56,21 @@ func newMembers(cfg Config, former segment.Members, now time.Time) members {
 	return m
 }
 
-// current returns the members as gossip and the cluster state have them now. hasView is false while the cluster state, snap, is
-// not known yet.
+// refresh updates the list of gateways from gossip, and returns the segment's members. nodesKnown is false until the cluster
+// state, snap, has been loaded.
 func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (segment.Members, nodeMACs) {
 	alive := map[netip.Addr]bool{}
 	for _, member := range m.cfg.Members() {
 		addr := member.Addr.Addr()
+		// Skip this gateway itself, and those without an address of its family.
 		if addr == m.cfg.NodeIP || !addr.IsValid() || addr.Is4() != m.cfg.NodeIP.Is4() {
 			continue
 		}
 		if m.gateways[addr] == nil {
 			m.gateways[addr] = &gateway{quietSince: now}
 		}
-		// Gossip must have heard the gateway well within silentAfter. Otherwise one that has just died would be reported as
-		// silent on the segment.
+		// Count the gateway as alive only if gossip has heard it within half of silentAfter. Otherwise one that has just died
+		// would be reported as silent on the segment.
 		if m.gateways[addr].listed = now; member.Alive && now.Sub(member.LastHeard) < silentAfter/2 {
 			m.gateways[addr].name, alive[addr] = member.Name, true
 		}
@@ -85,6 +87,7 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
 		return all, nil
 	}
+	// Of calls withNodes again only if one of the last three arguments has changed.
 	c := m.cloudCache.Of(func() cloudMembers { return m.withNodes(all, snap, hasView) }, all, snap.Nodes, hasView)
 	return c.Members, c.macs
 }
@@ -93,7 +96,8 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView bool) cloudMembers {
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; hasView {
-		// ends maps each endpoint of a node to the one that the node uses on the segment, from which its MAC is derived.
+		// A node has a VXLAN endpoint address in each family, but uses only one on the segment. Its MAC is derived from that one.
+		// ends maps each of the node's addresses to it.
 		var ends map[netip.Addr]netip.Addr
 		all.Nodes, all.Sources, ends = segment.NodesOf(snap, m.cfg.NodeName, m.cfg.NodeIP)
 		for addr, end := range ends {
@@ -106,7 +110,7 @@ func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView 
 	return cloudMembers{all, macs}
 }
 
-// heard records the gateways whose hello frames, with these source MACs, have arrived on the segment.
+// recordHeard records the gateways whose hello frames, with these source MACs, have arrived on the segment.
 func (m *members) heard(macs []net.HardwareAddr, now time.Time) {
 	for addr, g := range m.gateways {
 		if slices.ContainsFunc(macs, func(mac net.HardwareAddr) bool { return bytes.Equal(mac, segment.MACOf(addr)) }) {

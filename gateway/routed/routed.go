@@ -41,8 +41,9 @@ type Config struct {
 	Routes     *vxlan.Applier
 	Port       uint16 // the UDP port of the segment, the VXLAN network between the gateways
 	HealthPort uint16 // a TCP port at each VIP at which only the holder answers; 0: none
-	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only. A new holder then copies its outgoing
-	// packets to the other gateways, until the cloud has moved the VIP.
+	// SendsCopies is true if the cloud accepts packets from a cloud VIP at one gateway only. After a failover, that is still the
+	// old holder until the cloud has moved the VIP. Meanwhile the new holder sends copies of its outgoing packets to the other
+	// gateways, which forward them to the partners.
 	Copies  bool
 	Members func() []gossip.Member
 }
@@ -62,17 +63,17 @@ type Announcer struct {
 	segment *segment.Segment
 	hello   *segment.Hello // frames that test the segment between the gateways
 	members members
-	exits   map[netip.Addr]*relay.Exit // the interface and router of each cloud VIP
+	exits   map[netip.Addr]*relay.Exit // by cloud VIP: the interface and router by which its packets leave
 
 	mu           sync.Mutex
 	nodes        []cluster.Node
 	underlays    []string               // the interfaces that carry the segment's packets
 	hasView      bool                   // Learn has set nodes at least once
-	ready        bool                   // the relay has been installed
+	ready        bool                   // at least once
 	failure      string                 // the error of the last syncSegment, or ""
-	uplinkFaults map[netip.Addr]string  // by VIP
+	uplinkFaults map[netip.Addr]string  // by VIP: why its packets cannot leave this host, or ""
 	silent       []string               // gateways that are alive, but not heard on the segment
-	detours      map[netip.Addr]*detour // the packets that other gateways relay here, by VIP
+	detours      map[netip.Addr]*detour // by held VIP: the packets that came by way of another gateway
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
@@ -135,8 +136,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// SendCopiesIf sets a condition for Config.Copies. While may returns true for a cloud VIP, this gateway forwards to the partners
-// the packet copies that it gets from the VIP's holder. If Config.Copies is true, call SendCopiesIf before Start.
+// SendCopiesIf limits the copies of Config.SendsCopies. This gateway forwards a cloud VIP's copies to the partners only while may
+// returns true for that VIP. If Config.SendsCopies is true, call SendCopiesIf before Start.
 func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
 
 // Learn records the cluster's nodes, and wakes the loop if their names or addresses have changed.
@@ -161,8 +162,8 @@ const (
 	syncPause = 20 * time.Millisecond
 )
 
-// syncSegment brings the segment's device and the relay rules up to date. It records the relayed packets, the silent gateways
-// and the faults of the uplinks.
+// syncSegment brings the segment's device and the relay rules up to date. For the status, it also counts the packets that were
+// relayed here, finds the gateways that are not heard on the segment, and checks each VIP's uplink.
 func (a *Announcer) syncSegment() error {
 	now := time.Now()
 	a.mu.Lock()
@@ -175,7 +176,9 @@ func (a *Announcer) syncSegment() error {
 		relayErr := a.relay.Apply(a.layout(device, nodes, alone))
 		installed, err = relayErr == nil, errors.Join(err, relayErr)
 	}
-	if installed && !alone { // without an entry for the gateways, the device would flood the hello frame to every node
+	// Test the segment with a hello frame to the other gateways. If there are none, the device has no forwarding entry for that
+	// frame, and would flood it to every node.
+	if installed && !alone {
 		heard, helloErr := a.hello.Exchange(device)
 		a.members.heard(heard, now)
 		err = errors.Join(err, helloErr)
@@ -297,9 +300,8 @@ func (a *Announcer) Relay(context.Context, vip.VIP) (done func(), err error) { r
 // Drain implements holder.Announcer. It does not wait, because the relay rules stay in the kernel when this process ends.
 func (a *Announcer) Drain(context.Context) {}
 
-// Settle stops or restarts copying a cloud VIP's outgoing packets to the other gateways. The copies are needed until the cloud
-// delivers the VIP here, which is when settled is true. The fast path makes no copies, so the VIP may use it only when settled
-// is true.
+// Settle is told whether the cloud delivers a cloud VIP to this host yet. While settled is false, the VIP's outgoing packets are
+// copied to the other gateways (see Config.SendsCopies). The VIP then cannot use the fast path, which makes no copies.
 func (a *Announcer) Settle(v vip.VIP, settled bool) error {
 	return errors.Join(a.env.Fence.AllowBypass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
 }

@@ -37,7 +37,7 @@ type View struct {
 	// The first screen has the same summary as `sallyport status`.
 	Faults   int                 `json:"faults"`          // how many things are wrong
 	Causes   List[summary.Cause] `json:"causes"`          // the faults, with similar ones grouped
-	Doubt    string              `json:"doubt,omitempty"` // the headline if there are no faults, but serious notes
+	Doubt    string              `json:"doubt,omitempty"` // shown if there are no faults, but serious notes
 	Notes    List[summary.Cause] `json:"notes"`
 	Holdings []summary.Holding   `json:"holdings"`         // the VIPs of each gateway
 	Blocks   []summary.Block     `json:"blocks,omitempty"` // the CIDRs of further egress IPs that move with a VIP
@@ -59,11 +59,11 @@ type VIP struct {
 	Voters   []string     `json:"voters"`
 	Replicas int          `json:"replicas"`           // the configured number of gateways
 	Barred   string       `json:"barred,omitempty"`   // why this gateway is not eligible to hold the VIP
-	Nodes    string       `json:"nodes,omitempty"`    // the VIP's node selectors, node= and prefer=
+	Nodes    string       `json:"nodes,omitempty"`    // the node selectors in the options node= and prefer= of --vip
 	Excluded bool         `json:"excluded,omitempty"` // this gateway's node does not match node=
 	Routes   List[string] `json:"routes"`             // that use the VIP
 	Free     bool         `json:"free"`               // no route uses the VIP
-	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
+	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InSync says
 	// whether this gateway, as a standby, has caught up.
 	Replicated  bool          `json:"replicated"`
 	InStep      bool          `json:"inStep"`
@@ -92,7 +92,7 @@ type Host struct {
 	Name      string       `json:"name"`
 	VIP       netip.Addr   `json:"vip"`
 	Addresses []netip.Addr `json:"addresses"`         // the first few of those that DNS has now
-	More      int          `json:"more"`              // how many of those were left out
+	More      int          `json:"more"`              // how many of the current addresses were left out
 	Before    int          `json:"before"`            // how many earlier addresses are still known
 	Trouble   string       `json:"trouble,omitempty"` // why the name could not be resolved
 }
@@ -114,9 +114,9 @@ const (
 	mostRoutes    = 500
 	mostNodes     = 200
 	mostHosts     = 500
-	mostAddresses = 8  // addresses of a host
-	mostOfVIP     = 5  // routes of a VIP
-	mostOfOutage  = 10 // routes of an Outage
+	mostAddresses = 8
+	mostOfVIP     = 5
+	mostOfOutage  = 10
 	mostProblems  = 50
 )
 

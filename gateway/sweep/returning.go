@@ -21,17 +21,17 @@ import (
 // This file lets open connections survive when their EgressRoute is deleted and soon created again. The deletion has removed
 // their conntrack entries.
 
-// When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That is
-// wrong for a connection that SNAT had *remapped* to another port, because a second connection was using the pod's port. The
-// remapped connection could now take that port. The partner would see its packets as strays of the second connection, and
-// answer with ACKs and never with a reset, so it would hang. The holder therefore remembers the remapped connections of a
-// deleted route, and restores their entries.
+// When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That is wrong
+// if SNAT had *remapped* the connection to another port. Suppose that pods A and B both connect from port 40000 to the same
+// partner, and SNAT gives B port 40001. After the route's return, B's next packet could get port 40000. The partner would take
+// B's packets for strays of A's connection, and answer with ACKs and never with a reset, so B would hang. The holder therefore
+// remembers the remapped connections of a deleted route, and restores their entries.
 //
 // If a connection was reset while the route was gone, the reset was dropped, so the holder cannot know and restores its entry
 // too. That entry stays until the other end closes.
 
-// returnsWithin is how long a remapped connection is remembered. After that it has been reset anyway: the value is how long an
-// agent waits before it resets a deleted route's connections, plus the time by which a holder may lag.
+// remappedKeptFor is how long a remapped connection is remembered. After that its agent has reset it anyway. The value is the
+// agent's wait before it resets a deleted route's connections, plus the time by which a holder may lag.
 const returnsWithin = 8 * time.Second
 
 // remapped is a deleted conntrack entry whose source port SNAT had changed.
@@ -44,8 +44,8 @@ type remapped struct {
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
-	// Owners maps each address to its pod now, and Former did at the last sweep. Ended means that the pod has changed or is
-	// gone.
+	// Owners maps each address to its pod now, and Former did at the last sweep. If Ended is true, the connection's pod is gone
+	// or replaced, and the entry is not worth saving.
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
 		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
@@ -61,6 +61,7 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 		}
 		// public is the entry as the partner sees it: with the VIP in place of a private address that a cloud maps to the VIP.
 		public := s.anchors.Public(&r.entry)
+		// Successor finds the route that allows the connection now.
 		route, allowed := plan.Successor(connectionOf(&public))
 		if e := r.entry; allowed && held[plan.Blocks.VIP(public.VIP())] {
 			restored = append(restored, conntrack.Entry{ // without the ID of the deleted entry
@@ -84,10 +85,12 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 	return table.Put(restored)
 }
 
-// A connection on which the pod only reads sends no packet that would recreate its entry. An agent makes the pod send one
-// ("prompts" the connection) if it has seen the route deleted, or if the route has a new creationTimestamp. But the route's
-// manifest may have been missing only on the holder's host, and then no agent notices anything. That gateway therefore tells
-// the agents when the same route returns, even if it has restarted or handed the VIP over since.
+// The rest of this file is for connections on which the pod only reads, and so sends no packet that would recreate the entry. An
+// agent makes the pod send one ("prompts" the connection) if it has seen the route deleted, or if the route has a new
+// creationTimestamp.
+//
+// But the route's manifest may have been missing only on the holder's host, and then no agent notices anything. That gateway
+// therefore tells the agents when the same route returns, even if it has restarted or handed the VIP over since.
 
 // deletedRouteKeptFor is how long a deleted route is remembered.
 const deletedRouteKeptFor = 24 * time.Hour
@@ -122,7 +125,7 @@ func (s *Sweeper) saveDeletedRoutes() {
 	}
 }
 
-// recordDeletedRoutes records the deleted routes that had open connections. orphaned has their IDs.
+// recordDeletedRoutes records the routes with the given IDs, which were deleted while they had open connections.
 func (s *Sweeper) recordDeletedRoutes(orphaned map[uint16]bool) {
 	maps.DeleteFunc(s.deletedRoutes, func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor })
 	for _, r := range s.routes {

@@ -10,15 +10,18 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// verdict is what a sweep, one pass over conntrack after a change of the plan, does to an entry.
+// A sweep is one pass over the gateway's conntrack entries after the plan has changed. It ends the connections that the new plan
+// no longer allows. Each entry has its route's ID in its ct mark. A callback is an inbound connection to a VIP.
+//
+// verdict is what a sweep does to one entry.
 type verdict string
 
 const (
 	keep     verdict = "keep"
 	renumber verdict = "renumber" // the entry gets its route's new ID, or the ID of another route that now admits it
 	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its inbound caller is no longer allowed
-	restart  verdict = "restart"  // it is deleted, and the pod's next packet is classified again
-	orphan   verdict = "orphan"   // it is deleted and remembered, because its route may return
+	restart  verdict = "restart"  // it is deleted, so that the rules judge the connection's next packet as a new one
+	orphan   verdict = "orphan"   // its route is deleted: it is deleted too, but remembered in case the route returns
 )
 
 // Change is the difference between the last sweep and now.
@@ -27,19 +30,19 @@ type Change struct {
 	VIPs []netip.Addr // of this gateway
 
 	Before, After cluster.Plan
-	// Owners maps each pod address to its pod now. Former has the pods that have lost an address. It is nil in a process's
-	// first sweep, which checks the entries that an earlier process has left.
+	// Owners maps each pod address to its present pod. Former has the previous pod of each address that has lost its pod since
+	// the last sweep. Former is nil only in a process's first sweep, which checks the entries that an earlier process has left.
 	Owners, Former cluster.Owners
 	LostIDs        cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
 	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
 	Permissions    cluster.Permissions             // which namespaces each route excludes
-	Revokes        bool                            // a namespace may have lost a permission
-	// Abandoned is the ct mark that the rules give to the entry of a UDP flow that its node now sends to another VIP. It is nil
-	// unless an entry has got that mark since the last sweep.
+	Revokes        bool                            // a namespace may have lost the permission to use a route
+	// Abandoned is a ct mark. When a node begins to send a UDP flow to another VIP, the gateway's rules put that mark on the
+	// flow's old entry, for the sweep to delete. It is nil if no entry has got the mark since the last sweep.
 	Abandoned *netfilter.Masked
 }
 
-// concernsAll reports whether the change can end connections of pods that it has not changed.
+// concernsAllPods reports whether the change can end connections of any pod, and not only those of the pods that have changed.
 func (c *Change) concernsAll() bool {
 	return c.Former == nil || c.Revokes || c.Abandoned != nil || len(c.LostIDs)+len(c.Readdressed) > 0 ||
 		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
@@ -56,8 +59,8 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 		}
 	}
 	return func(e *conntrack.Entry) (verdict, uint16) {
-		// If the entry's route is deleted, or now excludes the pod's namespace, Successor looks for another route that admits
-		// the connection. A callback is an inbound connection to a VIP.
+		// Find the present ID of the entry's route. If that route is deleted, or now excludes the pod's namespace, Successor
+		// looks for another route that allows the connection.
 		route, hasRoute := c.LostIDs.Follow(snat.RouteOf(e.Mark))
 		if !hasRoute {
 			route, hasRoute = c.After.Successor(connectionOf(e))
@@ -85,8 +88,9 @@ func (c *Change) abandoned(e *conntrack.Entry) bool {
 	return c.Abandoned != nil && e.Mark&c.Abandoned.Mask == c.Abandoned.Value
 }
 
-// hasRemovedVIP reports whether the entry's VIP is one that an earlier gateway process had, and this one lacks. The rules
-// refuse that entry's packets. Blocks.VIP maps a further egress IP to the VIP that it moves with.
+// hasRemovedVIP reports whether the entry's VIP was removed from --vip. The rules refuse such an entry's packets. A change of
+// --vip takes a restart, so only the first sweep checks it. If the entry is SNATed to an address of a block (a CIDR of further
+// egress IPs), Blocks.VIP gives the block's VIP.
 func (c *Change) hasRemovedVIP(e *conntrack.Entry) bool {
 	return c.Former == nil && !slices.Contains(c.VIPs, c.After.Blocks.VIP(e.VIP()))
 }
@@ -113,9 +117,10 @@ func connectionOf(e *conntrack.Entry) cluster.Connection {
 	return c
 }
 
-// blocksServiceCaller reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a
-// callback to a pod that no longer answers at the port, or an outbound flow that uses the Service's port of the VIP and
-// so receives the caller's datagrams as its replies.
+// blocksServiceCaller reports whether a UDP entry keeps a caller's datagrams from reaching a Service on a VIP, say at
+// 192.0.2.10:5060. There are two cases:
+//   - A callback to that port is still DNATed to a pod that is no longer an endpoint.
+//   - An outbound flow was SNATed to 192.0.2.10:5060, so the caller's datagrams count as its replies.
 func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, r, protocol := e.Original, e.Reply, cluster.Protocol(e.Original.Protocol)
 	if e.Callback() {
@@ -126,8 +131,8 @@ func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry
 }
 
 // hasRemovedSource reports whether an unanswered UDP flow is SNATed to an egress IP that its route r no longer has. Such a flow
-// may never end by itself. The pod's agent ends it only if the route's VIP has changed too. r is zero for a route whose egress
-// IPs are unchanged.
+// may never end by itself. The pod's agent would end it if the route's VIP had changed, but not if only an address of the VIP's
+// block has. The caller passes the zero r if the route's egress IPs are unchanged.
 func hasRemovedSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
 	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
 }

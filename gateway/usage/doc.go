@@ -8,8 +8,8 @@
 // A share belongs to a namespace, because all replicas of an application that leaks connections have the same bug. At the
 // share, new connections of all of the namespace's pods are rejected. Otherwise new replicas would take the remaining ports.
 //
-// A fast leak could use up ports or conntrack entries between two counts. A gateway therefore counts early when the table has
-// grown by an eighth of what was free at the last count, of ports or entries, whichever is scarcer. It also limits the rate of
-// new connections of a namespace that nears its share. That leaves the gateway two seconds to count and to apply a restriction,
-// however fast the leak is.
+// A fast leak could use up ports or conntrack entries between two counts. A gateway therefore counts early once the table has
+// grown by an eighth of the room that was left at the last count. That room is the free ports or the free entries, whichever are
+// fewer: with 8,000 left, it counts after 1,000 new connections. It also limits the rate of new connections of a namespace that
+// nears its share. That leaves the gateway two seconds to count and to apply a restriction, however fast the leak is.
 package usage

@@ -24,10 +24,11 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 // maxAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
 const maxAdvised = 4
 
-// adviceForNodes returns advice for the note about unresponsive partners. It names those that are in one of this host's
-// subnets, and so may be floating addresses of nodes. If a gateway's node has such an address, it cannot pass packets from the
-// VIP on to a published port (DNAT). A standby drops all packets of a VIP that it does not hold, and a holder can miss the
-// replies.
+// adviceForNodes advises the user to take possible node addresses out of the route. Those are the silent partners in one of this
+// host's subnets, because such an address may be a floating address of a node.
+//
+// If that node runs a gateway, connections from the VIP to its published ports (DNAT) fail. A standby drops all packets of a VIP
+// that it does not hold, and a holder can miss the replies.
 func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
 	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
 	for _, partner := range near[:min(len(near), maxAdvised)] {

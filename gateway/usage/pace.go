@@ -18,7 +18,7 @@ import (
 
 const (
 	// On a quiet gateway, the next count may wait for quietCPUFactor times the CPU time of the last, and at most for
-	// maxCountDelay.
+	// maxCountDelay. After a count that took 80 ms, that is 24 s.
 	quietCPUFactor = 300
 	maxCountDelay  = time.Minute
 	// A gateway is no longer quiet once maxQuietConnections have begun since the last count. That is an eighth of the SNAT source
@@ -26,10 +26,12 @@ const (
 	maxQuietConnections = 4096
 )
 
-// countDelay returns how long the next count may be put off. It returns 0 while the gateway rejects or rate-limits the new
-// connections of a namespace or pod, or if so many have begun that a namespace or pod may be near its limit. cost is the CPU time
-// of the last count, and newConnections is an upper bound of those that have begun since. v.shareRoom and v.limitRoom are how
-// many may begin before a namespace's fair share, or a pod's limit, needs a new count.
+// countDelay returns how long the next count may be put off. v is the result of the last count, and cost its CPU time.
+// newConnections is an upper bound of the connections that have begun since. The delay is 0 in these cases:
+//
+//   - The gateway rejects or rate-limits the new connections of a namespace or pod (v.restrictions).
+//   - A namespace may have reached its fair share of connections (v.shareRoom), or a pod its limit (v.limitRoom).
+//   - The gateway is no longer quiet.
 func (v countResult) countDelay(cost time.Duration, newConnections int) time.Duration {
 	if len(v.restrictions) > 0 || newConnections >= min(v.shareRoom, v.limitRoom, maxQuietConnections) {
 		return 0
@@ -75,7 +77,7 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 		refresh.Marks = append(refresh.Marks, w.Mark)
 	}
 	every := timeouts.RefreshEvery()
-	// c.nextRefresh is 0 before the first dump.
+	// The first dump, before which c.nextRefresh is 0, refreshes too.
 	refreshes := refreshErr == nil && (exiting || now-c.refreshed >= every/2 || c.nextRefresh == 0)
 	if _, err := (conntrack.Filter{Zone: c.env.SNAT.Zone}).Dump(func(e *conntrack.Entry) bool {
 		if refreshes {

@@ -17,20 +17,23 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
+// The Census counts the connections of each namespace and pod, to enforce two limits. A namespace may use only its fair share of
+// source ports and conntrack entries, and a pod only its route's connectionsPerPod. A "count" dumps the conntrack table, and is
+// costly. Between counts, the Census only polls the table's size. This file decides when the table has grown enough for an early
+// count.
+
 const (
-	// fastPollEvery is how often the size of a growing conntrack table is read while a namespace could reach its fair share, or
-	// a pod its route's connectionsPerPod.
+	// fastPollEvery is how often the table's size is polled while the table grows and a limit could be reached.
 	fastPollEvery = 100 * time.Millisecond
-	// reviewEvery is how often connections are counted while some are rejected, and how often the size of a steady table is
-	// read.
+	// reviewEvery is the interval between counts while new connections are rejected. It is also how often the size of a table
+	// that does not grow is polled.
 	reviewEvery = time.Second
 	// After a count, the Census waits for restFactor times the CPU time of that count, unless a namespace may reach its share.
 	restFactor = 20
 )
 
-// tenants turns each count of the connections into usage and restrictions by namespace and pod, and says when an early count is
-// needed. Standbys do the same with their replicated entries, so their rules are ready for a failover. A namespace is restricted
-// at its fair share of source ports or conntrack entries, and a pod at its route's connectionsPerPod.
+// tenants turns each count into the usage and the restrictions of the namespaces (the tenants) and pods, and says when an early
+// count is needed. Standbys do the same with their replicated entries, so their rules are ready for a failover.
 type tenants struct {
 	fair bool          // fair shares are enforced
 	wake chan struct{} // tells a waiting Census that the tenants have changed
@@ -117,18 +120,20 @@ func (t *tenants) pollInterval(growing bool) time.Duration {
 	return countEvery
 }
 
-// countIsDue reports whether to count early. cost is the CPU time of the last count, rested is the time since then, and grown is
-// the number of conntrack entries added since.
+// countIsDue reports whether to count early. cost is the CPU time of the last count, and grown is the number of conntrack entries
+// added since.
 func (t *tenants) countIsDue(cost, rested time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// A namespace may have reached its share. That is urgent, so counting may take up to half of a CPU.
+	// If the table has outgrown shareRoom, a namespace may have reached its share. That is urgent, so counting may take up to
+	// half of a CPU.
 	if grown >= t.last.shareRoom {
 		return rested >= cost
 	}
 	// A restriction with PerSecond 0 rejects all new connections, so it is reviewed often, to be lifted soon.
 	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
 	review := rejects || (t.stale && t.limitsApply)
+	// After the usual pause, count if growth could go unseen, if a pod may have reached its limit, or if a review is due.
 	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
 }
 

@@ -32,7 +32,7 @@ const (
 	countEvery = 15 * time.Second
 	// holderChangeDuration is how long a change of holder lasts, including the takeover of connections.
 	holderChangeDuration = time.Second
-	// worstDestinations is how many destinations are reported per VIP.
+	// destinationsPerVIP is how many destinations are reported for each VIP: those that use the most source ports.
 	worstDestinations = 10
 )
 
@@ -48,20 +48,23 @@ type Config struct {
 	Tell      func([]conditions.Event) // records Kubernetes Events; may be nil
 }
 
-// Census periodically dumps conntrack, and counts the connections and source ports of each VIP. It does so on standbys too,
-// from the replicated entries, so that a forecast of port exhaustion survives a failover.
+// Census periodically dumps conntrack, and counts the connections and source ports of each VIP. It does so on standbys too, from
+// the replicated entries, so that a forecast of port exhaustion survives a failover.
+//
+// A regular count comes every countEvery. An early count comes in between if a pod or a namespace may be near a limit. Each count
+// updates the restrictions: the nftables rules that reject or rate-limit the new connections of such a pod or namespace. Only
+// regular counts also feed the forecasts and find silent partners, because both need even intervals.
 type Census struct {
 	env     part.Env
 	cfg     Config
 	anchors conntrack.Anchors // maps a private address that a cloud NATs to a VIP back to that VIP
 
 	bandwidth bandwidthDrops // finds the routes that exceed their bandwidth limit
-	// reportedAt has the time of the last Event about each restricted pod or namespace. A restriction is a rule that rejects or
-	// rate-limits its new connections. Only the goroutine that counts uses the map.
+	// reportedAt has the time of the last Event about each restricted pod or namespace. Only the goroutine that counts uses the
+	// map.
 	reportedAt map[snat.Restriction]time.Time
 	tenants    tenants // decides the restrictions
-	// nextRegular is when the next regular count is due, in CLOCK_BOOTTIME. Only regular counts feed the forecasts and find
-	// silent partners, because both need even intervals. Early counts only update the rules.
+	// nextRegularAt is when the next regular count is due, in CLOCK_BOOTTIME.
 	nextRegular time.Duration
 	// The dump of conntrack also refreshes the entries' timeouts. refreshed is when it last did so, and nextRefresh is when it
 	// must do so again. nextRefresh is zero until the first dump.
@@ -118,12 +121,14 @@ func (c *Census) Part() part.Part {
 // Learn tells the census the routes and pods of a new plan.
 func (c *Census) Learn(plan cluster.Plan) { c.tenants.learn(plan) }
 
-// Restrict adds the result of the last count to the configuration of the plan's rules.
+// Restrict copies the restrictions and the crowded destinations of the last count into cfg, from which the gateway builds its
+// nftables rules.
 func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
 	last := c.tenants.countResult()
 	cfg.Crowded = c.crowdedDestinations()
 	cfg.Restrictions = last.restrictions
 	cfg.EverRestricted = last.restricts
+	// If the rules need rate limits and the kernel lacks them, leave them out. It would otherwise reject the whole table.
 	cfg.WithoutRates = (last.restricts || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
 }
 
@@ -144,13 +149,14 @@ func (c *Census) run(ctx context.Context) {
 	}
 }
 
-// awaitNextCount waits until the next count is due. cost is the CPU time of the last count, and entries is the size of the
-// conntrack table when that count began.
+// awaitNextCount waits until the next count is due. That is sooner than countEvery if a limit is near, and later if counting is
+// expensive and few connections begin. cost is the CPU time of the last count, and entries is the size of the conntrack table
+// when that count began.
 func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
 	grown := 0
-	// An expensive count may be put off while few connections begin. The routes' packets since now are an upper bound for those
-	// connections. For a cheap count, packets reports the maximum, so that the count is never put off.
+	// packets returns an upper bound for the connections that have begun since this call: the number of the routes' packets. A
+	// cheap count is never put off, so for it packets always returns maxQuietConnections, which means "busy".
 	packets := func() int { return maxQuietConnections }
 	if quietCPUFactor*cost > countEvery {
 		packets = c.packetsFromNow(ctx)
@@ -164,7 +170,7 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		case <-time.After(min(c.tenants.pollInterval(growing), min(review, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
-			// A shrinking table does not reduce grown: one namespace may near its limit while another's entries end.
+			// A shrinking table does not reduce entriesAdded: one namespace may near its limit while another's entries end.
 			grown += max(0, now-entries)
 			growing = now > entries
 			entries = now
@@ -173,8 +179,11 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		if now >= review {
 			review = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(grown, packets())))
 		}
-		// A gateway that has just got a VIP stops putting off the regular count. As a standby it saw no packets, so it may have
-		// taken a busy VIP for a quiet one.
+		// Count now in any of these cases:
+		//   - The regular count can wait no longer, or the entries' timeouts must be refreshed.
+		//   - The regular count is overdue, and this gateway has got a VIP meanwhile. As a standby it saw no packets, so it may
+		//     have taken a busy VIP for a quiet one.
+		//   - An early count is due.
 		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, grown) {
 			return
 		}
@@ -200,6 +209,7 @@ func (c *Census) count(now time.Duration) error {
 	lower := c.env.SNAT.LowerRange()             // the source ports below the NodePorts
 	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
 	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) {
+		// vip is the connection's egress IP: a VIP, or an address of a VIP's block.
 		vip := c.anchors.VIP(e.VIP())
 		if e.Callback() { // an inbound connection has no partner as its destination, and takes no source port of the VIP
 			flows[partner{route: snat.RouteOf(e.Mark), vip: vip}]++

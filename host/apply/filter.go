@@ -25,8 +25,9 @@ import (
 // NFTables is the name of the packet filter in the status and the metrics.
 const NFTables = "nftables"
 
-// Filter keeps one nftables table of Sallyport in the kernel, with its accept rules in the host's firewall. For the agent's
-// table (steer.TableName) it also keeps two tables that fail closed, so that selected pods never use the node's IP:
+// Filter keeps one nftables table of Sallyport in the kernel, and the accept rules that the table needs in the host's own
+// firewall. For the agent's table (steer.TableName) it also keeps two tables that fail closed, so that selected pods never use
+// the node's IP:
 //   - the guard (steer.Guard), which drops their packets if other software removes the agent's table;
 //   - the fallback (steer.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
 type Filter struct {
@@ -44,8 +45,9 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 	if err != nil {
 		return nil, err
 	}
-	// From Linux 6.9 on, other software cannot flush a table that this process owns. On Linux 5.12 to 6.8, an owned table would
-	// end with the process, so only the guard is owned. Transient returns nil on all other kernels.
+	// Other software cannot flush a table that this process owns (NFT_TABLE_F_OWNER). From Linux 6.9 on, Own protects the table
+	// in that way. On Linux 5.12 to 6.8, an owned table ends with its process, so only the guard is owned. On all other kernels
+	// Transient returns nil, and there is no guard.
 	applier.Own()
 	var guard *nft.Applier
 	if table == steer.TableName {
@@ -57,8 +59,8 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 	}, nil
 }
 
-// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs a fallback table that
-// fails closed or, failing that, kernel routes of type "prohibit". The argument routes writes those.
+// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs the fallback table. If
+// it rejects that too, Apply uses the argument routes to install kernel routes of type "prohibit".
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -95,19 +97,20 @@ type rejection struct {
 
 func (r rejection) Unwrap() error { return r.error }
 
-// failClosed keeps selected pods from using the node's IP while the kernel refuses the agent's table. It returns the
-// refusal, with its consequence for the pods.
+// failClosed keeps selected pods from using the node's IP while the kernel rejects the agent's table. It returns applyErr, the
+// kernel's error, with its consequence for the pods.
 func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, refusal error) error {
+	// Install nothing for a gateway's table, during a shutdown, or if this process may not change the table at all.
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
 		return rejection{refusal, f.table == steer.TableName}
 	}
 	f.noFallback[table.IPv6] = false
-	consequence, closed := f.block(ctx, routes, table) // first, because the probes of Explain take time
+	consequence, closed := f.block(ctx, routes, table) // before Explain, whose probes take time
 	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
 }
 
-// block installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods. closed is
-// false if the kernel accepts none.
+// installSubstitute installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
+// failsClosed is false if the kernel accepts none.
 func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
 	cfg := f.hostFirewall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
@@ -186,7 +189,8 @@ func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
 	return f.hostFirewall.outages(routes)
 }
 
-// Notes reports if no packet of the node's own pods is forwarded. That is no problem, because a NetworkPolicy may intend it.
+// Notes returns a note for the status if the host's firewall forwards no packet of the node's own pods. That is not among the
+// Problems, because a NetworkPolicy may intend it.
 func (f *Filter) Notes() []cluster.Problem { return f.hostFirewall.notes() }
 
 // Pending returns the differences between the kernel and the table, with its accept rules. Set elements are compared only
@@ -203,7 +207,7 @@ func (f *Filter) Missing(ctx context.Context) []string {
 	return missing
 }
 
-// Absent reports whether the kernel is known to lack the table. The table always has counters.
+// Absent reports whether the kernel is known to lack the table. The table always has counters, so no counters means no table.
 func (f *Filter) Absent(ctx context.Context) bool {
 	counters, err := f.Counters(ctx)
 	return err == nil && len(counters) == 0

@@ -36,26 +36,26 @@ type firewall struct {
 	log          *slog.Logger
 	loop         *reconcile.Loop
 	skipCounters atomic.Bool // the table of drop counters is not wanted; see Filter.SkipDropCounters
-	// hasCounted has the families in which the loop has needed the table of drop counters, which a host's agent and gateway
-	// share. The loop then maintains that table for good, even without traffic of its own. The other process may need the table,
-	// and cannot update it while this process owns it.
+	// keepsCounters has the families (true: IPv6) whose table of drop counters the loop maintains. A host's agent and gateway
+	// share that table, and only the process that owns it can update it. So a family is never removed: the other process may need
+	// the table even if this one has no more traffic.
 	hasCounted map[bool]bool
 
 	mu     sync.Mutex
-	needed map[bool]bool         // by family (true: IPv6), whether Sallyport's table lets any connection through
+	needed map[bool]bool         // by family, whether Sallyport's table lets any connection through
 	vips   map[bool][]netip.Addr // by family: netfilter.Table.VIPs
-	inlets map[bool][]string     // by family: Table.PrefilteredDevices, whose packets the CNI has filtered
+	inlets map[bool][]string     // by family: devices whose packets the CNI has already filtered
 	losses map[bool]*losses      // by family
 }
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
 type losses struct {
-	of [len(lossHooks)]loss // indexed by the kind of packet: forwarded, inZone, and so on
-	// The counters of this process's own table: now, and when a packet in the gateway's conntrack zone last passed the
-	// firewall.
+	of [len(lossHooks)]loss // by kind of packet (the constants below); a variable "of" is such a kind
+	// counts are the present counters of this process's own table. countsAtLastPass are the same counters at the last reading at
+	// which the firewall did not block the gateway's forwarded packets (inZone and fromPods).
 	counts, countsAtLastPass map[string]netfilter.Counts
-	// arrived is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has only the
-	// tunnel packets from nodes, and none of a port scan.
+	// arrivedAtLastPass is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has
+	// only the tunnel packets from nodes, and none of a port scan.
 	arrived netfilter.Counts
 }
 
@@ -86,7 +86,8 @@ func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.L
 	return w
 }
 
-// want notes whether the table can let any connection through, and asks for a run of the loop if that or the VIPs changed.
+// want records what Sallyport's table needs from the host's firewall. It wakes the loop if the VIPs have changed, or if the table
+// has begun or ceased to let connections through.
 func (w *firewall) want(table netfilter.Table) {
 	// The table passes traffic if it selects a pod, or if it marks connections. It marks inbound ones even without a selected
 	// pod, because a partner may connect to any pod.
@@ -190,8 +191,10 @@ func (w *firewall) problems() []cluster.Problem {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.describeDrops(func(l *losses, of int) bool {
-		// Report each kind of which all packets are dropped, with three exceptions. Drops of forwarded are only a note. fromPods
-		// is a part of inZone, and is not reported twice. Drops of received count only if they include packets from nodes.
+		// Report each kind of packet that is dropped completely, with three exceptions:
+		//   - forwarded is reported by the method notes instead.
+		//   - fromPods is left out if inZone, which includes it, is reported.
+		//   - received is reported only if the drops include packets from nodes.
 		return of != forwarded && l.of[of].dropsAll() && (of != fromPods || !l.of[inZone].dropsAll()) && (of != received || w.fromNodes(l))
 	}) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.affectedTraffic()})
@@ -199,8 +202,9 @@ func (w *firewall) problems() []cluster.Problem {
 	return problems
 }
 
-// fromNodes reports whether the dropped tunnel packets include some from the cluster's nodes. On an agent, whose table is not
-// snat.TableName, it is always true, because the agent's own rules drop tunnel packets from unknown senders.
+// fromNodes reports whether the dropped tunnel packets include some from the cluster's nodes. Only a gateway, whose table is
+// snat.TableName, has to check. On an agent it is always true, because the agent's own rules have already dropped the tunnel
+// packets of unknown senders.
 func (w *firewall) fromNodes(l *losses) bool {
 	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
 }
@@ -217,9 +221,9 @@ func (w *firewall) affectedTraffic() cluster.Harm {
 	return cluster.Firewall.OfAll()
 }
 
-// outages returns an outage for each address family whose tunnel packets are all dropped. If all forwarded packets are dropped
-// instead, it returns one for each route that has had packets since one last passed. The idle routes get none, because a
-// firewall may deny just one route's destinations.
+// outages returns the outages that the firewall causes. If it drops all tunnel packets of an address family, that is one outage.
+// If it drops all forwarded packets, there is an outage for each route that has had traffic since a packet last passed. Idle
+// routes get none, because a firewall may deny just one route's destinations.
 func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Outage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -244,8 +248,8 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 	return outages
 }
 
-// notes reports that no packet of the node's own pods is forwarded. A firewall looks like that, but so does a
-// NetworkPolicy while only denied pods send.
+// notes returns a note if all forwarded packets of the node's selected pods are dropped. It is no problem, because the cause may
+// be intended: a NetworkPolicy looks the same while only denied pods send.
 func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -295,7 +299,8 @@ func (w *firewall) count(ctx context.Context) {
 			}
 			one := &l.of[of]
 			one.record(lost, passed, now)
-			// A NetworkPolicy can drop forwarded packets for ever, which must not cost a listing of all rules each time.
+			// Drops are forgotten if they have ended and the host's rules have changed, which a digest of the rules shows. Skip
+			// that for forwarded: a NetworkPolicy can drop such packets for ever, and each digest lists all rules.
 			if of != forwarded && one.needsRulesDigest(now) {
 				if rules, err := nft.Digest(hook, ipv6); err == nil {
 					one.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)

@@ -27,17 +27,17 @@ func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter
 	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	for _, n := range s.Notes {
-		// A note is a hint in the status that is not a problem. Of those about traffic without replies, doctor shows a
-		// gateway's. For an agent it has its own checks of such traffic.
+		// The status's notes are hints, and no problems. Doctor shows only one kind: a gateway's notes about traffic without
+		// replies. For an agent, doctor has its own checks of such traffic.
 		if n.Reason == cluster.Unanswered && s.Program == "gateway" {
 			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
 			out.Problems = append(out.Problems, n)
 		}
 	}
 	out.Kernel.Missing = filter.Missing(ctx)
-	// false asks for all drops by the host's firewall, even if some packets pass. The doctor's firewall check reports them, so
-	// the status's problems about the same drops are removed. A firewall problem with a Field is about overwritten marks, and
-	// stays.
+	// With the argument false, Dropped returns all drops by the host's firewall, even if some packets pass. Doctor's firewall
+	// check reports these, so remove the status's problems about the same drops. Keep a firewall problem that has a Field: it is
+	// about overwritten marks, and not about drops.
 	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 {
 		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall && p.Field == "" })
 	}

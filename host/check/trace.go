@@ -47,8 +47,10 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 const sampleSize = 5
 
 // Collect adds to c the kernel's state that concerns the packet: missing rules and routes, the pod's conntrack entries, and
-// firewall drops. It checks the elements of nftables sets only for the addresses in about. It also looks up the kernel route to
-// routeTo, for a packet with the fwmark mark.
+// firewall drops. The caller has filled in c.View: Addrs are the pod's addresses, and Addr is the one that sends the packet.
+//
+// The elements of nftables sets are checked only for setAddrs. routeTo and mark are the destination and the fwmark for which
+// Collect looks up the kernel route.
 func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, routeTo netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
@@ -91,8 +93,8 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 		})
 	}
 	c.Connections = sampleConnections(all)
-	// If the pod reaches the partner, the dropped packets may be other pods'. Then report only a firewall that drops
-	// everything.
+	// Report the host firewall's drops. If the pod reaches the partner, the dropped packets may be other pods'. Dropped is told
+	// so, and then reports only a firewall that drops everything.
 	for _, d := range k.Filter.Dropped(ctx, slices.ContainsFunc(entries, answerArrived)) {
 		c.Settings = append(c.Settings, doctor.HostFirewall.String()+" "+d.String())
 	}
@@ -147,9 +149,9 @@ func answerArrived(e conntrack.Entry) bool {
 	return e.Status&conntrack.SeenReply != 0 && (e.Original.Protocol != unix.IPPROTO_TCP || e.Status&conntrack.Assured != 0)
 }
 
-// sampleConnections returns up to sampleSize connections. Connections are of one kind if they agree in source address after NAT,
-// reply state and ct mark. It takes one of each kind in turn, so that a rare kind shows up among a busy pod's thousands of
-// connections.
+// sampleConnections returns up to sampleSize connections, as varied as possible, so that one odd connection shows up among a busy
+// pod's thousands. It takes one of each kind in turn. Connections are of one kind if they agree in source address after NAT,
+// reply state and ct mark.
 func sampleConnections(all []trace.Connection) []trace.Connection {
 	count := map[trace.Connection]int{}
 	rankInKind := map[trace.Connection]int{}

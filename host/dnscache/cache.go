@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// keptFor is how long an address is steered after DNS last returned it.
+	// keptFor is how long an address stays in the cache after DNS last returned it. Nodes send the connections to a cached
+	// address through the VIP.
 	keptFor = 24 * time.Hour
-	// gatewayGrace is how much longer than the nodes a gateway keeps an address, so that no node steers to one that the
-	// gateway rejects.
+	// gatewayGrace is how much longer than the nodes a gateway keeps an address. Otherwise a node could still send packets to an
+	// address that the gateway rejects.
 	gatewayGrace = time.Hour
 	// MostAddresses limits the addresses of one name. Beyond it the oldest are dropped.
 	MostAddresses = 1000
@@ -27,8 +28,7 @@ const (
 	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
 	// reportFailureAfter is how long DNS must fail for a name with addresses before that is reported.
 	reportFailureAfter = 15 * time.Second
-	// touchEvery is the minimum interval between updates of an address's last use, or of a hostname's last query. Each update
-	// is sent to all nodes.
+	// touchEvery limits how often Address.Last and Name.LastQueried are refreshed, because each update is sent to all nodes.
 	touchEvery = time.Hour
 )
 
@@ -58,8 +58,8 @@ type Name struct {
 	inUse   time.Time // when a connection last used one of the addresses
 	dropped bool      // on an agent or standby: the holder's last cache lacks the name
 	next    time.Time // when DNS is asked again
-	// backoffUntil has a time for each Family. Before it, an unknown address in a pod's DNS response (a Claim) causes no new
-	// lookup. See RecordClaimLookup.
+	// backoffUntil limits the extra lookups that pods cause when their DNS responses have unknown addresses. There is none before
+	// this time. The index is the address Family. See RecordClaimLookup.
 	backoffUntil [3]time.Time
 }
 
@@ -99,8 +99,9 @@ func (b *Cache) SetHosts(hosts []string) (changed bool) {
 			changed = true
 		}
 	}
-	// An agent or standby keeps all of the holder's hostnames. It also keeps those that the holder dropped most recently, because
-	// pods may have cached their addresses. It keeps mostOfWildcard of those, and more while the total stays within twice that.
+	// An agent or standby keeps all names that the holder has under a wildcard. It also keeps some that the holder has dropped,
+	// because pods may have cached their addresses. With a limit of 1000 and 300 names at the holder, it keeps the 1700 most
+	// recently used of the dropped ones. It never trims those to fewer than 1000.
 	for _, wildcard := range wild {
 		namesUnder := b.namesUnder(wildcard)
 		dropped := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].dropped })
@@ -162,8 +163,8 @@ func (b *Cache) Add(name, wildcard string, answer Answer, now time.Time) (change
 	return b.RecordAnswer(name, answer, now) || changed
 }
 
-// Due returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each
-// is returned once.
+// TakeDue returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each is
+// returned once.
 func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
 	next = now.Add(longestRefresh)
 	for name, n := range b.Names {
@@ -186,6 +187,7 @@ func (b *Cache) RecordAnswer(name string, answer Answer, now time.Time) (changed
 		return false
 	}
 	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
+	// A new TTL alone counts as a change only while the name has no addresses.
 	changed = n.setTargets(answer.Targets, now) || n.Failure != "" || n.TTL != ttl && len(n.Addresses) == 0
 	n.Failure, n.Since, n.TTL = "", time.Time{}, ttl
 	for i := range n.Addresses {
@@ -233,6 +235,7 @@ func (b *Cache) RecordFailure(name, why string, now time.Time) (changed bool) {
 	if n.Since.IsZero() {
 		n.Since = now
 	}
+	// Publish the failure if it is a new one. If the name still has addresses, wait for reportFailureAfter first.
 	if n.Failure == why || len(n.Addresses) > 0 && now.Sub(n.Since) < reportFailureAfter {
 		return false
 	}
@@ -260,8 +263,8 @@ func (b *Cache) RecordUse(used func(netip.Addr) bool, now time.Time) (changed bo
 	return changed
 }
 
-// Expire drops the addresses that were not seen for a day, and the wildcard matches that no pod queried in that time. onGateway
-// is true on a gateway, which keeps both for gatewayGrace longer than the nodes do.
+// Expire drops the addresses that were not seen for a day. It also drops the names under a wildcard that no pod has queried for a
+// day. With onGateway, it keeps both for gatewayGrace longer.
 func (b *Cache) Expire(now time.Time, onGateway bool) (changed bool) {
 	kept := keptFor
 	if onGateway {

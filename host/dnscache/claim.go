@@ -11,8 +11,8 @@ import (
 // An agent intercepts the DNS responses for FQDN destinations, and must not pass on an address that the VIP's holder has not
 // found itself. This file decides whether a cache entry confirms such a response (a Claim), and when a new lookup is needed.
 
-// LongestTTL is the longest that a pod may cache an address. A pod is given an address only if the address will stay in the DNS
-// cache, and so use the VIP, for at least that long. keptFor is how long an address stays after DNS last returned it.
+// LongestTTL is the longest that a pod may cache an address: 12 hours. An address stays in this cache, and so uses the VIP, for
+// keptFor (24 hours) after DNS last returned it. A pod is given an address only if at least LongestTTL of that time is left.
 const LongestTTL = keptFor / 2
 
 // Family is a choice of address families.
@@ -76,7 +76,7 @@ type Claim struct {
 	Name    string
 	Addrs   []netip.Addr // of one family
 	Targets []string     // of the CNAME records that follow the name
-	// Via is set if the pod queried a CNAME target of Name instead of Name itself. It is that target.
+	// Via is the name that the pod has queried, if that was a CNAME target of Name instead of Name itself.
 	Via string
 }
 
@@ -130,17 +130,19 @@ func (n *Name) Current(f Family) []netip.Addr {
 	return slices.DeleteFunc(current, func(a netip.Addr) bool { return !f.Has(a) })
 }
 
-// NeedsLookup reports whether the holder should resolve a hostname to verify a claim. No lookup is needed if the cache confirms
-// the claim already. Nor is one made during the backoff that RecordClaimLookup sets, unless the hostname has no current address
-// that a pod could be given instead.
+// NeedsLookup reports whether the holder should resolve a hostname to verify a claim. That is not needed if the cache confirms
+// the claim already. Otherwise the lookup waits for the end of the backoff that RecordClaimLookup sets. The backoff is ignored if
+// the hostname has no current address that a pod could be given instead.
 func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 	n, f := b.Names[c.Name], c.Family()
 	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.backoffUntil[f]))
 }
 
-// RecordClaimLookup records that the lookup for a claim is over. If it has not confirmed the claim, further lookups for claims
-// back off. The backoff is longer if DNS answered. The hostname then probably gets different addresses in every answer. Each
-// lookup would change the cache, and the pod would have to wait until that change is applied.
+// RecordClaimLookup records that the lookup for a claim is over. If the claim is still unconfirmed, further lookups for claims
+// back off: for shortestRefresh if the lookup failed, and for longestRefresh if DNS answered.
+//
+// An answer that differs from the claim suggests a hostname with other addresses in every answer. Each lookup would then change
+// the cache, and make the pod wait until that change is applied.
 func (b *Cache) RecordClaimLookup(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.backoffUntil[c.Family()] = now.Add(shortestRefresh); answered {

@@ -9,8 +9,9 @@ import (
 // mostTargets limits the CNAME targets of one name. Beyond it the oldest are dropped.
 const mostTargets = 64
 
-// Target is a name that is in a hostname's CNAME chain, or was within the last day. A caching resolver in a pod queries only
-// the target, for as long as it caches the CNAME record.
+// Target is a name that is in a hostname's CNAME chain, or was within the last day. If api.example.com is a CNAME for
+// edge.example.net, the latter is a target. Targets matter because a pod's caching resolver that has the CNAME record queries
+// only the target.
 type Target struct {
 	Name string `json:"name"`
 	// Last is when the target left the hostname's CNAME chain. It is zero as long as the latest DNS answer has the target.
@@ -53,8 +54,8 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 }
 
 // RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may still give the pod an
-// address for such a target. The agent must know the target, to fail that DNS response as it fails one for the hostname whose
-// address the cache cannot confirm.
+// address for such a target, which the cache cannot confirm. The agent must know the target in order to intercept that response
+// and fail it.
 func (b *Cache) RecordTargets(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)

@@ -10,13 +10,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// cachedFor is how long pods usually use an address without asking again: the longest TTL that CoreDNS gives by
+// podsCacheFor is how long pods usually use an address without asking again: the longest TTL that CoreDNS gives by
 // default, and the time for which a JVM caches.
 const cachedFor = 30 * time.Second
 
-// Transitions temporarily keep the destinations that an edit of a route has replaced by hostnames. Pods still connect to
-// addresses that they resolved before the edit. Those connections would use the node's IP until the hostnames are known to
-// have these addresses. The key is the route's name.
+// Transitions temporarily keep the destinations that an edit of a route has replaced by hostnames. Suppose that an edit replaces
+// 203.0.113.0/24 by api.partner.example. Pods still connect to addresses that they resolved before the edit. Without the CIDR,
+// those connections would use the node's IP until the hostname is known to have these addresses. The key is the route's name.
 type Transitions map[string]Transition
 
 // Transition is one route's change from the Replaced destinations to the new hostnames in Hosts.
@@ -27,8 +27,8 @@ type Transition struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// Next returns the transitions after the routes have changed from before to routes. A transition begins with an edit that
-// removes a destination and adds a hostname. It ends cachedFor after its last hostname was resolved.
+// Next returns the transitions after the routes have changed from before to routes. A transition begins with an edit that removes
+// a destination and adds a hostname. It ends podsCacheFor after its last hostname was resolved.
 func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r cluster.Route, host string) bool, now time.Time) Transitions {
 	earlier := make(map[string][]cluster.Destination, len(before))
 	for _, r := range before {
@@ -37,8 +37,8 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 	next := Transitions{}
 	for _, r := range routes {
 		t := ts[r.Name]
-		// The edit adds hostnames. All earlier destinations become candidates, and the next step drops those that the route
-		// still has.
+		// If the edit adds hostnames, all earlier destinations count as replaced at first. The next step takes back those that
+		// the route still has.
 		if added := missing(hostsOf(r.Destinations), hostsOf(earlier[r.Name])); len(added) > 0 {
 			t = Transition{Replaced: slices.Concat(t.Replaced, removed(earlier[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
 		}
@@ -102,12 +102,12 @@ func hostsOf(all []cluster.Destination) (hosts []string) {
 	return hosts
 }
 
-// missing returns the elements of the first list that are not in the second.
+// without returns the elements of the first list that are not in the second.
 func missing(all, from []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(from, s) })
 }
 
-// removed returns the destinations of before whose CIDR or hostname is not in now.
+// withoutDestinations returns the destinations of the first list whose CIDR or hostname is not in the second.
 func removed(before, now []cluster.Destination) []cluster.Destination {
 	return slices.DeleteFunc(slices.Clone(before), func(d cluster.Destination) bool {
 		return slices.ContainsFunc(now, func(e cluster.Destination) bool { return e.CIDR == d.CIDR && e.Host == d.Host })

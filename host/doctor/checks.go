@@ -96,12 +96,13 @@ func ownProblems(h Host) []Finding {
 	return out
 }
 
-// onlyWarnings are the reasons that can occur on a healthy system. A rate limit drops on purpose (OverLimit). A node that
-// filters pings can seem to lack a feature (Outdated, Unreached).
+// onlyWarnings are the reasons of problems that a healthy system can have too. OverLimit: a rate limit drops packets on purpose.
+// Outdated and Unreached: a node that filters pings can seem to lack a feature.
 var onlyWarnings = []cluster.Reason{cluster.OverLimit, cluster.Outdated, cluster.Unreached}
 
-// severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide such a problem. The
-// problem of one pod, namespace or Service is only a Warning: that object's owner must fix it, and the installation is sound.
+// severity is Error for a problem that has an effect on traffic, and for an unreadable object, which may hide such a problem. The
+// effect makes only a Warning if its reason is in onlyWarnings, or if the problem is that of one pod, namespace or Service. That
+// object's owner must then fix it, and the installation is sound.
 func severity(p cluster.Problem) Severity {
 	ofTenant := p.Object.Kind == cluster.KindPod || p.Object.Kind == cluster.KindNamespace || p.Object.Kind == cluster.KindService
 	if p.Reason == cluster.Unreadable || (p.Effect.Weight() > 0 && !ofTenant && !slices.Contains(onlyWarnings, p.Reason)) {
@@ -114,10 +115,10 @@ func severity(p cluster.Problem) Severity {
 func holders(hosts []Host) []Finding {
 	type tally struct {
 		held             []string // the nodes whose gateways say that they hold the VIP
-		voters, replicas int      // the most gateways that any one reaches, and how many there should be
+		voters, replicas int      // the most gateways that any gateway reaches, and how many there should be
 		ineligible       []string // "node: reason" for each gateway that is not eligible for the VIP
 		elsewhere        bool     // a gateway names a holder that was not asked, or did not answer
-		nodes            string   // the nodes that the VIP's node= selector allows, as text
+		nodes            string   // the nodes that may hold the VIP, as text, if --vip limits them with node=
 		own              bool     // a gateway on one of those nodes has answered
 	}
 	seen := map[netip.Addr]tally{}
@@ -148,12 +149,13 @@ func holders(hosts []Host) []Finding {
 	var out []Finding
 	for addr, s := range seen {
 		object := cluster.KindVIP.Named(addr.String())
+		// heldElsewhere: no gateway that answered holds the VIP, but they name another holder, and they have a quorum.
 		heldElsewhere := len(s.held) == 0 && s.elsewhere && s.voters > s.replicas/2
 		switch {
 		case s.voters < s.replicas && (len(s.held) == 1 || heldElsewhere):
 			out = append(out, finding(Warning, object, fmt.Sprintf("%d of %d gateways are reachable", s.voters, s.replicas), "bring the others back before another is lost")...)
 		case heldElsewhere:
-			// The holder cannot confirm it: only one host was asked, or the holder did not answer.
+			// No finding. The holder is missing from hosts because only one host was asked, or because it did not answer.
 		case len(s.held) == 0 && s.elsewhere:
 			out = append(out, finding(Error, object, fmt.Sprintf("has no quorum: at most %d of %d gateways reach each other, so its holder cannot be replaced", s.voters, s.replicas),
 				"check the gateways and the network between them")...)

@@ -28,7 +28,7 @@ type Finding struct {
 	Object   cluster.Object `json:"object,omitzero"`
 	Found    string         `json:"found"`            // what is wrong
 	Cure     string         `json:"cure,omitempty"`   // how to fix it
-	Reason   cluster.Reason `json:"reason,omitempty"` // if a status has the finding as a problem or a note
+	Reason   cluster.Reason `json:"reason,omitempty"` // set if `sallyport status` reports the same, with this reason
 }
 
 // Host is what one agent or gateway reports about the machine that it runs on.
@@ -119,14 +119,14 @@ type Dropped struct {
 	Chains     []string `json:"chains,omitempty"` // that may have dropped them
 }
 
-// Path is the result of probing how large an outer packet can be on its way to a VIP and back.
+// Path is the result of an agent's pings to a VIP. They find out whether the tunnel's largest packets get there and back.
 type Path struct {
 	To      netip.Addr `json:"to"`
 	Device  string     `json:"device"`
-	Size    int        `json:"size"`    // of the largest outer packet that the tunnel sends
-	Largest int        `json:"largest"` // the largest probe that came back; 0: none
+	Size    int        `json:"size"`    // the largest outer packet that the tunnel sends
+	Largest int        `json:"largest"` // the largest ping that came back; 0: none
 	Error   string     `json:"error,omitempty"`
-	// Reached is true if no ping came back, but the holder has accepted a TCP connection.
+	// TCPConnected is true if no ping came back, but the holder has accepted a TCP connection.
 	Reached bool `json:"reached,omitempty"`
 	// Answered is true if a connection of the node's pods through the VIP has recently had replies.
 	Answered bool `json:"answered,omitempty"`

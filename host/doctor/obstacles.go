@@ -34,9 +34,9 @@ func MTUProblems(paths []Path) (problems []cluster.Problem) {
 	return problems
 }
 
-// Notes returns, as notes for an agent's status, the warnings that need not be a fault of its host. ipvs says that kube-proxy
-// runs in IPVS mode. paths are the results of probing the VIPs. portless is the pods' unanswered traffic in protocols without
-// ports.
+// Notes returns the warnings that an agent's status shows as notes instead of problems, because its host may not be at fault.
+// ipvs says that kube-proxy runs in IPVS mode. paths are the results of probing the VIPs. portless is the pods' unanswered
+// traffic in protocols without ports.
 func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Problem) {
 	note := func(reason cluster.Reason, effect cluster.Effect, found []Finding) {
 		for _, f := range found {

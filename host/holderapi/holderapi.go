@@ -30,12 +30,12 @@ const (
 	pollTimeout = 10 * time.Second
 	// MaxPollGap is the longest gap between two polls of an agent that still counts as polling.
 	MaxPollGap = 3 * pollTimeout
-	// mostWaiting limits the concurrent requests in total, and mostOfOneHost those from one source address. One machine sends
-	// the polls of its agent and its gateway, and the agent's Confirm calls.
+	// maxRequests limits the concurrent requests in total, and maxRequestsPerHost those from one source address. One machine
+	// needs many: its agent and its gateway both poll, and the agent also asks to confirm DNS answers (Server.Confirm).
 	mostWaiting, mostOfOneHost = 8192, 512
 	// readTimeout is how long a client may take to send a request or to read a response.
 	readTimeout = 30 * time.Second
-	// mostBytes limits a response. It has room for a thousand hostnames with a thousand addresses each.
+	// maxResponseBytes limits a response. It has room for a thousand hostnames with a thousand addresses each.
 	mostBytes = 128 << 20
 	// maxHeaderBytes limits a request's URL and headers, which carry the arguments of Confirm and an agent's problems.
 	maxHeaderBytes = 32 << 10
@@ -59,11 +59,11 @@ type Server struct {
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
 	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
 	OnProblems func(vip, agent netip.Addr, report ProblemReport)
-	// ServesCache reports whether this server currently serves the VIP's DNS cache. That may be the cache of another VIP than
-	// the one that it listens at, such as one without a holder. ServesCache may be nil, which means always.
+	// ServesCache reports whether this server currently serves a VIP's DNS cache. Each VIP has its own cache, and a client may
+	// ask at one VIP for the cache of another, such as one without a holder. ServesCache may be nil, which means always.
 	ServesCache func(vip netip.Addr) bool
-	// Relay returns a new client for the gateway that has a VIP's cache, if the node cannot reach that gateway itself. This
-	// server then proxies the node's request. Otherwise Relay returns nil. The field may be nil.
+	// Relay is for a node that cannot reach the gateway with a VIP's cache. It returns a new client for that gateway, through
+	// which this server proxies the node's request. For any other node it returns nil. The field may be nil.
 	Relay func(vip, node netip.Addr) *Client
 	// CannotReach reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
 	CannotReach func(node netip.Addr) bool
@@ -118,7 +118,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	return nil
 }
 
-// limited wraps a handler so that it responds with 503 beyond mostWaiting or mostOfOneHost concurrent requests.
+// limited wraps a handler so that it responds with 503 beyond maxRequests or maxRequestsPerHost concurrent requests.
 func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _ := netip.ParseAddrPort(r.RemoteAddr)
@@ -153,7 +153,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
 		cache, version, updated := s.AppliedCache(vip)
-		// A standby acknowledges a version by polling for the next one. A version later than ours is from another holder.
+		// A standby acknowledges a version by polling for the next one. A version later than ours is from another holder, and
+		// acknowledges nothing.
 		if standby != "" && s.Standbys != nil && clientVersion <= version {
 			s.standbyVersionsOf(vip).acknowledge(standby, clientVersion)
 		}

@@ -8,9 +8,10 @@ import (
 	"net/url"
 )
 
-// The holder of one of a route's VIPs resolves the route's hostnames, and agents fetch the addresses from its DNS cache. A node
-// cannot reach that holder if it lacks the VIP's address family, as an IPv6-only node does with an IPv4 VIP. Its agent then asks
-// the holder of the route's VIP of the other family (see standin.go), which proxies the requests.
+// The holder of a route's first VIP resolves the route's hostnames, and agents fetch the addresses from its DNS cache. A node
+// cannot reach that holder if it lacks the VIP's address family. Suppose that a route has the VIPs 192.0.2.10 and 2001:db8::10.
+// The agent of an IPv6-only node then asks the holder of 2001:db8::10 (see standin.go), which proxies the requests to the holder
+// of 192.0.2.10.
 
 // nodeHeader carries the address of the node whose request a gateway proxies.
 const nodeHeader = "Sallyport-Node"
@@ -43,8 +44,8 @@ func (s *Server) serveOrRelay(w http.ResponseWriter, r *http.Request, from netip
 	proxy.ServeHTTP(w, r)
 }
 
-// relayed treats a proxied request as coming from the node in nodeHeader. It trusts the header only for a node that cannot
-// reach this server itself, so no client can impersonate any other node.
+// relayed runs on the holder that receives a proxied request. It makes the request look as if it came from the node in
+// nodeHeader. It trusts the header only if that node cannot reach this server itself, so no other node can be impersonated.
 func (s *Server) relayed(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if node, err := netip.ParseAddr(r.Header.Get(nodeHeader)); err == nil && s.CannotReach != nil && s.CannotReach(node) {

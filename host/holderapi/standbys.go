@@ -29,8 +29,8 @@ type standbyVersions struct {
 	released uint64     // the highest version that agents may get
 
 	mu     sync.Mutex
-	has    map[string]uint64 // by standby: the version that it has acknowledged
-	missed map[string]uint64 // by standby: the last version for which it timed out; not awaited until it has that
+	has    map[string]uint64 // by standby: the last version that it has acknowledged
+	missed map[string]uint64 // by standby: the last version that it did not acknowledge in time
 }
 
 func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {
@@ -46,7 +46,7 @@ func (c *standbyVersions) acknowledge(standby string, version uint64) {
 	present := slices.Contains(c.standbys(), standby)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.has[standby]; !known && !present { // a client can send any name
+	if _, known := c.has[standby]; !known && !present { // ignore unknown names, because a client can send any
 		return
 	}
 	c.has[standby] = version
@@ -70,7 +70,11 @@ func (c *standbyVersions) await(version uint64) {
 	c.released = max(c.released, version)
 }
 
-// awaited reports whether a standby is still expected to acknowledge the version. It gives up on all at the deadline.
+// shouldKeepWaiting reports whether a standby has yet to acknowledge the version. After the deadline it returns false, and
+// records each such standby in missedVersion.
+//
+// Nobody waits for that standby again until it has caught up. If it has missed version 7, versions 8 and 9 are released without
+// it, unless it acknowledges 7 or a later one first.
 func (c *standbyVersions) awaited(version uint64, deadline time.Time) bool {
 	standbys := c.standbys()
 	c.mu.Lock()

@@ -41,8 +41,8 @@ var HelmValues = map[string]string{
 	"--vip":                 "gateway.vips",
 }
 
-// flagInText matches a flag. Some flags must stay as they are: one in a command such as "sallyport doctor --vip", and one that is
-// followed by "(Helm". The match includes that context, so it is no key of HelmValues and is not replaced.
+// flagInText matches a flag, such as "--vip", for ForHelm to replace. It must not be replaced in "sallyport doctor --vip", or in
+// "--vip (Helm: ...)". In those cases the match includes the words around the flag, so it is not found in HelmValues.
 var flagInText = regexp.MustCompile(`(sallyport \w+ |[\w-]+)?--[a-z][a-z-]*( \(Helm)?`)
 
 // ForHelm rewrites advice for a reader in a cluster. Messages name flags, which the chart sets from its values.

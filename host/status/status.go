@@ -39,8 +39,8 @@ type Status struct {
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
-	// ExclusiveDrops counts the packets that an agent dropped because of exclusive routes, which allow their pods no other
-	// external destination, by namespace. It covers only the namespaces with the most pods on the node.
+	// ExclusiveDrops counts, by namespace, the packets that an agent dropped because of exclusive routes. Such a route closes its
+	// destinations to the pods that it does not select. Only the namespaces with the most pods on the node are counted.
 	ExclusiveDrops map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems       []cluster.Problem           `json:"problems"`
 	// Names are the hostnames of the routes' FQDN destinations, with their addresses.
@@ -103,7 +103,7 @@ func (r Route) Addresses() string {
 	return strings.Join(texts, ", ")
 }
 
-// Pod is a pod that an agent steers or a gateway allows.
+// Pod is a pod that a route selects. Its agent tunnels its traffic to a VIP, and the gateways allow that traffic.
 type Pod struct {
 	Namespace string     `json:"namespace"`
 	Name      string     `json:"name"`
@@ -149,7 +149,7 @@ func Distinct(pods []Pod) []Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p Pod) bool { return p.Addr.Is6() && seen[name{p.Namespace, p.Name}] })
 }
 
-// Describe fills in the routes and the pods from the plan, which says which pods use which routes.
+// SetRoutesAndPods fills in Routes and Pods from the plan, which says which pods use which routes.
 func (s *Status) Describe(plan cluster.Plan) {
 	s.Routes, s.Pods = []Route{}, []Pod{}
 	for _, r := range plan.Routes {
@@ -165,7 +165,8 @@ func (s *Status) Describe(plan cluster.Plan) {
 		}
 		s.Routes = append(s.Routes, route)
 	}
-	// The plan has an entry for each address of a Pod that stands for a subnet. List such a subnet only once.
+	// On plain hosts, one Pod object can stand for a whole subnet. The plan then has an entry for each of its addresses, but the
+	// status lists the subnet only once.
 	listed := map[netip.Prefix]bool{}
 	for _, p := range plan.Pods {
 		if listed[p.Subnet] {
@@ -191,7 +192,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 	}
 }
 
-// DescribeUse adds to each of the Status's VIPs the routes that use it.
+// SetRoutesOfVIPs adds to each of the Status's VIPs the routes that use it.
 func (s *Status) DescribeUse(plan cluster.Plan) {
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
@@ -211,8 +212,8 @@ func (s *Status) VIP(addr netip.Addr) *VIP {
 	return &s.VIPs[slices.IndexFunc(s.VIPs, func(v VIP) bool { return v.Addr == addr })]
 }
 
-// OfHeldVIPs returns the users of the VIPs that this gateway holds. The counts for other VIPs would be too low, because closed
-// and unanswered connections are not replicated to a standby.
+// OfHeldVIPs filters the connection counts of namespaces or pods, and keeps those for the VIPs that this gateway holds. The
+// counts for other VIPs would be too low, because closed and unanswered connections are not replicated to a standby.
 func (s *Status) OfHeldVIPs(users []snat.User) []snat.User {
 	return slices.DeleteFunc(slices.Clone(users), func(u snat.User) bool {
 		return !slices.ContainsFunc(s.VIPs, func(v VIP) bool { return v.Held && v.Carries(u.VIP) })

@@ -9,11 +9,14 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// This file has the steps of `sallyport trace` for a connection to a VIP, from a partner (a callback) or from a pod. Each method
-// of walk checks the collected Facts, and adds steps to the report. beginStep, or setting w.name, chooses the step on which
-// w.add and w.ok report.
+// This file has the steps of `sallyport trace` for an inbound connection to a VIP, which the code names a "call". It comes from a
+// partner (a callback) or from a pod (a hairpin).
+//
+// A walk is one run of the trace. Its methods check the Facts that were collected from the agent and the gateways, and add steps
+// to the report. beginStep, or setting w.name, starts a step. w.ok passes it, and w.add gives another verdict with three texts:
+// what was found, what was expected, and the fix.
 
-// CallSteps are the names of the steps for an inbound connection to a VIP (a "call"), in their order.
+// CallSteps are the names of the steps for a call, in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
 
 // Caller parses the source address of an inbound connection.
@@ -33,13 +36,14 @@ func (w *walk) hairpin() {
 	if !known {
 		return
 	}
-	// Callers has the pod's address and its node's, and a route may allow either. If it allows neither, the pod's is reported.
+	// a.Callers has the pod's address and its node's. Go on with the first that is an allowed caller. If neither is, go on with
+	// the pod's, which serviceAnswers then reports.
 	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(gw.Call.Admitted, caller) })
 	if !w.serviceAnswers(gw, a.Callers[max(0, allowed)]) {
 		return
 	}
 	w.beginStep("agent", a.Node).applied(a.Common)
-	// filter checks the nftables sets and rules, in two steps with these names.
+	// This adds the steps "sets" and "rules", which check the node's nftables. The last argument is the text if "sets" passes.
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet))
 	w.readErrors(a.Common)
 }
@@ -79,8 +83,9 @@ func (w *walk) call() {
 	w.readErrors(holder.Common)
 }
 
-// serviceAnswers checks that a route and a Service allow the client with the address from, and that the Service has a ready pod,
-// according to the gateway's cluster state. It reports whether all of that holds.
+// serviceAnswers reports whether a connection from the address from would be served, according to the gateway's cluster state.
+// It adds one step for each condition: a route opens the port ("consent"), a Service uses the port, both allow the address, and
+// the Service has a ready pod.
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	// call.From has the callers that the routes allow, and call.Admitted those of them that the Service allows too.
 	call, to := g.Call, w.Question.Packet

@@ -10,11 +10,13 @@ import (
 )
 
 // This file has the step of `sallyport trace` that compares the pod's conntrack entries on its node with those on the VIP's
-// holder, h. walk.ok adds a passed result to the report. walk.add takes a verdict, what was found, what was expected, and how to
-// fix it.
+// holder. These names recur:
 //
-// w.Agent is the answer of the agent on the pod's node. Its Mark is the ct mark that a connection through the VIP should have,
-// and its View.Addr is the pod's address. A Connection's Translated is its source after SNAT.
+//   - h is the holder's answer, and w.Agent that of the agent on the pod's node.
+//   - w.Agent.Mark is the ct mark of a connection through the VIP. A connection with that mark is "steered".
+//   - w.Agent.View.Addr is the pod's address, and a Connection's Translated is its source after SNAT.
+//   - w.ok reports a passed check. w.add takes a verdict, what was found, what was expected, and how to fix it.
+//   - w.where is the node that the next results are about.
 
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
@@ -94,9 +96,11 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), remote)
-	// The agent's probes of the tunnel ran without an error, but neither a ping nor a TCP connection got through.
+	// In this case the agent's probes of the tunnel have run without an error, but neither a ping nor a TCP connection got
+	// through.
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
+	// In this case the holder has seen a reply that the pod's node has not.
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
 		found, sender, receiver = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
 	default:

@@ -15,8 +15,8 @@ import (
 // here is an agent or a gateway, and its "view" is its cached cluster state.
 type Facts struct {
 	Question Question // the packet to trace
-	// Dialled is the Service address that the pod connected to, if its node DNATs that to the Question's destination.
-	// Otherwise it is zero.
+	// Dialled is set if the pod connects to a Service, which its node DNATs to the Question's destination. It has the Service's
+	// address.
 	Dialled cluster.Packet
 	// API is the pod as the API server has it; nil if there is no API server, as on plain hosts.
 	API *Pod
@@ -71,8 +71,8 @@ type Common struct {
 	Errors []string `json:"errors,omitempty"`
 	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
 	Connections []Connection `json:"connections,omitempty"`
-	// Contacted lists the addresses to which the pod has connections on the packet's port, beginning with the addresses that
-	// have answered none of them.
+	// Contacted lists the addresses to which the pod has connections on the packet's port. Those that have never replied come
+	// first.
 	Contacted []netip.Addr `json:"contacted,omitempty"`
 }
 
@@ -106,8 +106,8 @@ type Agent struct {
 	DivertedAt []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
-	// Callers is set if the packet's destination is a VIP. The pod then calls a Service at that VIP. Callers has the pod's
-	// address and its node's, because a route may allow either as the caller.
+	// Callers is set if the pod connects to a VIP, to reach a Service that shares that address. It has the pod's address and its
+	// node's, because the route may allow either as the source of inbound connections.
 	Callers []netip.Addr `json:"callers,omitempty"`
 	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.
 	IPVS bool `json:"ipvs,omitempty"`
@@ -123,7 +123,7 @@ type Gateway struct {
 	// VIPs are all that it is configured to hold.
 	VIPs   []netip.Addr   `json:"vips,omitempty"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"` // each VIP's CIDR of further egress IPs
-	// Call is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
+	// Inbound is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
 	// traced, or if the gateway has no view.
 	Call          *cluster.CallbackExplanation `json:"call,omitempty"`
 	Held          bool                         `json:"held"`
@@ -132,8 +132,8 @@ type Gateway struct {
 	Quorum        int                          `json:"quorum"`
 	WhyIneligible string                       `json:"barred,omitempty"` // why it is not eligible to hold the VIP
 	Inside        netip.Addr                   `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
-	// Nodes describes the VIP's node selectors, node= and prefer=. ExcludedByNode is true if this gateway's node does not match
-	// node=.
+	// Nodes describes the options node= and prefer= of --vip, which select the nodes that may or should hold the VIP.
+	// ExcludedByNode is true if this gateway's node does not match node=.
 	Nodes          string `json:"nodes,omitempty"`
 	ExcludedByNode bool   `json:"excluded,omitempty"`
 	// AssignedAddrs lists those of the VIP's addresses that the kernel has. FenceOpenFor is how much longer each address's
@@ -155,11 +155,11 @@ type Gateway struct {
 	Limits     cluster.Limits `json:"limits,omitzero"`
 }
 
-// Probe is the result of a real connection from the pod.
+// Probe is the result of a real connection from the pod. The server may respond with the address that it saw as the source.
 type Probe struct {
 	Connected bool       `json:"connected"`
 	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
-	// Listed has the addresses of an echo page that has several. Seen is then zero, because any of them may be the source.
+	// PossibleSources is set instead of SeenSource if the server's response has several addresses. Any of them may be the source.
 	Listed []netip.Addr `json:"listed,omitempty"`
 	// Error says why there was no connection, or how the server refused to serve it.
 	Error string `json:"error,omitempty"`

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// This file has the steps of `sallyport trace` on the gateway that holds the VIP. Each method of walk checks the collected
-// Facts, and adds steps to the report. beginStep names a step and its host, and setting w.name begins another step on the same
-// host. add records a verdict, what was found, what was expected, and the fix. The View of an agent or gateway is what should
-// happen to the packet according to its cached cluster state.
+// This file has the steps of `sallyport trace` on the gateway that holds the VIP. A walk turns the facts that agents and gateways
+// have reported into the steps of a report:
+//   - beginStep names a step and its host. Setting w.name begins another step on the same host.
+//   - add records a verdict, what was found, what was expected, and the fix. ok records a step that has passed.
+//   - The View of an agent or gateway is what should happen to the packet, according to its cached cluster state.
 
 // gateways finds the VIP's holder, checks the path to the holder, and checks what the holder does with the packet.
 func (w *walk) gateways() {
@@ -61,7 +62,7 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	case len(w.Gateways) == 0:
 		w.noGatewayAnswered(vip)
 		return h, false
-	// The address is no VIP, but one of the further egress IPs that move with a VIP (its block).
+	// No gateway has the address as a VIP, but it lies in a VIP's block, a CIDR of further egress IPs.
 	case len(configured) == 0 && w.Gateways[0].Blocks.VIP(vip) != vip:
 		w.notAVIP(vip, w.Gateways[0].Blocks)
 		return h, false
@@ -107,8 +108,8 @@ func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
 	w.add(Wrong, found+", which the agent does not know", "the same blocks on agents and gateways", "give the agent the gateways' release and --vip")
 }
 
-// silentHolder returns the holder that all answering gateways name, if that holder gave no answer itself, and otherwise
-// "". It may be down, or not have been asked, as when only one host's gateway is asked.
+// silentHolder returns the name of the holder if all answering gateways agree on one, and that gateway has not answered itself.
+// Otherwise it returns "". The holder may be down, or the command may have asked only another host.
 func (w *walk) silentHolder(configured []Gateway) string {
 	holder := configured[0].Holder
 	for _, g := range w.Gateways {
@@ -147,7 +148,8 @@ func (w *walk) whyNoHolder(configured []Gateway) string {
 			return fmt.Sprintf("%s reports %s as the holder, but that gateway did not confirm it", g.Name, g.Holder)
 		}
 	}
-	// If the VIP's node= excludes that gateway, one that may hold the VIP and has a quorum knows more about the cause.
+	// If the VIP's option node= keeps best from holding it, prefer a gateway that may hold it and has a quorum. That one knows
+	// more about the cause.
 	if i := slices.IndexFunc(configured, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
 		best = configured[i]
 	}
@@ -188,7 +190,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	case h.View.VIP == vip && h.View.Source != a.View.Source:
 		w.add(Wrong, "in the gateway's cluster state, the route has "+h.View.EgressIP().String(), a.View.EgressIP().String(), "read the gateway's log to see why its cluster state differs from the agent's")
 	}
-	// PendingFilter lists the nftables state that the kernel lacks. Report the SNAT rules among it in a step of their own.
+	// PendingFilter lists the nftables rules and elements that the kernel lacks. Split it, so that those for SNAT get a step of
+	// their own.
 	isSNAT := func(p netfilter.Pending) bool {
 		return strings.Contains(p.Text, "snat") || strings.Contains(p.Text, "SNAT")
 	}

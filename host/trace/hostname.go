@@ -9,12 +9,13 @@ import (
 
 // This file has the checks of `sallyport trace` for a destination that the user gave as a hostname.
 
-// hostnameShadowed adds a step if one of the pod's routes lists the hostname, but its address matches another route with
-// precedence and a different VIP. That happens without any edit when two partners share an address of a CDN.
+// hostnameShadowed reports a hostname that gets the wrong VIP. Say route A lists a.example, and route B lists b.example with
+// another VIP. If a CDN gives both names the same address, the route with precedence gets the traffic of both. That can begin
+// without any edit.
 func (w *walk) hostnameShadowed() {
 	view, name := w.Agent.View, w.Question.Host
-	// view is the agent's explanation of the packet: view.Route wins it, and view.Candidates has a verdict for each route. Keep
-	// the routes that list the hostname and that match the packet too (Refuses is empty).
+	// In the agent's explanation, Route is the route that wins the packet, and Candidates has a verdict for each route. Keep the
+	// routes that list the hostname and that match the packet too.
 	routesWithName := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
 	// All is well if one of them has the same egress IP as the winner.
 	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
@@ -25,8 +26,8 @@ func (w *walk) hostnameShadowed() {
 		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }
 
-// unknownAddress returns advice if one of the routes lists the hostname but lacks the address that the pod dialled for
-// `sallyport trace --probe`, and otherwise "".
+// unknownAddress returns advice if the pod resolves the hostname differently from the gateways, and otherwise "". That shows with
+// `sallyport trace --probe`: a route lists the hostname, but lacks the address that the pod has dialled.
 func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
 	name := w.Question.Host
 	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.Lists(name) && c.LacksAddress() }) {

@@ -10,8 +10,11 @@ import (
 )
 
 // This file has the last step of `sallyport trace --probe`, which opens real connections from the pod. It checks that they
-// succeed, and that the server sees the VIP as their source.
-// Each method of walk checks the collected Facts, and adds steps to the report.
+// succeed, and that the server sees the VIP as their source. The server reports that source if it runs `sallyport reflect`.
+// Otherwise the user can name an "echo service" with --echo-url: a web service that answers with its client's address.
+//
+// Each method of walk checks the collected Facts, and adds steps to the report. The arguments of w.add are a verdict, what was
+// found, what was expected, and the fix.
 
 // probe evaluates the pod's real test connections: that to the destination, and then that to the echo service.
 func (w *walk) probe() {
@@ -45,7 +48,7 @@ func (w *walk) probe() {
 	}
 }
 
-// failed adds the step for a probe that could not connect.
+// reportFailedProbe adds the step for a probe that could not connect.
 func (w *walk) failed(p Probe, vip netip.Addr) {
 	found := "the pod's connection failed: " + p.Error
 	allowed := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
@@ -62,12 +65,12 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 	}
 }
 
-// echo evaluates the request to the echo service, which reports its client's address. That service is not the partner, so its own
-// faults are only notes. What it saw counts only if the pod reaches it through the same VIP as the destination.
+// checkEcho evaluates the request to the echo service. That service is not the partner, so its own faults are only notes. The
+// source that it saw (e.Seen) counts only if the pod reaches it through the same VIP as the destination.
 func (w *walk) echo(e Echo, vip netip.Addr) {
 	const other = "give --echo-url a service that answers with its client's address"
-	// e.EgressIP is the source that the pod's routes give to the request. If the answer lists it among several addresses, assume
-	// that it is the one that the service saw.
+	// e.EgressIP is the source that the pod's routes give to the request. If the answer has several addresses, they are in
+	// e.Listed, and e.Seen is zero. If e.EgressIP is among them, assume that the service saw that one.
 	if e.ReportsSource(e.EgressIP) {
 		e.Seen = e.EgressIP
 	}
@@ -96,7 +99,7 @@ func (w *walk) echo(e Echo, vip netip.Addr) {
 	}
 }
 
-// source compares the source address that a server saw with the VIP.
+// checkSeenSource compares the source address that a server saw with the VIP.
 func (w *walk) source(server string, seen, vip netip.Addr) {
 	found := server + " saw " + seen.String()
 	const cure = "see the steps above; if they pass, look for another NAT between the gateway and the destination"
@@ -108,6 +111,7 @@ func (w *walk) source(server string, seen, vip netip.Addr) {
 		w.ok("%s, the VIP", found)
 	case !private(vip):
 		w.add(Wrong, found, vip.String(), cure)
+	// The VIP is private, and the server saw a public address. If all else works, a NAT at the site is the likely cause.
 	case !private(seen) && w.sawWorkingConnection && !wrongBefore:
 		w.add(Note, fmt.Sprintf("%s, and the holder SNATs to the private VIP %s: a NAT at the site explains that", found, vip), "the public address that the site's NAT gives the VIP",
 			fmt.Sprintf("check that the NAT always maps %s, and no other host, to %s, and give the partner that address", vip, seen))

@@ -9,7 +9,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// walk builds the report of `sallyport trace` from the facts. Each of its methods checks one part of the packet's path.
+// walk builds the report of `sallyport trace`, which follows one packet and says where its path is broken. The embedded Facts are
+// what the API server, the agent of the pod's node and the gateways have answered. Each method checks one part of the path, and
+// appends its results to steps.
 type walk struct {
 	Facts
 	steps []Step
@@ -28,7 +30,7 @@ func (w *walk) add(v Verdict, found, expected, cure string) {
 // ok appends a passed result for the current step.
 func (w *walk) ok(format string, args ...any) { w.add(OK, fmt.Sprintf(format, args...), "", "") }
 
-// ifNoCluster returns advice that applies only without a cluster.
+// ifPlainHosts returns the advice on hosts without Kubernetes, and "" in a cluster.
 func (w *walk) ifNoCluster(advice string) string {
 	if w.API != nil {
 		return ""
@@ -45,13 +47,15 @@ func (w *walk) beginStep(name, where string) *walk {
 // Walk judges each decision in the order in which a packet meets them. It stops at a step that makes the later ones
 // meaningless. f.Question describes the packet that the user asked about.
 func Walk(f Facts) Report {
-	if f.Agent != nil && f.Agent.View.Name != "" { // the user may have given only the pod's address
+	// Agent.View is what the agent's cached cluster state says about the pod and the packet. Take the pod's name from there,
+	// because the user may have given only its address.
+	if f.Agent != nil && f.Agent.View.Name != "" {
 		f.Question.Namespace = f.Agent.View.Namespace
 		f.Question.Pod = f.Agent.View.Name
 	}
 	w := &walk{Facts: f}
 	switch {
-	case f.Question.From.IsValid(): // an inbound connection from an external client to a VIP
+	case f.Question.From.IsValid(): // a callback: an inbound connection from an external client to a VIP
 		w.call()
 	case !w.pod(): // the pod cannot be traced, and the step says why
 	case len(w.Agent.Callers) > 0: // the pod connects to a VIP
@@ -60,11 +64,12 @@ func Walk(f Facts) Report {
 		w.gateways()
 	}
 	w.probe()
-	if f.Dialled != (cluster.Packet{}) { // the steps have followed a Service's endpoint, but the report names the Service
+	// If the pod has dialled a Service, the steps have followed the Service's endpoint. The report names the Service.
+	if f.Dialled != (cluster.Packet{}) {
 		f.Question.Packet = f.Dialled
 	}
 	r := reportOf(f.Question, w.steps)
-	if r.FirstWrong == 0 {
+	if r.FirstWrong == 0 { // no step is wrong
 		r.WhyUnproven = w.whyUnproven()
 	}
 	return r
@@ -88,7 +93,7 @@ func (w *walk) whyUnproven() string {
 	return "conntrack has no answered connection of the pod to this destination through the VIP: add --probe to open one"
 }
 
-// pod reports whether the pod exists, can use a route and is known to the agent.
+// pod adds the steps about the pod itself. It reports whether the pod exists, can use a route and is known to the agent.
 func (w *walk) pod() bool {
 	name := w.Question.name()
 	if api := w.API; api != nil {
@@ -160,8 +165,8 @@ const ftpPort = 21
 
 // selection reports whether a route matches the packet. If none does, it adds the step at which the closest route failed.
 func (w *walk) selection() bool {
-	// view is the agent's explanation of the packet. Its Candidates have a verdict for each route that selects the pod or has
-	// the destination.
+	// view.Route is the route that matches, or "". view.Candidates has a verdict for each route that selects the pod or has the
+	// destination.
 	view, to := w.Agent.View, w.Question.Packet.String()
 	if w.Dialled != (cluster.Packet{}) {
 		to += ", the endpoint of Service " + w.Dialled.String()
@@ -173,7 +178,7 @@ func (w *walk) selection() bool {
 			w.beginStep("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
 		}
 		vip := view.VIP.String()
-		if view.Source.IsValid() {
+		if view.Source.IsValid() { // the route is SNATed to an address of the VIP's block, a CIDR that moves with the VIP
 			vip += fmt.Sprintf(" and %s of its block", view.Source)
 		}
 		if len(view.Pool) > 0 {
@@ -192,9 +197,9 @@ func (w *walk) selection() bool {
 		return true
 	}
 	// No route matches. Sort the candidates into three lists:
-	//   - admitted select the pod and allow its namespace, but lack the destination;
-	//   - annotated are named by an annotation, but do not exist or do not allow the namespace;
-	//   - usable allow the namespace, but do not select the pod.
+	//   - selecting: routes that select the pod and allow its namespace, but lack the destination;
+	//   - badlyAnnotated: routes that an annotation names, but that do not exist or do not allow the namespace;
+	//   - alternatives: routes that allow the namespace and have the destination, but do not select the pod.
 	var annotated, admitted []cluster.RouteVerdict
 	var usable []string
 	for _, c := range view.Candidates {
@@ -213,10 +218,10 @@ func (w *walk) selection() bool {
 	if len(usable) > 0 {
 		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(usable, ", ")
 	}
-	// Among the annotated routes, those that have the destination are most likely the ones that were meant. Refuses says why
-	// none of a route's destinations matches, so "" means that one does.
+	// Put first the route that the annotation most likely meant for this packet.
 	slices.SortStableFunc(annotated, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
 	switch {
+	// Blame the annotation if no usable route selects the pod, or if the annotated route has the destination.
 	case len(annotated) > 0 && (len(admitted) == 0 || annotated[0].Exists && annotated[0].Refuses == ""):
 		c := annotated[0]
 		if !c.Exists {
@@ -250,6 +255,7 @@ func (w *walk) selection() bool {
 }
 
 // rank orders routes by how likely they were meant for the packet: 0 matches it, 1 does not exist, 2 has other destinations.
+// c.Refuses says why none of the route's destinations matches, so "" means that one does.
 func rank(c cluster.RouteVerdict) int {
 	switch {
 	case c.Exists && c.Refuses == "":

@@ -14,8 +14,8 @@ import (
 // (the cached cluster state), so that their changes cause no apply. An apply is one pass that writes the view's rules and routes
 // to the kernel.
 
-// UseRoster makes the View keep all pods in the given compact store, its "roster", and ignore changes of the pods that a gateway
-// does not need. Snapshot and the saved view then have only the pods that Pods returned last. Call UseRoster before Run.
+// UseRoster makes the View keep all pods in the given compact store, its "roster". It then ignores changes of the pods that a
+// gateway does not need. Snapshot and the saved view have only the pods of the last UpdatePods. Call UseRoster before Run.
 func (v *View) UseRoster(pods *podstore.Store) {
 	v.roster = pods
 	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Store) }); can {
@@ -24,13 +24,14 @@ func (v *View) UseRoster(pods *podstore.Store) {
 	}
 }
 
-// Pods returns the pods that a gateway needs for the routes, namespaces and nodes of s, and the pods at the extra addresses. They
-// also become the view's pods. It requires UseRoster.
+// UpdatePods picks from the roster the pods that a gateway needs for the routes, namespaces and nodes of s. It makes them the
+// view's pods, and returns them. It also picks the pods at claimedAddrs: the addresses of new pods that agents have reported
+// ahead of the API server. It requires UseRoster.
 func (v *View) Pods(s cluster.Snapshot, extra []netip.Addr) []cluster.Pod {
 	pods := v.roster.View(s, extra)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	// Have the view saved if its pods may have changed. v.live is false while the view is still the one that was read from disk.
+	// Schedule a save to disk if the pods may have changed. Skip that while the view is still the one read from disk (!v.live).
 	if v.live && (v.podsOutdated || len(pods) != len(v.snap.Pods)) {
 		v.markDirty()
 	}
@@ -39,10 +40,10 @@ func (v *View) Pods(s cluster.Snapshot, extra []netip.Addr) []cluster.Pod {
 	return pods
 }
 
-// moveToRoster moves the pods of a source's view into the roster, and reports whether the view needs an apply. The caller holds
-// mu.
+// moveToRoster takes a Snapshot that the source has delivered. It moves the pods of s into the roster, and leaves the view's
+// current pods in their place. It reports whether an apply is needed. The caller holds mu.
 func (v *View) moveToRoster(s *cluster.Snapshot) bool {
-	// If the source writes to the roster itself, s has no pods to compare, so each of its views counts as a change.
+	// If the source writes to the roster itself, s has no pods to compare, so each Snapshot counts as a change.
 	changed := v.sourceFillsRoster || v.roster.ReplacePods(s.Pods)
 	s.Pods = v.snap.Pods
 	changed = changed || !v.live || !reflect.DeepEqual(*s, v.snap)

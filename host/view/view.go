@@ -22,33 +22,35 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// Source delivers the whole cluster state, called the view, once it has read everything, and again after every change. Run
-// returns when its context ends.
+// Source reads the cluster state, from the API server or from a directory. Run delivers a whole Snapshot once it has read
+// everything, and again after every change. It returns when its context ends.
 type Source interface {
 	Run(ctx context.Context, deliver func(cluster.Snapshot)) error
 }
 
-// View keeps the newest cluster state (Snapshot) of a source, and its last good one on disk for a
-// start without the source.
+// View keeps the newest Snapshot of a source, which the comments call the view. It also saves the last good one on disk, so that
+// the process can start while the source is unavailable.
 type View struct {
 	source  Source
 	file    string
 	changed func()
 	log     *slog.Logger
-	// roster is a gateway's compact store of all pods, and snap then has only those that the gateway needs. It is nil unless
-	// UseRoster was called. sourceFillsRoster means that the source writes pods straight to it, and its views have none.
+	// roster is set only on a gateway (see podfilter.go). It stores all pods of the cluster compactly, and snap has only those
+	// that the gateway needs. If sourceFillsRoster is true, the source writes pods straight to the roster, and delivers Snapshots
+	// without pods.
 	roster            *podstore.Store
 	sourceFillsRoster bool
-	outside           cluster.Outside // the gateway hosts that have no Node
+	outside           cluster.Outside // the gateways that run outside the cluster; Snapshot lists them as Nodes
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
 	joined       cluster.Memo[joinedNodes] // caches snap's Nodes with outside added
 	hasSnapshot  bool                      // snap is set, by the source or from the saved file
 	live         bool                      // snap comes from the source
-	podsOutdated bool                      // snap has changed since the last call of Pods
+	podsOutdated bool                      // snap has changed since its pods were last taken from the roster
 	lastComplete time.Time                 // when the view was last known to be complete and current; zero: never
-	// savedRemainder is the part of the saved view that is still in use (see deliver); nil if none is.
+	// savedRemainder has the objects from the saved file that may still stand in for missing or invalid ones of the source (see
+	// deliver). It is nil once there are none.
 	savedRemainder *cluster.Snapshot
 
 	dirty chan struct{} // signals that the view must be saved
@@ -149,10 +151,11 @@ func (v *View) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// deliver accepts a view from the source. Until the source has given a view without errors, the objects that only the
-// saved view has are kept. Otherwise a file that broke while the daemon was down, or a directory that is not mounted
-// yet, would remove routes, and their pods would use the node's IP. An object that the source rejects as invalid keeps its saved
-// form for as long as it is rejected. deliver reports whether the view has changed.
+// deliver accepts a view from the source, and reports whether the view has changed.
+//
+// A file may have broken while the daemon was down, or a directory may not be mounted yet. That must not remove routes, or their
+// pods would use the node's IP. So deliver adds the saved objects that the source lacks, until the source has read everything.
+// After that, only an object that the source rejects as invalid keeps its saved version.
 func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
 	if v.savedRemainder != nil {
@@ -180,7 +183,7 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 	return changed
 }
 
-// open reads the saved view, before the source is asked.
+// loadSaved reads the saved view into savedRemainder, before the source is asked.
 func (v *View) open() {
 	s, err := savedview.Restore(v.file)
 	switch {
@@ -193,7 +196,7 @@ func (v *View) open() {
 		defer v.mu.Unlock()
 		if v.roster != nil {
 			v.roster.ReplacePods(s.Pods)
-			v.snap.Pods = s.Pods // in case the view is saved before the first call of Pods
+			v.snap.Pods = s.Pods // in case the view is saved before any pods are taken from the roster
 		}
 		if info, err := os.Stat(v.file); err == nil {
 			v.lastComplete = info.ModTime()
@@ -201,7 +204,7 @@ func (v *View) open() {
 	}
 }
 
-// restore uses the saved view if the source has delivered nothing in time.
+// fallBackToSaved uses the saved view if the source has delivered nothing in time.
 func (v *View) restore(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -231,8 +234,7 @@ func (v *View) markDirty() {
 	}
 }
 
-// save writes the view to disk a while after it changed. Saving immediately would take the CPU from applying the
-// change.
+// runSaves writes the view to disk a while after each change. Saving immediately would take the CPU from applying the change.
 func (v *View) save(ctx context.Context) error {
 	pause := saveAfter
 	for {

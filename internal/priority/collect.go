@@ -14,16 +14,16 @@ import (
 // processors (GOMAXPROCS).
 
 const (
-	// The heap's size is checked again after the time it would need to reach its goal at fastestGrowth (bytes per
-	// millisecond), but no sooner than soonestCheck.
+	// fastestGrowth is the fastest that the heap is expected to grow, in bytes per millisecond. Collect sleeps until the heap
+	// could have reached the size for the next collection at that rate, but at least for minCheckInterval.
 	fastestGrowth = 256 << 10
 	soonestCheck  = 20 * time.Millisecond
 	// minHeap is the size that the heap reaches before any collection: twenty times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeap        = 20 * runtimeMinHeap
 	runtimeMinHeap = 4 << 20
-	// A collection keeps real-time priority only if the live heap is at most smallHeap and the lease at least tolerantLease.
-	// It takes about a millisecond for each live MB.
+	// A collection keeps real-time priority only if the live heap is at most maxRealTimeHeap, and the lease at least
+	// minRealTimeLease. A collection takes about a millisecond for each live MB.
 	smallHeap     = 32 << 20
 	tolerantLease = 100 * time.Millisecond
 	// maxGCInterval is the longest time between two collections. It pre-empts the one that the runtime forces after two minutes
@@ -40,14 +40,16 @@ func disableGC() {
 	runtime.GC()
 }
 
-// Collect triggers garbage collections in place of the runtime until the context ends. It does nothing unless the
-// process runs in real time. The collector and its sweepers wait for other threads by spinning (runtime.suspendG,
-// runtime.GC, runtime.bgsweep). A spinning real-time thread never yields to a lower priority, and to an equal one only
-// after 100 ms (sched_rr_timeslice_ms). Two of them keep both CPUs of a small host from the thread that they wait for:
-// stalls of 150 ms were seen. So a collection runs in one of two ways:
+// Collect triggers garbage collections in place of the runtime until the context ends. It does nothing unless the process runs in
+// real time.
 //
-//   - All threads run in real time, but on one P, so that none spins for another. The election then shares that P in
-//     turns of up to 10 ms, which needs a small heap and a tolerant lease.
+// The runtime's collector and its sweepers wait for other threads by spinning (runtime.suspendG, runtime.GC, runtime.bgsweep). A
+// spinning real-time thread never yields to a lower priority, and to an equal one only after 100 ms (sched_rr_timeslice_ms). On a
+// host with two CPUs, two such threads leave no CPU for the thread that they wait for. Stalls of 150 ms were seen. So a
+// collection runs in one of two ways:
+//
+//   - All threads stay in real time, but on one P, so that none spins for another. The election then shares that P with the
+//     collector, in turns of up to 10 ms. That needs a small heap and a long enough lease.
 //   - Otherwise all threads run at nice -20. On an overcommitted host, that can take seconds.
 //
 // Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect immediately,
@@ -73,9 +75,10 @@ func Collect(ctx context.Context, lease time.Duration) {
 	})
 }
 
-// collector paces collections as GOGC does, but lets the heap reach minGoal first. It measures the heap in whole pages,
-// including their unused parts, because each P fills pages of its own. The memory of a small heap then peaks at the same size,
-// however many Ps have allocated.
+// collector decides when a collection is due. It follows GOGC, but always lets the heap reach minGoal first.
+//
+// It measures the heap in whole pages, including their unused parts. Each P fills pages of its own, so counting only the objects
+// would let a small heap take more memory with more Ps.
 type collector struct {
 	percent uint64 // GOGC
 	minGoal uint64 // see minGoalFor
@@ -112,8 +115,9 @@ func (c *collector) headroom() uint64 {
 	return max(size, c.goal) - size
 }
 
-// prefault touches the memory that garbage will fill before each collection, and frees it. The runtime keeps those pages.
-// Otherwise heartbeats would take them from the kernel one by one, and wait for each on a host that is short of memory.
+// prefault makes the kernel provide the heap's memory in advance. It fills the heap up to the goal with garbage and collects
+// that, and the runtime keeps the pages. Otherwise heartbeats would take them from the kernel one by one, and wait for each on a
+// host that is short of memory.
 func (c *collector) prefault() {
 	const chunk = 8 << 10 // a page of the runtime, so that it also allocates as many span records as small objects need
 	withAllThreadsIn(niced, func() {
@@ -141,7 +145,8 @@ func collectionSettings(live uint64, lease time.Duration) (level schedClass, pro
 	if live <= smallHeap && lease >= tolerantLease {
 		return realtime, 1
 	}
-	// Each P gets a GC worker, which competes with the election. So the Ps that were added for real time are left out.
+	// Each P gets a GC worker, which competes with the election. So leave out the realTimeProcs extra Ps that a real-time process
+	// has.
 	return niced, runtime.GOMAXPROCS(0) - realTimeProcs
 }
 
@@ -157,9 +162,9 @@ func (c *collector) collect(procs int) {
 	<-done
 }
 
-// setGoal sets the heap size for the next collection. It also sets GOGC so that the runtime collects by itself once the heap
-// has grown by twice the goal, in case the heap grows too fast between two checks. GOGC also decides how much free memory the
-// runtime keeps.
+// setGoal sets the heap size for the next collection. It also sets GOGC as a safety net, in case the heap grows too fast between
+// two checks: the runtime then collects by itself once the heap has grown by twice the goal. GOGC also decides how much free
+// memory the runtime keeps.
 func (c *collector) setGoal() {
 	size, live := c.read()
 	c.last = time.Now()

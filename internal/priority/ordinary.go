@@ -12,9 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A gateway raises the priority of all its threads for the sake of the leader election (see Raise). This file runs other work
-// on threads of lower priority, and keeps track of those threads. Ordinary, Default, Urgent and NotRealTime have the same
-// signature, so that any of them can be a task's Priority (package task).
+// A gateway raises the priority of all its threads for the sake of the leader election (see Raise). This file runs other work on
+// threads of lower priority, and keeps track of those threads. A thread's scheduling class (schedClass) is realtime, niced (nice
+// -20) or ordinary. Ordinary, Default, Urgent and NotRealTime have the same signature, so that any of them can be a task's
+// Priority (package task).
 
 // extraProcs is added to GOMAXPROCS. A normal-priority thread keeps its Go processor (P) while it waits for a CPU, and a
 // heartbeat must not have to wait for that P.
@@ -29,7 +30,8 @@ const realTimeProcs = 28
 // that would otherwise take the CPU from the election and from packets.
 func Ordinary(do func()) { runAs(ordinary, do) }
 
-// Default is Ordinary in a process whose priority was raised. Any other process calls do directly, which saves a thread.
+// Default runs do at normal priority too, but uses a thread of its own only if the process's priority was raised. Otherwise it
+// calls do directly.
 func Default(do func()) {
 	if !isRaised.Load() {
 		do()
@@ -75,10 +77,11 @@ type exemptThreads struct {
 	sysmon  int // thread ID of runtime.sysmon; set only in a real-time process
 }
 
-// enter gives the calling thread class c, and lists it as an exception until leave is called. It locks the goroutine to the
-// thread, because the runtime clones no new threads from a locked one, and those would inherit class c. The goroutine must end
-// after leave. The thread then ends too, except in a real-time process: there leave restores its real-time priority and unlocks
-// it, so that the runtime can reuse it.
+// enter gives the calling thread class c, and lists it as exempt until leave is called. It locks the goroutine to the thread. New
+// threads then cannot inherit class c, because the runtime clones none from a locked thread.
+//
+// The goroutine must end after leave, and the thread usually ends with it. In a real-time process, leave instead restores the
+// thread's real-time priority and unlocks it, so that the runtime can reuse it.
 //
 // Lowering a priority needs no capability. If a seccomp filter forbids it anyway, the thread keeps the process's
 // priority.
@@ -99,9 +102,9 @@ func (e *exemptThreads) enter(c schedClass) (leave func()) {
 	}
 }
 
-// addSysmon takes the sysmon thread out of real time. In real time it would get no timer slack, and each of its wake-ups would
-// preempt the kernel's packet processing. The lower priority is safe, because no real-time thread ever waits for sysmon, by
-// spinning or otherwise.
+// addSysmon takes the thread of sysmon, the Go runtime's monitor, out of real time. In real time it would get no timer slack, and
+// each of its wake-ups would preempt the kernel's packet processing. The lower priority is safe, because no real-time thread ever
+// waits for sysmon, by spinning or otherwise.
 func (e *exemptThreads) addSysmon() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -127,9 +130,11 @@ func sysmonThread() (first int) {
 const sysmonSlack = 2 * time.Millisecond
 
 // RelaxSysmon gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)). It
-// returns the thread's ID, or 0, because the caller must keep that thread out of real time, where slack is ignored. Threads
-// that sysmon creates may inherit the slack; handovers were not visibly slower even when all threads had it. Without
-// CAP_SYS_NICE nothing changes.
+// returns the thread's ID, or 0 if it finds none. The caller must keep that thread out of real time, where slack is ignored.
+// Without CAP_SYS_NICE nothing changes.
+//
+// Threads that sysmon creates may inherit the slack. That is harmless: VIP handovers were not visibly slower even when all
+// threads had it.
 func RelaxSysmon() (tid int) {
 	if tid = sysmonThread(); tid > 0 {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), strconv.AppendInt(nil, sysmonSlack.Nanoseconds(), 10), 0)

@@ -23,7 +23,9 @@ const (
 // load, and always in a real-time process, they run on the caller's thread. A step must itself call Ordinary for unbounded
 // work.
 func Repeat(step func() (work int, err error)) (err error) {
-	// stepWhile runs steps for as long as the load is light (true) or heavy (false). Its work++ counts the call itself.
+	// stepWhile(true) runs steps until the load turns heavy, and stepWhile(false) until it turns light. Both stop at an error.
+	// Before each step, the loop adds the previous step's work to the load; work++ adds one unit for the call itself. In a
+	// real-time process the load always counts as heavy.
 	stepWhile := func(light bool) {
 		for work := 0; err == nil && light == (!inRealTime.Load() && repeatLoad.add(work, time.Now())); work++ {
 			work, err = step()

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spareThreads is how many idle threads a process with real-time priority creates in advance. Without an idle thread, the Go
-// runtime's sysmon thread creates one. sysmon runs at nice -20 instead of in real time, and the new thread inherits that. It
-// may then run any goroutine, including those of the leader election.
+// spareThreads is how many idle threads a process with real-time priority creates in advance. If the Go runtime needs a thread
+// and none is idle, its monitor thread, sysmon, creates one. The new thread inherits sysmon's priority, which is nice -20 and not
+// real time. It may then run any goroutine, including those of the leader election.
 const spareThreads = 16
 
 // threadReserve keeps the runtime supplied with idle real-time threads. threads is the process's thread count after the last
@@ -24,6 +24,7 @@ func (s *threadReserve) replenish() {
 	}
 	occupyThreads(spareThreads)() // makes the runtime create the threads, and releases them at once
 	s.threads = countThreads()
+	// Put all threads in real time, except those that exempt lists with a scheduling class of their own.
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()
 	_ = setAll(realtime, exempt.classes)

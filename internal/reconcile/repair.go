@@ -8,7 +8,7 @@ const (
 	// more is undoing our work just as fast, and the two would keep the host busy.
 	immediateRepairs = 10
 	// Further runs are delayed by firstRepairDelay, which doubles each time up to maxRepairDelay. Once the delay reaches
-	// fightDelay, Undone reports the object that keeps being changed.
+	// fightDelay, ContestedObject reports the object that keeps being changed.
 	firstRepairDelay = 100 * time.Millisecond
 	maxRepairDelay   = 5 * time.Second
 	fightDelay       = time.Second
@@ -32,7 +32,7 @@ func (l *Loop) Repair(what string) {
 	time.AfterFunc(wait, l.Kick)
 }
 
-// Undone returns the name of the object that another program keeps changing, or "" if there is none.
+// ContestedObject returns the name of the object that another program keeps changing, or "" if there is none.
 func (l *Loop) Undone() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -41,7 +41,7 @@ func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refu
 	if s.open.Add(1) > int64(s.cfg.Tunnels) {
 		refusal = proxy.Refuse(proxy.Full, "%d tunnels are open: try again, or raise the proxy's limit of tunnels", s.cfg.Tunnels)
 	} else {
-		ctx, cancel := context.WithTimeout(s.ended, connectTimeout) // s.ended is cancelled when the server closes its tunnels
+		ctx, cancel := context.WithTimeout(s.ended, connectTimeout)
 		defer cancel()
 		var conn *net.TCPConn
 		if conn, refusal = dial(ctx, to, allowed); refusal == nil {

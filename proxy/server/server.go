@@ -21,11 +21,11 @@ import (
 type Config struct {
 	// Allowed returns the targets that clients may reach, or why they may reach none.
 	Allowed func() (*proxy.Allowed, error)
-	// Admits checks a name and password; nil: anyone who reaches the proxy may use it.
+	// CheckPassword checks a name and password; nil: anyone who reaches the proxy may use it.
 	Admits func(user, password string) bool
 	// TLS is for the clients that begin a TLS handshake; nil: they are refused.
 	TLS *tls.Config
-	// Tunnels is how many tunnels may be open at a time.
+	// MaxTunnels is how many tunnels may be open at a time.
 	Tunnels int
 	// Idle is how long a tunnel may carry nothing before it is closed.
 	Idle time.Duration
@@ -49,8 +49,8 @@ type Listener struct {
 const (
 	// requestTimeout is how long a client may take to send its request.
 	requestTimeout = 10 * time.Second
-	// overflowTimeout is how long the proxy waits for the first byte of a client beyond maxPending, to refuse the
-	// client in its own protocol.
+	// overflowTimeout applies to a client that is refused because maxPending is reached. The proxy waits that long for its first
+	// byte, which shows in which protocol to refuse it.
 	overflowTimeout = 250 * time.Millisecond
 	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
 	// high because node ports and Services may give many clients the same address.
@@ -75,13 +75,13 @@ type Server struct {
 	passwordChecks *semaphore.Semaphore // limits the concurrent password checks
 	clients        sync.WaitGroup
 	forwards       sync.Map         // the open tunnels of forwards
-	denied         deniedNamespaces // whose pods a forward has recently refused
-	delayed        delayedClients   // see awaitView
+	denied         deniedNamespaces // the namespaces whose pods a forward has recently refused
+	delayed        delayedClients   // clients of forwards that wait until their pod is known
 	stopping       atomic.Bool
 	open           atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
 	sent, received atomic.Int64
-	// Cancelling ended closes all tunnels that are still open.
+	// Calling end cancels tunnelsCtx, which closes all tunnels that are still open.
 	ended context.Context
 	end   context.CancelFunc
 }

@@ -18,15 +18,17 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Block answers ARP or NDP for the addresses of a VIP's block, and announces them, while this host holds the VIP. A block
-// (block=CIDR) is a range of further egress IPs that moves with its VIP. Its addresses are on no interface, so the kernel does
-// not answer for them. Block covers only those in use, and does nothing if the block is routed to the VIP instead of being on
-// the link.
+// Block answers ARP or NDP for the addresses of a VIP's block, and announces them, while this host holds the VIP. A block (the
+// option block=CIDR of --vip) is a range of further egress IPs that moves with its VIP. Its addresses are on no interface, so the
+// kernel does not answer for them.
+//
+// Only the addresses that routes or connections use are covered. If the router has a route to the block via the VIP, nobody asks
+// for them, and Block does nothing.
 type Block struct {
 	announcer *Announcer
 	vip       vip.VIP
 	loop      *reconcile.Loop
-	changed   chan struct{} // wakes the announcements
+	changed   chan struct{} // wakes the goroutine that announces the addresses
 
 	// Only the loop uses these.
 	listener  *layer2.BlockListener
@@ -102,9 +104,11 @@ func (b *Block) OnLink() bool {
 	return b.onLink
 }
 
-// Probe sends ARP or NDP probes, so that other hosts that use the block's addresses reveal themselves. It probes each address
-// of a sample only once (RFC 5227, section 2.1). Two addresses are probed at every call: suspect, if it is valid, which is an
-// address whose test pings were lost, and the lowest address with a known conflict. Only one goroutine may call it.
+// Probe sends ARP or NDP probes, so that other hosts that use the block's addresses reveal themselves. Only one goroutine may
+// call it. It probes:
+//   - each address in sample, unless an earlier call has probed it (RFC 5227, section 2.1)
+//   - the lowest address with a known conflict, to see whether the conflict lasts
+//   - suspect, if it is valid: an address from which the caller's test pings got no reply
 func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Addr) {
 	if !b.OnLink() {
 		return
@@ -195,9 +199,9 @@ func (b *Block) answer(l *layer2.BlockListener) {
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
 			_ = b.announcer.host.Answer(*interfaceAddr, q) // if it fails, the neighbour asks again
-			// With the option onlink, this host has no address in the asker's subnet. The kernel then sends the answer through
-			// a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well, which reaches the
-			// asker directly.
+			// With the option onlink of --vip, this host has no address in the asker's subnet. The kernel then sends the answer
+			// through a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well, which
+			// reaches the asker directly.
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {
 				_ = b.announcer.host.AnnounceFor(*interfaceAddr, q.For, 0)
 			}

@@ -47,13 +47,14 @@ func Open(ctx context.Context, v vip.VIP) (*Mover, error) {
 	return m, nil
 }
 
-// Lookups returns the reads that must precede the other methods, in order. They return a vip.UnsafeError if the anchor's
-// packets could reach the internet with another source address than the Elastic IP.
+// Lookups returns the read-only API calls that must precede the other methods, in order. They return a vip.UnsafeError if the
+// anchor's packets could reach the internet with another source address than the Elastic IP.
 func (m *Mover) Lookups() []func(context.Context) error {
 	return []func(context.Context) error{m.findInterface, m.checkRoutes, m.findAddress}
 }
 
-// IDs returns pointers to the results of the lookups that Move and the later lookups need. The caller may set them beforehand.
+// IDs returns pointers to the resource IDs that the lookups find. The caller saves them between runs, and sets them before the
+// lookups, so that Move can succeed even if a lookup fails.
 func (m *Mover) IDs() map[string]any {
 	return map[string]any{"interface": &m.eni.ID, "subnet": &m.eni.Subnet, "vpc": &m.eni.VPC, "allocation": &m.address.Allocation}
 }

@@ -16,9 +16,11 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Follow repairs the fence: the nftables rules that block a VIP on this host unless its holder keeps renewing the VIP's element
-// in their sets. The fence is "open" for a VIP while that element exists. Follow repairs it when other software changes it, when
-// a renewal finds no rule, and when the interfaces that use ARP change. It returns when ctx is done.
+// The fence is the nftables rules that block a VIP on this host unless the VIP is in their sets. The set elements expire, so the
+// holder has to keep renewing them. The fence is "open" for a VIP while its elements exist, and "closed" otherwise.
+
+// Follow keeps the fence intact until ctx is done. It repairs the fence when other software changes it, when a renewal finds no
+// rule, and when the interfaces that use ARP change.
 func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
@@ -68,6 +70,7 @@ func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for a, until := range expected {
+		// The element may have expired, or the fence may have been closed on purpose, while the set was being read.
 		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a, boottime.Now()) {
 			found = append(found, netfilter.Pending{Object: fmt.Sprintf("set %s %s", t, set), Text: "lacks " + a.String()})
 		}
@@ -99,9 +102,11 @@ func (f *Fence) Repair(context.Context) error {
 // Pending returns how the kernel differs from the installed fence.
 func (f *Fence) Pending() []netfilter.Pending { return f.nft.Pending() }
 
-// writeAndReopen writes tables of a family. A replaced table has empty sets, and so blocks all VIPs. So each lease that still
-// lasts is renewed again, up to the instant that its last renewal asked for. The transaction itself must not add the elements: it
-// may wait in the kernel, and their timeouts would then end later than the leases.
+// writeAndReopen writes the tables of a family. If that has replaced a table, its sets are empty and block all VIPs. So
+// writeAndReopen then repeats the last renewal of each VIP whose lease still lasts, with the same end time.
+//
+// The transaction itself must not add the elements. It may wait in the kernel, and their timeouts would then end later than the
+// leases.
 func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, write writer) error {
 	if replaced, err := write(tx); err != nil || !replaced {
 		return err

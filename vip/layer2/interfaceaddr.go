@@ -19,9 +19,9 @@ type InterfaceAddr struct {
 	VRF       int  // the index of the interface's VRF, or 0
 	Routed    bool // of a VIP that moves by BGP or a cloud's API: the address gets a short lifetime
 	Cloud     bool // of a cloud VIP: on its VXLAN network, a broadcast costs one packet for each node
-	// PrefixRoute adds the address without the flag noprefixroute, because FRR's BGP ignores an address with it. It is false for
-	// a cloud VIP, which has a separate route into its VXLAN network. In IPv6 the kernel would mistake that route for the
-	// address's prefix route, and remove it with the address.
+	// PrefixRoute is true for a BGP VIP. Its address is added without the flag noprefixroute, because FRR ignores an address that
+	// has the flag. A cloud VIP needs the flag, because it has a separate route into its VXLAN network. Without the flag, IPv6
+	// would mistake that route for the address's prefix route, and remove it with the address.
 	PrefixRoute bool
 }
 

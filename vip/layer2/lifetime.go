@@ -15,12 +15,12 @@ const (
 	// layer2Lifetime is in seconds. It is long, because it must never end before the lease, and because each restart
 	// wakes all software that watches addresses.
 	layer2Lifetime = 15
-	// longestRoutedLifetime is the lifetime of a routed VIP with the longest lease, in seconds. While its holder runs, a layer 2
-	// VIP always has more than that left.
+	// longestRoutedLifetime tells the two kinds of VIP apart by the seconds that an address has left. A routed VIP has at most 7:
+	// the longest lease of 5 s, plus 2. A layer 2 VIP is renewed every 3 s, so while its holder runs it has 12 or more.
 	longestRoutedLifetime = 7
 )
 
-// SetLease gives routed VIPs a lifetime of the lease and two seconds. Call it before Add.
+// SetLease sets the lifetime of routed VIPs to the election's lease, in whole seconds, plus two. Call it before Add.
 func (h *Host) SetLease(lease time.Duration) { h.routedLifetime = uint32(lease/time.Second) + 2 }
 
 func (h *Host) lifetime(e InterfaceAddr) (seconds uint32) {
@@ -40,9 +40,9 @@ func (e InterfaceAddr) RenewLifetimeEvery() time.Duration {
 
 // RenewLifetime restarts the lifetime of an address.
 //
-// For a routed VIP it also deletes the neighbour entry, which has the MAC of an earlier holder. If this process died, the host
-// would relay the VIP's packets to that MAC. Add cannot delete the entry yet, because packets that are already routed still need
-// it.
+// For a routed VIP it also deletes this host's neighbour entry for the VIP, which still has the MAC of an earlier holder. If this
+// process died, the host would relay the VIP's packets to that MAC. The deletion is here and not in Add, because at that moment
+// packets that are already routed still need the entry.
 func (h *Host) RenewLifetime(e InterfaceAddr) error {
 	at, err := h.withAddressDevice(e)
 	if err != nil {

@@ -12,10 +12,11 @@ import (
 // This file finds VIPs that collide with the host's configuration: a VIP may be the host's own address or its router's, or
 // other software may have left it on an interface.
 
-// PrimaryAddrs returns those of addrs that are primary addresses of this host: another host that used one as a VIP would take
-// this host off the network. A secondary IPv4 address, a /32 or /128 that is not the interface's first address, and an address of
-// lo do not count, because VIPs that another program left look like that. IPv6 has no secondary addresses, so each one with a
-// subnet counts.
+// PrimaryAddrs returns those of addrs that this host needs for itself. If another host used one as a VIP, it would take this host
+// off the network. These do not count, because they look like a VIP that other software has left behind:
+//   - an address of lo,
+//   - a secondary IPv4 address (IPv6 has no secondary addresses),
+//   - a /32 or /128, with the two exceptions given below.
 func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
@@ -33,6 +34,7 @@ func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	var own []netip.Addr
 	hasEarlierAddr := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
+		// Skip IPv6 link-local addresses, those of lo, those that failed duplicate address detection, and Sallyport's own.
 		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.addedBySallyport(a, addrs) {
 			continue
 		}

@@ -10,8 +10,8 @@ import (
 )
 
 // Prepare creates HeldDevice, the device that gets the VIPs' addresses, so that it exists before a VIP is added. It repairs the
-// device after each change of links or addresses, until ctx is done. Routed VIPs, which BGP announces, need no such device.
-// Cloud VIPs count as routed too, but do need it.
+// device after each change of links or addresses, until ctx is done. If BGP announces all VIPs (Routed, but not Cloud), no such
+// device is needed, and Prepare only waits.
 func (h *Host) Prepare(ctx context.Context, vips []vip.VIP, log *slog.Logger) error {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return !v.Routed || v.Cloud }) {
 		<-ctx.Done()

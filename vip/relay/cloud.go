@@ -23,9 +23,9 @@ import (
 // The segment is the VXLAN network between the gateways and nodes. Some clouds map the VIP 1:1 to a private address of the
 // gateway, its anchor. Each gateway then rewrites the packets to and from its own anchor.
 
-// Inside a host, a relayed packet is "tagged": its skb priority is relayedPriority, because no bit of the fwmark is free on
-// every host. On the segment its source MAC begins with relayedMAC. The MAC tells a relayed packet of a partner from a packet
-// that a node has sent over the segment.
+// A gateway must tell a partner's packet that another gateway has relayed from a packet that a node has sent over the segment. So
+// on the segment, a relayed packet's source MAC begins with the byte relayedMAC. Inside a host, it is "tagged" instead: its skb
+// priority is relayedPriority, because no bit of the fwmark is free on every host.
 const (
 	relayedPriority = 0x5353_0001
 	relayedMAC      = 0x06
@@ -68,7 +68,7 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain string, then wire.Statement)) {
 	// network and segment are the chains for the packets that arrive from the cloud's network and from the segment.
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.EtherTypeIs(v.ip()), v.Anchor.IsValid()
-	// partners tags a partner's packet, and passes it to the chain named sent, which forwards it to the holder.
+	// The chain partners tags a partner's packet, and passes it to the chain v.name(sent), which forwards it to the holder.
 	partners := r.chain(v.name("of-partner"), wire.Hook{})
 	if anchored {
 		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
@@ -96,9 +96,10 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	}
 }
 
-// cameByTheCloud matches the relayed packets that prove that the cloud delivers the VIP to another gateway: those from public
-// addresses. Hosts in the cloud's own network, such as a monitoring system, reach every gateway's anchor directly, so their
-// packets prove nothing. The result is nil, which matches all, unless the VIP is public and has an anchor.
+// cameByTheCloud selects the relayed packets that are counted as proof that the cloud still delivers the VIP to another gateway.
+// For a public VIP with an anchor, these are only the packets from public addresses. Hosts in the cloud's own network, such as a
+// monitoring system, reach every gateway's anchor directly, so their packets prove nothing. For any other VIP the result is nil,
+// which matches all packets.
 func (v Routed) cameByTheCloud() wire.Statement {
 	if !v.Anchor.IsValid() || !vip.IsPublic(v.Addr) {
 		return nil
@@ -123,8 +124,8 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
 		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
-			// vips are all cloud VIPs. copied are the source addresses whose packets leave by iface and are copied to the other
-			// gateways (v.Exit is then this host's way to the partners). otherAnchors are the anchors of other interfaces.
+			// vips are all cloud VIPs. copied are the SNAT addresses of the VIPs whose next hop to the partners (v.Exit) is on
+			// iface. Their packets are copied to the other gateways. otherAnchors are the anchors of other interfaces.
 			var vips, copied, otherAnchors []string
 			for _, v := range l.VIPs {
 				if v.Cloud && v.ip() == ip {

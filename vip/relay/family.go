@@ -39,10 +39,10 @@ type familyRelay struct {
 
 	mu            sync.Mutex
 	nft           *nft.TableReconciler
-	gateways      []netip.Addr        // the other gateways' addresses, as in gatewaysSet
-	leaving       map[netip.Addr]bool // the addresses that are being relayed, as in leavingSet
-	users         int                 // calls of up without a call of down
-	takeoverTimer *time.Timer         // while this gateway receives a VIP: restores the queues of PrepareTakeover
+	gateways      []netip.Addr        // the other gateways' addresses; a copy of the table's gatewaysSet
+	leaving       map[netip.Addr]bool // the addresses that are being relayed; a copy of the table's leavingSet
+	users         int                 // calls of install without a call of release
+	takeoverTimer *time.Timer         // set while this gateway receives a VIP; restores the sizes of the neighbour queues
 	removeNow     context.CancelFunc  // cancels the wait of a postponed removal; nil: there is none
 	removal       sync.WaitGroup      // waits for the goroutine of postponeRemoval
 	savedSizes    map[int]uint32      // the original sizes of the enlarged neighbour queues, by interface
@@ -70,8 +70,8 @@ func (f *familyRelay) close() error {
 	return f.nft.Close()
 }
 
-// up installs the table for a handover of addr, and enlarges the neighbour queues. others are the addresses of the gateways
-// that may become the next holder.
+// install creates the table for a handover of addr, and enlarges the neighbour queues. otherGateways may become the next
+// holder.
 func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,15 +95,15 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	return nil
 }
 
-// movingAddr is an address that moves with the holder, with its interface. It is a VIP, or the separate address (via=) to which
-// nodes send that VIP's tunnel packets.
+// movingAddr is an address that moves with the holder, with its interface. It is a VIP, or the separate address to which nodes
+// send that VIP's tunnel packets (the option via= of --vip).
 type movingAddr struct {
 	layer2.InterfaceAddr
 	source netip.Addr // this host's own address there; only in IPv4
 }
 
 // movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
-// or has no address, and fails only if that VIP is needed, the one being handed over.
+// or has no address. That is an error only for the VIP handedOver.
 func (f *familyRelay) movingAddrs(needed netip.Addr) (all []movingAddr, err error) {
 	ifaces, err := f.host.Interfaces()
 	if err != nil {
@@ -166,7 +166,7 @@ func (f *familyRelay) stopRelaying(addr netip.Addr) error {
 	return nil
 }
 
-// down undoes one call of up.
+// release undoes one call of install.
 func (f *familyRelay) down() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -189,14 +189,14 @@ func (f *familyRelay) removeIfUnused() error {
 	return nil
 }
 
-// A removal waits for a moment at which no packet is in an NFQUEUE.
+// The kernel drops all packets in NFQUEUEs when a netfilter hook is removed, and an agent on this host queues DNS responses
+// there. So the removal of the table waits for a moment at which the NFQUEUEs are empty.
 const (
 	queuesPollEvery     = 10 * time.Millisecond
 	longestPostponement = 30 * time.Second
 )
 
-// postponeRemoval removes the table in the background, once no packet is in an NFQUEUE. The kernel drops all queued packets
-// when a netfilter hook is removed, and an agent on this host queues DNS responses. The caller holds f.mu.
+// postponeRemoval removes the table in the background, once no packet is in an NFQUEUE. The caller holds f.mu.
 func (f *familyRelay) postponeRemoval() {
 	ctx, cancel := context.WithTimeout(context.Background(), longestPostponement)
 	f.removeNow = cancel

@@ -13,8 +13,9 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Layout has all inputs of the nftables rules of a RoutedRelay, and builds them. The network may deliver a routed VIP's packets
-// to any gateway. The rules forward them to the holder over the "segment", the VXLAN network between the gateways.
+// Layout has all inputs of the nftables rules of a RoutedRelay, and builds them. A routed VIP is one that BGP or a cloud's API
+// moves, so the network may deliver its packets to any gateway. The rules forward them to the holder over the "segment", the
+// VXLAN network between the gateways.
 type Layout struct {
 	VIPs      []Routed
 	Device    string   // the segment's VXLAN device
@@ -28,8 +29,8 @@ type Layout struct {
 	MAC, AllGateways net.HardwareAddr                // this host's MAC on the segment, and the gateways' multicast MAC
 	Nodes            map[netip.Addr]net.HardwareAddr // the other hosts on the segment, by each of their addresses
 	Headerless       []string                        // the underlays without Ethernet headers
-	// Alone is true without another gateway. The rules must then send nothing to AllGateways: the device has no FDB entry for
-	// that MAC, and would flood the packet to every node.
+	// NoOtherGateway is true without another gateway. The rules must then send nothing to AllGateways: the device has no FDB
+	// entry for that MAC, and would flood the packet to every node.
 	Alone bool
 }
 
@@ -50,11 +51,11 @@ type Exit struct {
 
 // The kinds of a VIP's counters and chains.
 const (
-	sent        = "sent"
-	received    = "received"
-	outbound    = "outbound"
-	fromNetwork = "from-network"
-	fromSegment = "from-segment"
+	sent        = "sent"         // packets to the VIP that this host relays to the holder
+	received    = "received"     // relayed packets that reach this host as the holder
+	outbound    = "outbound"     // copies of the holder's outgoing packets that this host sends to partners
+	fromNetwork = "from-network" // packets to the VIP that arrive on an underlay
+	fromSegment = "from-segment" // packets to the VIP that arrive on the segment
 )
 
 // name returns the name of the VIP's counter or chain of a kind.
@@ -68,23 +69,23 @@ func setOf(name string, ip wire.Family) wire.Set {
 	return wire.Set{Name: name + "-" + ip.String(), Key: []wire.Type{ip.AddrType()}}
 }
 
-// leavingOf returns the set, of a's family, of the VIPs that this host still has but is about to give up. Their packets are
-// relayed to the next holder already.
+// leavingSetOf returns the nftables set of the VIPs that this host still has but is about to give up. Their packets are relayed
+// to the next holder already. a only selects the address family.
 func leavingOf(a netip.Addr) wire.Set {
 	set := setOf(leavingSet, wire.IP(a.Is6()))
 	set.Expires = true
 	return set
 }
 
-// settledOf returns the set, of a's family, of the cloud VIPs' SNAT addresses whose outgoing packets are no longer copied to
-// the other gateways, because the cloud delivers to this holder.
+// settledSetOf returns the nftables set that ends the copying of outgoing packets (see Routed.Exit). A VIP's SNAT address is
+// added once the cloud delivers the VIP to this holder. a only selects the address family.
 func settledOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
 
 func (l Layout) hasCloud() bool {
 	return slices.ContainsFunc(l.VIPs, func(v Routed) bool { return v.Cloud })
 }
 
-// needs names the kernel features that the rules need, for error messages.
+// kernelRequirements names the kernel features that the rules need, for error messages.
 func (l Layout) needs() string {
 	const always = "CONFIG_NF_TABLES_NETDEV, CONFIG_NFT_FWD_NETDEV and CONFIG_NFT_FIB_NETDEV"
 	if l.hasCloud() {
@@ -158,7 +159,7 @@ func (l Layout) relayInbound(r rules, v Routed) {
 	ip := wire.EtherTypeIs(v.ip())
 	toHolder := r.chain(v.name(sent), wire.Hook{})
 	// Tunnel packets first take a detour that undoes GRO (merged.go), and return in splitChain. The detour overwrites the skb
-	// priority. So a packet that is tagged there as a partner's (cloud.go) must not take it.
+	// priority. In a cloud, a partner's packet has a tag in that field (cloud.go), so a tagged packet skips the detour.
 	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort))
 	r.add(toHolder, wire.Forward(v.Addr, l.Segment))
 	r.add(splitChain, fromSplit(v.Addr, l.Segment))

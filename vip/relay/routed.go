@@ -28,11 +28,12 @@ type RoutedRelay struct {
 
 	mu       sync.Mutex
 	nft      *nft.TableReconciler
-	applied  Layout
+	applied  Layout    // the VIPs, nodes and interfaces that the table was last written for
 	compared time.Time // when the table was last compared with the kernel
-	// The elements of two nftables sets, which change without a new Layout. syncTable needs them to rebuild the table.
-	leaving map[netip.Addr]time.Time // the addresses of StartRelaying, and when each element expires
-	settled map[netip.Addr]bool      // the source addresses whose packets are no longer copied: see Settle
+	// leaving and settled mirror two nftables sets, whose elements change without a new Layout. syncTable needs them to rebuild
+	// the table.
+	leaving map[netip.Addr]time.Time // the addresses that this host is giving up (StartRelaying), each with its expiry
+	settled map[netip.Addr]bool      // the SNAT addresses of the cloud VIPs that the cloud delivers here (SetSettled)
 }
 
 // RoutedRelayName is the name of a RoutedRelay's table.
@@ -84,6 +85,7 @@ func (s *RoutedRelay) Watch(ctx context.Context, log *slog.Logger, changed func(
 func (s *RoutedRelay) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Write the table if it may have been changed, if the periodic comparison is due, or if the layout is new.
 	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareIntervalPerNode || !reflect.DeepEqual(l, s.applied) {
 		if err := s.syncTable(l); err != nil {
 			s.stale.Store(true)
@@ -96,7 +98,7 @@ func (s *RoutedRelay) Apply(l Layout) error {
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
 }
 
-// Apply compares an unchanged Layout with the kernel at most once in compareIntervalPerNode times the number of nodes. The
+// compareIntervalPerNode, times the number of nodes, is how often Apply compares an unchanged Layout with the kernel. The
 // interval grows with the cluster, because each comparison reads a set element for every node.
 const compareIntervalPerNode = 5 * time.Millisecond
 
@@ -148,9 +150,9 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 	return nil
 }
 
-// Settle is for a cloud VIP. Until the cloud delivers the VIP to its holder, the holder copies its outgoing packets to the
-// other gateways, because the cloud accepts them from only one. Settle stops the copying if settled is true, and restarts it
-// otherwise. source is the address that this host SNATs to.
+// SetSettled records whether the cloud delivers a VIP to this host, its holder. Until it does, the cloud accepts the VIP's
+// outgoing packets only from another gateway, so the holder copies them to all others. settled stops that copying, and false
+// restarts it. source is the address that this host SNATs to.
 func (s *RoutedRelay) Settle(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

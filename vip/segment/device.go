@@ -21,7 +21,8 @@ import (
 )
 
 // This file creates and repairs the VXLAN device of the segment, the network on which routed and cloud VIPs live, with its
-// addresses and routes. The gateway and the agent of a host share the device. Each is "the other program" to the other.
+// addresses and routes. The gateway and the agent of a host share the device. "The other program" is whichever of the two this
+// process is not.
 
 const netlinkRoute = unix.NETLINK_ROUTE
 
@@ -45,6 +46,8 @@ func (s *Segment) ensureDevice(mtu int) (netlink.Link, error) {
 		}
 	}
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		// The device has two possible names. If the other program has recreated it under the other one, do not create a second
+		// device.
 		if Replaced(s.cfg.VIPs) {
 			return nil, fmt.Errorf("the host's other Sallyport program has replaced %s: restart this one", s.name())
 		}
@@ -59,8 +62,8 @@ func (s *Segment) ensureDevice(mtu int) (netlink.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read device %s: %w", s.name(), err)
 	}
-	// This process now wants another MTU than before. It sets the new one unconditionally, because the device's MTU may be its
-	// own former choice, and not the other program's.
+	// If this process wants another MTU than last time, set it, even over a smaller one. faults would tolerate a smaller MTU as
+	// the other program's choice, but it may be this process's own former one.
 	if mtu != s.mtu {
 		s.mtu = mtu
 		s.toleratedMTU = 0
@@ -106,6 +109,8 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	if at.RawFlags&unix.IFF_NOARP != 0 {
 		wrong("has ARP turned off", func() error { return s.links.LinkSetARPOn(link) })
 	}
+	// A larger MTU is wrong, once the wanted one is known (not 0). A smaller one is wrong unless the other program may have set
+	// it.
 	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.toleratesMTU(at.MTU)) {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
@@ -137,9 +142,9 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	return found
 }
 
-// toleratesMTU reports whether a smaller MTU on the device may have been set by the other Sallyport process on this host (agent
-// or gateway), which may know a narrower underlay. Once it has accepted an MTU, it keeps doing so until this process's own
-// value changes.
+// toleratesMTU reports whether to leave a smaller MTU on the device. The other program may have set it, if it uses an uplink with
+// a smaller MTU than this process knows of. So the MTU is tolerated if some interface's MTU, less the VXLAN overhead, gives
+// exactly that value. It then stays tolerated until this process wants another MTU.
 func (s *Segment) toleratesMTU(mtu int) bool {
 	if mtu == s.toleratedMTU {
 		return true
@@ -153,9 +158,9 @@ func (s *Segment) toleratesMTU(mtu int) bool {
 	return mtu == s.toleratedMTU
 }
 
-// linkAddr is on every host's device, so that a VIP is never the device's only IPv4 address. When a device loses its last IPv4
-// address, the kernel flushes its neighbours, and the packets that wait for them. The address has link scope, so that no CNI or
-// kubelet takes it for one of the node's.
+// placeholderAddr is on every host's device, so that a VIP is never the device's only IPv4 address. When a device loses its last
+// IPv4 address, the kernel flushes its neighbours, and the packets that wait for them. The address has link scope, so that no CNI
+// or kubelet takes it for one of the node's.
 var linkAddr = netip.MustParsePrefix("169.254.83.1/32")
 
 // missingAddresses returns the addresses that the device needs to resolve neighbours, and does not have.
@@ -197,8 +202,8 @@ func ipNet(p netip.Prefix) *net.IPNet {
 }
 
 // ensureRoutes routes the cloud VIPs into the device. sources has this node's source address for each family. The first
-// successful call also removes the routes of VIPs that only an earlier run had. Later calls only add (AddOnly), because the
-// host's other program may have another list of VIPs.
+// successful call also removes the routes of VIPs that only an earlier run had, and sets s.pruned. Later calls only add routes
+// (AddOnly), because the other program may have another list of VIPs.
 func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
 	for _, v6 := range []bool{false, true} {
 		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)

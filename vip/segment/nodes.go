@@ -7,11 +7,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// NodesOf finds the VXLAN endpoints of the segment, the overlay network that joins gateways and nodes, in the cluster state.
-// name is this node's name, and local is its endpoint on the segment.
+// NodesOf reads the nodes' VXLAN endpoints from the cluster state, for the segment: the overlay network that joins gateways and
+// nodes. name is this node's name, and local is its own endpoint. The segment uses only local's address family.
 //
-// nodes are the other nodes' endpoints in local's address family, sorted, for Members.Nodes. sources are this node's own IPv4
-// and IPv6 endpoints, for Members.Sources. endpoints maps another node's IPv4 or IPv6 endpoint to that node's entry in nodes.
+// The results are:
+//   - nodes: the other nodes' endpoints, sorted, for Members.Nodes.
+//   - sources: this node's own IPv4 and IPv6 tunnel addresses, for Members.Sources.
+//   - endpointOf: the endpoint for each tunnel address of another node. If local is IPv4, and a node has 10.0.0.2 and fd00::2,
+//     both map to 10.0.0.2.
 func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, endpoints map[netip.Addr]netip.Addr) {
 	endpoints = map[netip.Addr]netip.Addr{}
 	for _, n := range snap.Nodes {

@@ -17,28 +17,30 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// underlays finds the interfaces by which partners' packets may arrive, and the packets of the segment, the VXLAN network between
-// the gateways. An interface stays an underlay for as long as it exists: packets keep arriving by it while its own routes are
-// withdrawn.
+// underlays finds the host's uplinks for the segment, the VXLAN network between the gateways. An underlay is an interface on
+// which the segment's packets, or partners' packets, may arrive. Once found, it stays an underlay for as long as it exists,
+// because packets keep arriving on it while its routes are withdrawn.
 type underlays struct {
 	links   *netlink.Handle
-	known   map[int]bool // by index
+	known   map[int]bool // the indexes of the interfaces found so far
 	scanned time.Time    // when all interfaces were last checked for a default route
-	// unchanged is true from that check until a link or a default route changes.
+	// scanIsCurrent is true from that check until a link or a default route changes.
 	unchanged atomic.Bool
 
 	headerless []string // the underlays without Ethernet headers, as of the last find
 }
 
-// find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's VXLAN
-// endpoint, the VIPs' named uplinks, and the interfaces of the default routes and of the routes to the gateways.
+// find returns the names of the underlays, and the smallest of their MTUs. It looks for:
+//   - the interface with this host's VXLAN endpoint, cfg.Local
+//   - the interfaces that --vip names, such as eth0 in 192.0.2.10@eth0,routed
+//   - the interfaces of the default routes, and of the routes to the gateways
 func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu int, err error) {
 	if len(u.known) == 0 {
 		if err := u.addInterfaceOf(cfg.Local); err != nil {
 			return nil, 0, err
 		}
 	}
-	// DefaultRouteProbe is an address whose lookup finds the default route.
+	// The routes to these destinations are looked up below. DefaultRouteProbe is an address whose lookup finds the default route.
 	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(cfg.Local.Is6()))
 	for _, v := range cfg.VIPs {
 		if v.Uplink == "" || cfg.Program == Agent {

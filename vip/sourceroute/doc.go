@@ -7,15 +7,19 @@
 //
 // # Outward tables
 //
-// Routing comes before SNAT, so a packet's source address cannot select the VIP's router. A VIP's own table, its outward table,
-// is therefore selected by the VIP's fwmark. The option gateway= of --vip names a VIP's router. Such a VIP gets an outward
-// table whenever the host's routes lead elsewhere, even if it is the only VIP. The shared table would not be enough, because it
-// covers only the current destinations and the partners that still have connections.
+// A VIP's own table is called its outward table. The VIP's fwmark selects it, because routing comes before SNAT, and the packet
+// does not have the VIP as its source yet.
 //
-//   - A packet has that fwmark only while it is routed, because the host's agent uses the same fwmarks for the tunnel.
-//   - The BPF fast path and the search for next hops pass the fwmark to their own route lookups. In BPF that needs Linux 6.10.
-//     So the fast path passes no fwmark as long as the host's routes could only pick a wrong interface, a case that it detects
-//     itself.
+// The option gateway= of --vip names a VIP's router. Such a VIP gets an outward table whenever the host's routes lead elsewhere,
+// even if it is the only VIP. The shared table would not be enough, because it covers only the current destinations and the
+// partners that still have connections.
+//
+// Outward tables have these consequences:
+//
+//   - A packet has the VIP's fwmark only while it is routed, because the host's agent uses the same fwmarks for the tunnel.
+//   - The BPF fast path and the search for next hops do their own route lookups, and must pass the fwmark. In BPF that needs
+//     Linux 6.10, so the fast path passes it only if the shared table cannot serve all VIPs (NeedVIPTables). Otherwise a
+//     lookup without the fwmark can at worst pick a wrong interface, which the fast path detects itself.
 //   - The gateway's ICMP errors to a partner need the same table, or path MTU discovery would fail. A further bit in the fwmark
 //     tells them from an agent's ICMP errors, which must enter the tunnel.
 //   - An outward table that leads away from the host's default route covers all addresses, because a connection can outlast the

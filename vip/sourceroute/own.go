@@ -10,8 +10,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Usually one shared routing table sends all VIPs' packets out by the right interface. This file decides when that is not
-// enough, as with VIPs on several networks, and plans a routing table for each VIP.
+// Usually one shared routing table sends all VIPs' packets out by the right interface. This file decides when that is not enough,
+// as with VIPs on several networks, and plans a routing table for each VIP.
+//
+// A VIP's router is the one that its option gateway= of --vip names (Host.ConfiguredRouters). Without that option, it is the next
+// hop of the default route on the VIP's interface (Host.Routers). Host.Default is the interface of the host's default route.
 
 // exit is the interface and the router of a VIP.
 type exit struct {
@@ -27,8 +30,8 @@ func (h Host) exit(vip netip.Addr) exit {
 	return exit{iface, h.Routers[iface]}
 }
 
-// soleConfiguredRouter returns the router that the option gateway= of --vip names for an interface's VIPs, or the zero Addr if
-// they have none or several.
+// soleConfiguredRouter returns the router that gateway= names for an interface's VIPs, or the zero Addr if they have none or
+// several.
 func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
 	for vip, router := range h.ConfiguredRouters {
 		if iface == "" || h.Interfaces[vip] != iface {
@@ -42,14 +45,15 @@ func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
 	return only
 }
 
-// NeedVIPTables reports whether each VIP needs its own routing table, because the shared routes, which Plan has returned, cannot
-// serve all VIPs. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit changes
-// how another tenant's packets are routed.
+// NeedVIPTables reports whether each VIP needs its own routing table, because the shared table cannot serve all VIPs. shared has
+// the routes of that table. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit
+// changes how another tenant's packets are routed.
 func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
 	for vip, iface := range h.PendingInterfaces {
-		// The VIP's interface is not usable yet. When it appears, this host may get the VIP before it has added the routes for
-		// that interface. In that time, only a table of its own keeps the VIP's packets from leaving by another interface.
+		// The VIP waits for its interface. If that interface has no subnet yet, this host may get the VIP as soon as it has one,
+		// before the routes for it are added. In that time, only a table of its own keeps the VIP's packets from leaving by
+		// another interface.
 		if iface != h.Default && len(h.Subnets[iface]) == 0 {
 			return true
 		}
@@ -65,14 +69,16 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	if len(exits) > 1 {
 		return true
 	}
-	// All VIPs have one exit. If that is not the host's default route, the shared table is not enough in two cases: the exit
-	// differs only by its router, or the shared table leaves some partners to the host's routes.
+	// All VIPs have the same exit. If that is not the exit of the host's default route, the shared table fails in two cases:
+	//   - the interface is the default route's, and only the router differs;
+	//   - the shared table leaves some partners to the host's own routes.
 	for e := range exits {
 		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || leavesOutPartners(plan)) {
 			return true
 		}
 	}
-	// The host's own routes may reach a partner by the VIP's interface, but through another router than that of gateway=.
+	// The shared table also fails if the host's own routes reach a partner by the VIP's interface, but through another router
+	// than that of gateway=. A partner in a subnet of that interface needs no router.
 	for partner, e := range h.configuredExits(plan) {
 		otherRouter := func(router netip.Addr) bool { return router != e.router }
 		if h.OutInterface(partner) == e.iface && !h.inSubnet(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
@@ -82,11 +88,14 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	return false
 }
 
-// MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them. That
-// happens when a connection lasts after its destination has been removed from the EgressRoute, and when the VIP's interface goes
-// down. A table for each VIP costs every packet of the host some ip rules, so a host with a single uplink does without them.
+// MayLeaveByWrongInterface reports whether a VIP's packets could leave by another interface when the shared table has no route
+// for them. That happens when a connection lasts after its destination has been removed from the EgressRoute, and when the VIP's
+// interface goes down. A table for each VIP costs every packet of the host some ip rules, so a host with a single uplink does
+// without them.
 func MayStray(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
+		// The host's routes can go wrong for a VIP with gateway=, for one that is not on the default route's interface, and if
+		// several interfaces have a router.
 		if iface != "" && (h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
 			return true
 		}
@@ -112,8 +121,9 @@ func (h Host) configuredExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 	}
 }
 
-// leavesOutPartners reports whether the shared table leaves a partner to the host's routes. It does so for a CIDR of allowed
-// inbound callers that contains addresses of the cluster, and for a CIDR that one destination excepts and another contains.
+// sharedTableOmitsPartners reports whether the shared table leaves a partner to the host's own routes. It does so in two cases:
+//   - A CIDR that may connect to a VIP (a callback's From) contains addresses of the cluster.
+//   - One destination excepts a CIDR that another contains. An example is 10.0.0.0/8 except 10.1.0.0/16, beside 10.0.0.0/12.
 func leavesOutPartners(plan cluster.Plan) bool {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, c := range lists {
@@ -141,12 +151,13 @@ func leavesOutPartners(plan cluster.Plan) bool {
 	return false
 }
 
-// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. Only packets that the nftables
-// rules have allowed use them, so they need no exceptions. They also cover all other addresses, because a connection can last
-// after its destination has been removed. The Strays are the destinations that cannot leave by the VIP's interface.
+// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. The routes ignore a
+// destination's except list, because the nftables rules have already dropped such packets. They also cover the addresses outside
+// all destinations, because a connection can last after its destination has been removed. The Strays are the destinations that
+// cannot leave by the VIP's interface.
 func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
-	// A VIP without a router, on another interface than the default route's, borrows the gateway= of that interface's other
-	// VIPs.
+	// If the VIP has no router, and is not on the default route's interface, it borrows the gateway= of the other VIPs on its
+	// interface.
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
 		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.soleConfiguredRouter(e.iface), e.router)}
 	}
@@ -161,6 +172,7 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 	for _, s := range strays {
 		t.add(Route{Dst: s.Dst}, s.OutInterface)
 	}
+	// If the host's default route does not suit the VIP, the table gets its own, and the routes to the interface's subnets.
 	_, configured := h.ConfiguredRouters[vip]
 	if configured || e.iface != h.Default {
 		t.add(Route{Dst: defaultPrefix(vip), Interface: e.iface, Via: e.router}, e.iface)

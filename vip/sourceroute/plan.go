@@ -7,9 +7,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// This file plans a gateway's shared routing table, which all VIPs use. Its kernel routes make a packet to an EgressRoute's
-// destination leave by the interface of that EgressRoute's VIP. A Route without an Interface leaves the choice to the host's own
-// routes.
+// This file plans a gateway's shared routing table, which all VIPs use. Its kernel routes (type Route) make a packet to an
+// EgressRoute's destination leave by the interface of that EgressRoute's VIP. For example, if the VIP is on eth1 and the host's
+// default route uses eth0, the table routes the destination via eth1's router. A Route without an Interface leaves the choice to
+// the host's own routes.
 
 // Host is what is known of the gateway's host in one address family.
 type Host struct {
@@ -51,8 +52,8 @@ type Stray struct {
 	Interface    string // of the VIP
 	Dst          netip.Prefix
 	OutInterface string
-	// Partly means that the host has routes to a part of Dst and to other destinations of the EgressRoute. The gap may then be
-	// intended.
+	// The next two concern a Dst to which the host has no route. PartlyRoutable is true if the host does have routes to a part of
+	// Dst, and to other destinations of the EgressRoute. The gap may then be intended.
 	Partly bool
 	Total  bool // the host has no route to any part of any destination of the EgressRoute
 }
@@ -105,25 +106,27 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			if iface != "" {
 				t.except = append(t.except, d.Except...)
 			}
-			outIface, taken := t.by[dst] // taken: an earlier EgressRoute has decided this destination
+			outIface, taken := t.by[dst] // by an earlier EgressRoute
 			for _, sample := range d.Samples() {
 				if !taken && outIface == "" {
 					outIface = h.OutInterface(sample)
 				}
 			}
 			switch {
-			case outIface == "" && !configured:
+			case outIface == "" && !configured: // neither the host nor gateway= of --vip gives a route
 				unroutable = append(unroutable, dst)
-			case iface == "": // the host's own routes decide
+			case iface == "": // the VIP may use any interface, so the host's own routes decide
 			case outIface == iface && (taken || !configured):
-				t.add(Route{Dst: dst}, outIface) // keeps our route to a wider CIDR from diverting dst
-			case taken || !router.IsValid():
+				// dst already leaves by the right interface. This entry only keeps our route to a wider CIDR from diverting it.
+				t.add(Route{Dst: dst}, outIface)
+			case taken || !router.IsValid(): // the wrong interface, and no route of ours can correct that
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, OutInterface: outIface})
 				t.add(Route{Dst: dst}, outIface)
 			case h.inSubnet(iface, dst): // not via the router: it would miss the replies, and may be stateful
 				t.add(Route{Dst: dst, Interface: iface}, iface)
 			default:
 				t.add(Route{Dst: dst, Interface: iface, Via: router}, iface)
+				// The interface's own subnets inside dst must not go via the router either.
 				for _, p := range h.Subnets[iface] {
 					if dst.Bits() <= p.Bits() && dst.Contains(p.Addr()) {
 						t.add(Route{Dst: p.Masked(), Interface: iface}, iface)
@@ -131,7 +134,8 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				}
 			}
 		}
-		// The pseudo routes of callerRoutes come after len(routes), and are never Total.
+		// An EgressRoute is NoneRoutable if the host has no route even to a part of any of its destinations. The pseudo routes of
+		// callerRoutes, which come after len(routes), never are.
 		total := i < len(routes) && len(unroutable) == len(r.Destinations) &&
 			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
 		for _, dst := range unroutable {
@@ -142,9 +146,12 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	return t, strays
 }
 
-// callerRoutes returns pseudo routes for the pods' replies to the clients of inbound connections (the "callers" of a route's
-// callbacks), unless those clients are destinations of the route already. It leaves out a CIDR that contains a pod or a node.
-// Packets for this host's own pods come out of the tunnel too, and such a route would send them out of the VIP's interface.
+// callerRoutes returns pseudo EgressRoutes whose destinations are the clients of inbound connections (the "callers" of a route's
+// callbacks), so that the pods' replies leave by the VIP's interface too. It leaves out the clients that are destinations of the
+// route already.
+//
+// It also leaves out a CIDR that contains a pod or a node. Packets for this host's own pods come out of the tunnel too, and such
+// a route would send them out of the VIP's interface.
 func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, r := range routes {

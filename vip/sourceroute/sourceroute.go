@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// A VIP's packets must leave by the VIP's interface, whatever the host's routes say. This file turns the planned routes into
-// kernel routes and ip rules: for one table that all VIPs share, or for one table per VIP.
+// A VIP's packets must leave by the VIP's interface, whatever the host's routes say. So a gateway routes the packets that come
+// out of the tunnel by tables of its own: either one table that all VIPs share, or one table per VIP. This file builds the
+// kernel routes and the ip rules of those tables, as a tunnel.Plan.
 
 // Route is the kernel route to one destination.
 type Route struct {
@@ -23,9 +24,11 @@ type Route struct {
 	Via netip.Addr
 }
 
-// Routes returns the plan for the shared table of an address family: its kernel routes and its ip rule. That table is
-// Sallyport's first routing table, which no fwmark selects. No two routes may have the same destination. sources are VIPs for
-// which the host's own packets use that table too, and so does the reverse-path filter for packets to them.
+// Routes returns the plan for the shared table of an address family. That table is cfg.TableBase, which no fwmark selects. An ip
+// rule sends the packets from the tunnel device there. No two routes may have the same destination.
+//
+// Each VIP in sources gets a further ip rule, "from VIP". The host's own packets from that VIP then use the table too, and so
+// does the reverse-path filter for packets to the VIP.
 func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, routes)
@@ -47,7 +50,7 @@ type VIPTable struct {
 	Prohibit bool
 }
 
-// VIPTableRoutes is like Routes, for the VIPs' own tables, which vipTables has by VIP. If it is empty, the plan removes all
+// VIPTableRoutes returns the plan for the VIPs' own tables. vipTables has each VIP's table. If it is empty, the plan removes all
 // such tables from the kernel.
 func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, vipTables map[netip.Addr]VIPTable) tunnel.Plan {
 	if len(vipTables) == 0 {

@@ -13,8 +13,9 @@ import (
 // everything but the pods through the unnumbered interface. If there are several such interfaces, each gets the destinations of
 // its own VIPs.
 
-// ThroughUnnumbered returns such routes for the shared table. It also returns the VIPs on the interface of that table's default
-// route, because packets from those addresses must use the table too (see Routes). VIPs on other networks need their own tables.
+// ThroughUnnumbered returns those routes for the shared table. unnumbered has the names of such interfaces. The result vips has
+// the VIPs whose interface gets the table's default route, because packets from those addresses must use the table too (see
+// Routes). VIPs on other networks need their own tables.
 func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
 	// The first route to a destination wins, so the first VIP gets the default route. The VIPs of EgressRoutes to 0.0.0.0/0 go
 	// first.
@@ -44,5 +45,6 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 			t.add(Route{Dst: pods.Masked()}, "")
 		}
 	}
+	// t.by has the interface of each destination. Keep only the VIPs on the default route's interface.
 	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[defaultPrefix(vip)] })
 }

@@ -39,8 +39,12 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 	return sets
 }
 
-// correctBindings removes the SVCB and HTTPS records that would lead a client elsewhere: to another name, or by a hint
-// to an address that is not steered. The client then uses the A and AAAA records (RFC 9460, 3).
+// correctBindings removes the SVCB and HTTPS records that could make a client bypass the VIP. The client then uses the A and AAAA
+// records (RFC 9460, 3). A record is removed in these cases:
+//
+//   - Its target is another name, as in "api.example HTTPS 1 cdn.other.example". The matched hostname and the names of the
+//     response's CNAME chain do not count as other names.
+//   - One of its hints is an address that the node's rules neither steer nor block.
 func (c *inspection) correctBindings(set *addressSet) {
 	steered, chain, signed := c.steered(set.matches), c.chainFromQuestion(), c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {

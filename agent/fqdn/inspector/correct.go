@@ -12,13 +12,14 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
-// This file rewrites a DNS response about a route's hostname, so that the pod gets only addresses that the node's rules steer
-// (send through the VIP). The rules have only the addresses that the VIP's holder has found by its own lookup. A connection to
-// any other address would bypass the VIP.
+// This file rewrites a DNS response about a route's hostname, so that the pod gets only safe addresses. An address is safe if the
+// node's rules send its packets through the VIP, or block them because the route has no VIP of that family. The rules have only
+// the addresses that the VIP's holder has found by its own lookup. A connection to any other address would bypass the VIP.
+//
+// c.names.Steered returns a hostname's cache entry, with the addresses that the rules have. A match is a route's FQDN destination
+// that the response belongs to. An addressSet is the response's A or AAAA records of one DNS name, their owner.
 
-// steered returns a function that reports whether an address is safe to give to the pod: the rules of all matched hostnames
-// steer it, or block it because the route has no VIP of its family. Each match is a route's FQDN destination that the response
-// belongs to.
+// safeToOffer returns a function that reports whether an address is safe for all of the matches.
 func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*dnscache.Name, len(matches))
@@ -45,12 +46,13 @@ func (c *inspection) hasVIPForFamily(matches []match, addr netip.Addr) bool {
 	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
 }
 
-// rewriteAddresses edits the set's A or AAAA records. It replaces addresses that are not steered with steered ones of the same
-// hostname, and removes those whose family has no VIP.
+// rewriteAddresses edits the set's records. It replaces unsafe addresses with safe ones of the same hostname, and removes those
+// whose family has no VIP.
 func (c *inspection) rewriteAddresses(set *addressSet) {
 	steered, first := c.steered(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
 	steeredAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.hasVIPForFamily(set.matches, a) })
+	// A replacement must have the set's family, and must not be in the response already.
 	replacements := slices.DeleteFunc(slices.Clone(steeredAddrs), func(a netip.Addr) bool {
 		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)
 	})
@@ -58,16 +60,16 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		c.fillTruncated(set, replacements)
 		return
 	}
-	// unconfirmed is the last address that was not steered. usable counts the records that are not removed for their family,
-	// and kept counts those that stay or are replaced.
+	// unconfirmed is the last address that was unsafe. inVIPFamily counts the records that are not removed for their family, and
+	// kept counts those that stay or are replaced.
 	var unconfirmed netip.Addr
 	var kept, usable int
 	signed := c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		addr, _ := lookup.AddressOf(rr)
-		c.unsafe = c.unsafe || !steered(addr) // the original response must not be delivered
-		// Remove an address whose family has no VIP, unless it is signed and safe: a validating resolver fails if records are
-		// missing. The node then rejects connections to the address instead.
+		c.unsafe = c.unsafe || !steered(addr) // if set, the original response must not be delivered
+		// Remove an address whose family has no VIP. Keep it if it is safe and has a DNSSEC signature, because a validating
+		// resolver fails if records are missing. The node then rejects connections to the address instead.
 		if !c.hasVIPForFamily(set.matches, addr) && !(signed && steered(addr)) {
 			return nil
 		}
@@ -102,17 +104,18 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 	}
 }
 
-// hideUnknownTargets removes the CNAME chain after the route's hostname if the holder has not seen all of its targets, and
-// gives the final records to that hostname. Otherwise the pod could query such a target directly. That response would belong to
-// no route, and its addresses would bypass the VIP.
+// hideUnknownTargets keeps the pod from learning a CNAME target that the holder has not seen. The pod could query that target
+// directly. The response would belong to no route, and its addresses would bypass the VIP. So the CNAME chain is cut out:
+// "api.example CNAME x.cdn.example, x.cdn.example A 203.0.113.5" becomes "api.example A 203.0.113.5".
 func (c *inspection) hideUnknownTargets(set *addressSet) {
 	m := set.matches[0]
 	record := c.names.Steered(m.route.VIP(), m.name)
 	if record.HasTargets(m.chain[1:]) {
 		return
 	}
-	// The holder has no address for the name. The chain stays if the holder has answered, so that the name really has none,
-	// like that of a DKIM key. It also stays if a cidr of the route covers one of the response's addresses.
+	// If the cache has no address for the name, the chain stays in two cases:
+	//   - The holder has answered the lookup (!c.unanswered). The name then really has no address, like that of a DKIM key.
+	//   - A cidr of the route covers one of the response's addresses.
 	unresolved := len(record.Current(dnscache.BothFamilies)) == 0
 	if unresolved && (!c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches))) {
 		return

@@ -49,12 +49,13 @@ type finding struct {
 // outcome is what became of the addresses of one response.
 type outcome struct {
 	unconfirmed netip.Addr     // an address that was withheld from the pod; zero if the holder confirmed all
-	withheld    bool           // the pod got no address
+	withheld    bool           // the response was left without any address
 	record      *dnscache.Name // the holder's addresses for the name; may be nil
 	err         error          // why the holder did not confirm the address
 }
 
-// record stores a finding if the response had an unconfirmed address. Otherwise it clears the finding for that name and server.
+// record stores a finding if the response had an unconfirmed address. Otherwise it clears the finding for that name and server. m
+// is the route's hostname that the response belongs to.
 func (f *Findings) record(m match, from source, o outcome) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,8 +69,9 @@ func (f *Findings) record(m match, from source, o outcome) {
 		return
 	}
 	next := finding{name: m.name, from: from, first: now, last: now, outcome: o}
-	// The disagreement continues, and keeps its start time, unless the holder has found new addresses since. A name that keeps
-	// gaining addresses merely has other ones in each answer, and its servers do not disagree.
+	// If the same server disagreed about this name before, keep the earlier start time. But start anew if the holder has found
+	// new addresses since then. Such a name, like a CDN's, merely has other addresses in each answer, and the servers do not
+	// disagree.
 	if same && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
 		next.first = before.first
 	}
@@ -79,7 +81,8 @@ func (f *Findings) record(m match, from source, o outcome) {
 	f.unconfirmed[key] = next
 }
 
-// noteTooDeep records a name that a * wildcard would match if it were a ** wildcard.
+// noteTooDeep records a name that has too many labels for a * wildcard. For example, *.example.com does not match
+// a.b.example.com, but **.example.com would.
 func (f *Findings) noteTooDeep(hosts []fqdnDestination, name string) {
 	i := slices.IndexFunc(hosts, func(h fqdnDestination) bool {
 		return strings.HasPrefix(h.Host, "*.") && strings.HasSuffix(name, h.Host[1:])
@@ -126,7 +129,7 @@ func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cl
 	return cluster.SortProblems(notes)
 }
 
-// recent drops the findings that are old or whose route no longer has the hostname, and returns a copy of the others.
+// pruneAndCopy drops the findings that are old or whose route no longer has the hostname, and returns a copy of the others.
 func (f *Findings) recent(all *map[hostKey]finding, routes []cluster.PlannedRoute) map[hostKey]finding {
 	f.mu.Lock()
 	defer f.mu.Unlock()

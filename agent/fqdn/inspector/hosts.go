@@ -15,13 +15,14 @@ type fqdnDestination struct {
 	route *cluster.Route
 }
 
-// view lists the FQDN destinations of each pod, in the order of their routes' precedence.
+// podDestinations lists the FQDN destinations of each pod, in the order of their routes' precedence.
 type view struct {
 	all  []fqdnDestination                // those of all routes
 	pods map[netip.Addr][]fqdnDestination // has an entry for each known pod of the node, even if it has none
 }
 
-// newView builds the view. routes are those from which the plan was built, and known has the addresses of all pods of the node.
+// newPodDestinations builds the lists. The plan says which pod has which routes, and routes are those from which it was built.
+// known has the addresses of all pods of the node.
 func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *view {
 	byName := make(map[string]*cluster.Route, len(routes))
 	for i := range routes {
@@ -53,8 +54,7 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 	return v
 }
 
-// hostsOf returns the FQDN destinations of a pod's routes. For a pod that is not in the view yet, it returns those of all
-// routes.
+// hostsOf returns the FQDN destinations of a pod's routes. If the pod is not known yet, it returns those of all routes.
 func (v *view) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
 	if hosts, known = v.pods[pod]; known {
 		return hosts, true
@@ -62,9 +62,9 @@ func (v *view) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
 	return v.all, false
 }
 
-// matchHosts returns each FQDN destination that matches one of the DNS names in candidates, with the first name that it
-// matches. If several matching destinations have the same ports, it returns only the first: that one's route has precedence,
-// and gets the connections.
+// matchHosts returns the FQDN destinations that match one of the DNS names in candidates, each with the first name that it
+// matches. Of several matches with the same ports, it returns only the first, whose route has precedence and gets the
+// connections. So if a.example:443 comes before *.example:443, the name a.example yields only the former.
 func matchHosts(hosts []fqdnDestination, candidates []string) (found []match) {
 	for _, h := range hosts {
 		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostMatches(h.Host, name) })

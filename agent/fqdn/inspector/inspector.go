@@ -39,7 +39,7 @@ type Names interface {
 // VIP's holder has confirmed the addresses by its own lookup, and the node steers them.
 type Inspector struct {
 	names    Names
-	view     atomic.Pointer[view]
+	view     atomic.Pointer[view] // each pod's FQDN destinations, as of the last SetRoutes
 	held     *semaphore.Semaphore // limits the responses that wait for a holder
 	Aliases  *Aliases             // the DNS names that no route lists, but whose CNAME chain leads to a route's hostname
 	Findings *Findings            // the misconfigurations that responses have revealed
@@ -84,7 +84,8 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 			return Verdict{Unsafe: true} // the pod will ask again
 		}
 		defer release()
-		// ctx ends only when the agent stops. The pod will ask again, and the agent's next run then gets the holder's answer.
+		// If ctx ends during the wait, the agent is stopping. The pod will ask again, and the agent's next run then gets the
+		// holder's answer.
 		if c.confirm(ctx, claims); ctx.Err() != nil {
 			return Verdict{Unsafe: true}
 		}
@@ -92,6 +93,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	for _, set := range sets {
 		switch set.kind {
 		case dns.TypeA, dns.TypeAAAA:
+			// Keep the addresses that are not steered from reaching the pod.
 			c.rewriteAddresses(set)
 		case dns.TypeHTTPS, dns.TypeSVCB:
 			// Remove the records that would lead the client to another name, or to an address that is not steered.
@@ -99,7 +101,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 		}
 	}
 	for _, set := range sets {
-		// Cut the CNAME chain after the route's hostname if the holder has not seen all of its targets.
+		// If the holder has not seen all CNAME targets of the route's hostname, cut the chain after that hostname.
 		c.hideUnknownTargets(set)
 	}
 	if !r.changed {
@@ -112,8 +114,8 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 type inspection struct {
 	*Inspector
 	*response
-	hosts []fqdnDestination
-	known bool // the pod is in the view
+	hosts []fqdnDestination // those of the pod's routes; of all routes if known is false
+	known bool              // the last SetRoutes has listed the pod
 	from  source
 
 	failed     error // why the holder did not confirm the response's addresses
@@ -126,8 +128,9 @@ type inspection struct {
 type match struct {
 	fqdnDestination
 	name string
-	// chain is the part of the response's CNAME chain that belongs to the destination. It begins with name, or, if the response
-	// lacks name, with a CNAME target that name is known to lead to.
+	// chain is the part of the response's CNAME chain that belongs to the destination. It normally begins with name. But say that
+	// name is known to be a CNAME for cdn.example, and the pod has asked for cdn.example directly. Then chain begins with
+	// cdn.example.
 	chain []string
 }
 
@@ -158,7 +161,7 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 	case c.Rcode != dns.RcodeSuccess:
 	case kind == dns.TypeHTTPS || kind == dns.TypeSVCB:
 		sets = append(sets, c.bindingSets(chain, kind)...)
-	// The loop above has found the address records, so no set without addresses is needed.
+	// If the loop above has found address records, no set without addresses is needed.
 	case len(sets) > 0:
 	case c.Truncated && (kind == dns.TypeA || kind == dns.TypeAAAA):
 		sets = append(sets, &addressSet{owner: chain[len(chain)-1], kind: kind, matches: c.match(chain)})
@@ -168,8 +171,8 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 	return slices.DeleteFunc(sets, func(s *addressSet) bool { return len(s.matches) == 0 })
 }
 
-// match returns the FQDN destinations that a CNAME chain belongs to: those that match one of its names, or else those whose own
-// CNAME chain leads to one of its names.
+// match returns the FQDN destinations that a CNAME chain belongs to. It first looks for destinations that match one of the
+// chain's names. If there are none, it looks for destinations whose own CNAME chain leads to one of those names.
 func (c *inspection) match(chain []string) []match {
 	found := matchHosts(c.hosts, chain)
 	for i := range found {
@@ -192,15 +195,14 @@ func (c *inspection) match(chain []string) []match {
 	return found
 }
 
-// pendingLookup is what a response says about a hostname, with the VIP whose holder must confirm that by its own lookup.
+// pendingLookup asks a VIP's holder to confirm a Claim by its own lookup. The Claim is what a response says about a hostname.
 type pendingLookup struct {
 	vip netip.Addr
 	dnscache.Claim
 }
 
-// unconfirmed returns the lookups to ask of the holders. A lookup is needed for addresses or CNAME targets that the holder has
-// not confirmed yet. A name that matches a wildcard also needs one from time to time, to tell the holder that pods still use
-// it.
+// neededLookups returns the lookups to ask of the holders. A lookup is needed for addresses or CNAME targets that the holder has
+// not confirmed yet. A name that matches a wildcard also needs one from time to time, to tell the holder that pods still use it.
 func (c *inspection) unconfirmed(sets []*addressSet) (claims []pendingLookup) {
 	now := time.Now()
 	for _, set := range sets {

@@ -73,9 +73,11 @@ func (r *response) records() iter.Seq[dns.RR] { return slices.Values(slices.Conc
 // chainFromQuestion returns the question's name, and the names that CNAME records lead to from there.
 func (r *response) chainFromQuestion() []string { return follow(r.targetOf, r.question()) }
 
-// chainTo returns the names that lead by CNAME records to owner, the name of a record, and owner itself last. Some resolvers
-// take any address in the answer section for an address of the question's name, even if no CNAME leads to it. So for such a
-// record the result begins with the question's chain.
+// chainTo returns the names for which a resolver may use a record of the name owner. These are the names that lead to owner by
+// CNAME records, and owner itself last. With "a CNAME b" and "b CNAME c", chainTo("c") is [a b c].
+//
+// If the question is for an address, some resolvers accept any address in the answer section, even one that no CNAME leads to.
+// So if the question is for a, and the answer also has a stray record of x, chainTo("x") is [a b c x].
 func (r *response) chainTo(owner string) []string {
 	chain := r.chainFromQuestion()
 	if i := slices.Index(chain, owner); i >= 0 {
@@ -103,7 +105,7 @@ func ownedBy(owner string) func(dns.RR) bool {
 }
 
 // edit replaces each record of a name and type by what change returns for it, or removes it for nil. If any record
-// changes, their signatures go too.
+// changes, edit also removes the DNSSEC signatures for that name and type.
 func (r *response) edit(owner string, kind uint16, change func(dns.RR) dns.RR) {
 	changed := false
 	for _, section := range []*[]dns.RR{&r.Answer, &r.Extra} {

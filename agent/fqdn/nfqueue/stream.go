@@ -14,9 +14,9 @@ import (
 )
 
 // This file handles DNS over TCP. It reassembles the server's messages from the queued segments, and passes each to the
-// inspector. The inspector may ask to replace a message, and calls it "unsafe" if the pod must not get the original, for
-// example because it has an address that is not steered yet. A replacement is written in place, so that no sequence number
-// shifts. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
+// inspector. The inspector may ask to replace a message. It calls a message "unsafe" if the pod must not get the original, for
+// example because the node does not send one of its addresses through the VIP yet. A replacement is written in place, so that
+// no sequence number shifts. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
 
 const (
 	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream
@@ -46,15 +46,15 @@ type stream struct {
 	// These fields belong to the goroutine that receives packets, which cuts the stream into messages.
 	used     time.Time       // when the last segment arrived
 	synSeq   uint32          // sequence number of the SYN, to tell a new connection with the same ports
-	synced   bool            // next is known, and partial begins at a message's length
+	synced   bool            // the message boundaries are known, so nextSeq and partial are valid
 	next     uint32          // sequence number of the first byte that has not arrived
-	partial  []byte          // of an incomplete message
+	partial  []byte          // the start of an incomplete message, from its length field on
 	lastDone <-chan struct{} // closed when the last segment has its verdict
 
 	// The remaining fields belong to the function that receive returns. The call for each segment waits for that of the
 	// previous one.
 	//
-	// first is the lowest sequence number that may still be retransmitted. Earlier bytes were not inspected, or their
+	// oldestSeq is the lowest sequence number that may still be retransmitted. Earlier bytes were not inspected, or their
 	// replacement is forgotten, so a segment with such bytes resets the connection.
 	first   uint32
 	patches []patch
@@ -71,7 +71,7 @@ type message struct {
 // patch is a replaced message. A retransmission must have the same bytes.
 type patch = message
 
-// of returns the stream of a segment.
+// streamOf returns the stream of a segment.
 func (all *streams) of(p packet) *stream {
 	now, pod, key := time.Now(), p.dst.Addr(), streamKey{p.src, p.dst.Port()}
 	all.sweep(now)
@@ -111,8 +111,8 @@ func (all *streams) sweep(now time.Time) {
 // receive takes a segment, and returns the work that inspects the messages that it completes. A resolver cannot use a
 // message before its last byte, so the earlier segments pass at once.
 func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspector.Verdict) func(context.Context, deliver) {
-	// The stream may have missed its beginning, if the connection is older than this process, or was idle and forgotten. It
-	// then synchronises at a segment that looks like the start of a response.
+	// The stream has missed its beginning if the connection is older than this process, or was idle and forgotten. It then
+	// synchronises at a segment that looks like the start of a response.
 	resyncs := !s.synced && beginsResponse(p.payload())
 	if resyncs {
 		s.next, s.synced = p.dataSeq(), true
@@ -136,8 +136,8 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 		if resyncs {
 			s.first = p.dataSeq()
 		}
-		switch {
 		// verdict takes whether to accept the packet, and a packet to deliver in its place.
+		switch {
 		case len(p.payload()) == 0:
 			verdict(true, nil)
 		case !synced:

@@ -44,8 +44,8 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	// UnsettledFile is the path of a file that exists while connections may be open that are older than one of their route's
-	// hostnames. It tells the next agent to keep checking for those. It may be "".
+	// OlderConnectionsFile passes unfinished work on to the next agent. When a route gains a hostname, a pod may already have
+	// connections to it, which bypass the VIP. The file exists until those are dealt with. It may be "".
 	UnsettledFile string
 	Marks         tunnel.Marks
 	MarkOf        ctmark.Reader                     // reads the agent's ct mark of an entry
@@ -65,9 +65,10 @@ type Searcher struct {
 	log   *slog.Logger
 
 	running   sync.Mutex
-	unsettled marker    // see Config.UnsettledFile
+	unsettled marker    // see Config.OlderConnectionsFile
 	suspects  *suspects // collects the conntrack entries that may be leaks
-	// RulesWereMissing means that the rules may have been missing, so that the next apply must search.
+	// RulesWereMissing is set if the agent's nftables rules may have been missing. The agent must then search when it next
+	// applies them.
 	RulesWereMissing atomic.Bool
 }
 
@@ -98,8 +99,8 @@ func (l *Searcher) drain() {
 	l.suspects.drain(sync.OnceValue(l.Begin))
 }
 
-// Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack deletes the entries that
-// also.Stale reports. The zero Scope deletes nothing.
+// Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack can do a sweep: it
+// deletes the entries that alsoSweep.Stale reports. The zero Scope deletes nothing.
 func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
@@ -109,13 +110,13 @@ func (l *Searcher) Search(also sweep.Scope) error {
 		}
 	}()
 	search := l.Begin()
-	// These steps are skipped during a sweep (also.Stale is set), because new pods are waiting for the sweep to end. Idle means
-	// that the node has no selected pod.
+	// Read the pending conntrack events, and check ct marks. Skip that during a sweep, because new pods are waiting for the
+	// sweep to end. Also skip it if the node has no selected pod (Idle).
 	if also.Stale == nil && !search.Idle() {
 		l.suspects.drain(func() *leaks.Search { return search })
 		l.suspects.checkMarks()
 	}
-	// gone has the connections that have begun and ended since the last search.
+	// alreadyEnded has the connections that have begun and ended since the last search.
 	entries, gone, err := l.suspects.read(search, also)
 	if err != nil {
 		return err
@@ -155,7 +156,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	return err
 }
 
-// bypassing returns the suspect connections that Cilium routes past netfilter, and that conntrack may therefore lack.
+// pastNetfilter returns the suspect connections that Cilium routes past netfilter, and that conntrack may therefore lack.
 func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
 	if l.catch == nil || search.Idle() {
 		return nil, nil

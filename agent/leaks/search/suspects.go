@@ -13,16 +13,19 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// A suspect is a conntrack entry without the agent's ct mark that matches a route of its pod, and so may be a leak: a connection
-// that bypasses the VIP. Each search for leaks needs all suspects. The agent learns of new ones from conntrack events, and looks
-// up the known ones by their tuples. It dumps a pod's entries only when the pod's destinations have changed, or when it may have
-// missed a suspect.
+// A leak is a connection that should use a VIP, but bypasses it. A "suspect" is a conntrack entry that may be a leak: it matches
+// a route of its pod, but lacks the agent's ct mark.
+//
+// Each search for leaks needs all suspects, and dumps are slow. So the agent learns of new suspects from conntrack events, and
+// looks up the known ones by their tuples. It dumps a pod's entries only when the pod's destinations have changed, or when it may
+// have missed a suspect.
 
 const (
 	// mostSuspects limits the memory and the look-ups. With more suspects, each search dumps the entries of all selected pods.
 	mostSuspects = 4096
-	// mostSampled limits the sample of steered connections (those with the agent's ct mark) that checkMarks looks up. The agent
-	// samples because events about changed marks would cost five times as much as those about new entries.
+	// mostSampled limits the sample of marked connections. Other software may clear a connection's ct mark, and so make it a
+	// suspect. checkMarks looks for that in the sample, because events about changed marks would cost five times as much as those
+	// about new entries.
 	mostSampled = 1024
 )
 
@@ -37,9 +40,9 @@ type suspects struct {
 	mu         sync.Mutex // guards newEntries
 	newEntries conntrack.SourceWatcher
 
-	known      map[uint32]conntrack.Entry // by ID, as the last search found them
-	opened     map[uint32]conntrack.Entry // by ID, since the last search
-	steered    map[conntrack.Tuple]bool   // a sample of the steered connections; see checkMarks
+	known      map[uint32]conntrack.Entry // the suspects that the last search found, by conntrack ID
+	opened     map[uint32]conntrack.Entry // the suspects that events have reported since, by conntrack ID
+	steered    map[conntrack.Tuple]bool   // some connections that have the agent's ct mark
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
@@ -71,9 +74,11 @@ func (s *suspects) drain(search func() *leaks.Search) {
 			s.opened[e.ID()] = *e
 		}
 	})
+	// A suspect may have been missed if events were lost or suppressed, or if there was no room for it.
 	s.incomplete = s.incomplete || !complete || s.hidden() || len(s.opened) == mostSuspects
 }
 
+// observe adds a marked entry to the sample, and shows every entry to the observers.
 func (s *suspects) observe(e *conntrack.Entry) {
 	if s.markOf(e) != 0 && !e.Over() && len(s.steered) < mostSampled {
 		s.steered[e.Original] = true
@@ -83,7 +88,7 @@ func (s *suspects) observe(e *conntrack.Entry) {
 	}
 }
 
-// checkMarks looks up the sample of steered connections. If other software has cleared a ct mark, the next search dumps.
+// checkMarks looks up the connections of markedSample. If other software has cleared the ct mark of one, the next search dumps.
 func (s *suspects) checkMarks() {
 	sample := slices.Collect(maps.Keys(s.steered))
 	clear(s.steered)
@@ -97,9 +102,10 @@ func (s *suspects) checkMarks() {
 	s.incomplete = s.incomplete || err != nil
 }
 
-// read returns the search's suspects: those in the table, and those that have come and gone since the last search. The same pass
-// serves package sweep: it covers the entries that sweepScope selects too, and deletes those for which sweepScope.Stale returns
-// true. It examines each entry before it deletes it.
+// read returns the search's suspects. present are in the table now, and gone have come and gone since the last search.
+//
+// The same pass over the table also deletes stale entries for package sweep. So it reads the entries that sweepScope selects too,
+// and deletes those for which sweepScope.Stale returns true. It examines each entry before it deletes it.
 func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
@@ -114,11 +120,13 @@ func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, 
 	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.known)), maps.Values(s.opened)) {
 		tuples = append(tuples, e.Original)
 	}
+	// Look up the known suspects, and dump only the pods that have changed. If suspects may be missing, or the look-up fails,
+	// dump all selected pods.
 	sources := search.PodsToScan()
 	if s.incomplete || conntrack.LookUp(tuples, keepIfSuspect) != nil {
 		sources = search.Selected()
 	}
-	// stale visits each dumped entry, and returns true to have it deleted.
+	// visit gets each dumped entry, and returns true to have Forget delete it. Other zones than 0 are not the agent's.
 	stale := func(e *conntrack.Entry) bool {
 		if e.Zone != 0 {
 			return false

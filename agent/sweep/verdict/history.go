@@ -20,8 +20,8 @@ const (
 )
 
 // History remembers the EgressRoutes that this node's pods have had, to find the connections of deleted routes. The gateways drop
-// their packets, but send no reset, because a gateway whose view lags cannot tell a deleted route from a new one. The agent has
-// seen the route disappear, so it is the one to end the connections.
+// their packets, but send no reset, because a gateway whose cluster state lags cannot tell a deleted route from a new one. The
+// agent has seen the route disappear, so it is the one to end the connections.
 type History struct {
 	routes map[string]*routeHistory // of the routes that this node's pods have had
 	// routesOfPod are the routes that each pod address has had. Former routes count too, because a connection stays open when its
@@ -35,7 +35,9 @@ type routeHistory struct {
 	versions []routeVersion
 	created  time.Time // of the EgressRoute; a change means a deletion that this agent has missed
 	missing  bool      // the last plan lacks the route
-	deleted  time.Time // when its grace began: the route disappeared or returned; zero after ForgetExpired
+	// deleted is when the route's DeletionGrace began: when it disappeared, or when it returned. It is zero if the route was
+	// never deleted, or ForgetExpired has forgotten that.
+	deleted time.Time
 }
 
 // admitted reports whether a version of the route has had the connection's VIP and destination.
@@ -70,8 +72,9 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 		delete(missing, r.Name)
 		replaced := len(h.versions) > 0 && !h.created.Equal(r.Created)
 		h.created = r.Created
-		// The route has returned, and its grace starts again. After the grace the agent makes idle pods send a packet, from which
-		// the holder recreates their conntrack entries. A holder that has not seen the route return yet would drop that packet.
+		// If the route has returned, its grace starts again. After the grace the agent makes idle pods send a packet, from which
+		// the holder recreates their conntrack entries. The wait is for a holder that has not seen the route return yet, and
+		// would drop that packet.
 		if h.missing || replaced {
 			h.missing = false
 			h.deleted = now
@@ -110,15 +113,17 @@ func (d *History) isGone(name string) bool {
 	return d.routes[name].missing && d.graceIsOver(name)
 }
 
-// routeCandidates says which of a pod's routes may have matched a connection through a VIP. The history is bounded and begins
-// with the agent, so it may know of none.
+// routeCandidates helps to decide whether a connection belonged to a deleted route. Its "candidates" are those present and former
+// routes of the pod that have had the connection's VIP and destination. There may be none, because the history is bounded, and
+// begins when the agent starts.
 type routeCandidates struct {
-	deleted     bool // one is a deleted route whose grace is over, even if it has returned since
-	mayReturn   bool // one is a missing route whose grace is not over
-	existing    bool // one is a route that was not deleted
-	podLostSome bool // the grace of some route of the pod is over, whether or not it matches
+	deleted     bool // a candidate was deleted and its grace is over, even if it has returned since
+	mayReturn   bool // a candidate is missing, and its grace is not over
+	existing    bool // a candidate exists, and has no deletion whose grace is over
+	podLostSome bool // like deleted, but for any route of the pod, candidate or not
 }
 
+// candidatesFor returns the candidates of a connection through the VIP. All fields are false if no route of the pod was deleted.
 func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCandidates) {
 	names := d.routesOfPod[e.Original.Src]
 	if !slices.ContainsFunc(names, func(name string) bool { return !d.routes[name].deleted.IsZero() }) {

@@ -2,17 +2,17 @@
 // node. It uses no clock and no I/O. The table "What an edit does to open connections" in docs/reference/egressroute.md has the
 // same rules for users.
 //
-// A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet
-// that it sees, so an answered connection outlasts most edits. Three kinds of connection would hang, because a holder
-// drops what it refuses and sends no reset:
+// A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet that it
+// sees, so an answered connection outlasts most edits. But a holder drops what it refuses, and sends no reset. So the agent must
+// act on three kinds of connection, which would hang:
 //
-//   - An unanswered connection may have reached the holder after the edit. Each retransmission has the same ct mark.
-//   - The gateways delete the entries of a deleted route, unless another route admits them at that moment. They create
-//     one again only if the current plan allows it.
-//   - The holder can lose the entry of a connection that has outlasted an edit, as by a reboot or a shorter timeout.
+//   - An unanswered connection, which may have reached the holder after the edit. Each retransmission has the same ct mark.
+//   - A connection of a deleted route. The gateways delete its conntrack entry, unless another route admits it at that moment.
+//     They create the entry again only if the current plan allows it.
+//   - A connection that has outlasted an edit, if the holder loses its entry, as by a reboot or a shorter timeout.
 //
-// A steered TCP connection is reset, and never deleted. Without its entry, its next packet would go to another VIP,
-// whose holder may still have an entry with the old VIP and would drop the packet.
+// The agent ends a TCP connection through a VIP with a reset, and never by deleting the node's entry. Without that entry, the
+// next packet would go to another VIP, whose holder may still have an entry with the old VIP and would drop the packet.
 package verdict
 
 import (
@@ -35,7 +35,7 @@ const (
 	Delete Verdict = "delete" // the next packet is classified again
 	Reset  Verdict = "reset"  // the pod gets a TCP reset
 	Prompt Verdict = "prompt" // the pod is made to send an ACK, from which the holder creates its entry again
-	Ask    Verdict = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
+	Ask    Verdict = "ask"    // the agent asks whether the holder has an entry; if not, IfLost gives the verdict
 )
 
 // Change is the difference between the last check of the node's connections (a sweep) and now.
@@ -44,8 +44,8 @@ type Change struct {
 	// Owners maps each pod address of the node to its pod. FormerOwners has the pods that have lost an address, and is nil in
 	// the first sweep.
 	Owners, FormerOwners cluster.Owners
-	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes former VIPs, which have left
-	// their routes but still have connections.
+	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes the VIPs that no EgressRoute has
+	// any more, but that still have connections.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
 	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
 	MarkOf    func(*conntrack.Entry) uint32
@@ -63,14 +63,15 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	}
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
-	// from says which kinds of the pod's present and former routes may have admitted the connection.
+	// from sums up the EgressRoutes that may have admitted the connection: whether one is deleted, whether one still exists, and
+	// whether one has only just disappeared (mayReturn).
 	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
 		return Delete
 	case mark == c.ResetMark:
 		return Keep
-	case !hasPolicyRoute && outbound:
+	case !hasPolicyRoute && outbound: // the node no longer knows the connection's VIP
 		return end(e)
 	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
 		return Delete
@@ -80,25 +81,27 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP: // a new attempt would use another VIP, or none
 		return end(e)
-	case !from.deleted && (from.existing || !from.podLostSome): // no deletion of a route can have removed the holder's entry
+	case !from.deleted && (from.existing || !from.podLostSome):
+		// No deleted route is known to match. The history may be incomplete, so either an existing route must match, or the pod
+		// must have lost no route at all. Then no deletion can have removed the holder's entry.
 		return Keep
 	}
-	// From here on, the holder may have deleted its entry together with a route. pool has the VIPs at which the new plan accepts
-	// the connection.
+	// From here on, the holder may have deleted its entry together with a route. It surely has if only deleted routes match.
+	// planAdmits means that the new plan accepts the connection at the same VIP, so the holder would create the entry again.
 	certain := from.deleted && !from.existing
 	switch admitted := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
-	case admitted && !e.Open():
+	case admitted && !e.Open(): // not an established TCP connection
 		return Keep
 	case admitted && e.Promptable():
 		return Prompt
-	case admitted, e.Open() && !certain:
+	case admitted, e.Open() && !certain: // a further prompt could do harm (see IfLost), or the holder may still have the entry
 		return Ask
 	}
 	return end(e) // no route admits it: reset TCP, and let any other flow start again
 }
 
-// DependsOnHolderEntry reports whether an open TCP connection or another answered flow depends on the holder's entry, because
-// the plan would not admit it at its VIP again.
+// DependsOnHolderEntry reports whether a pod's outbound connection would hang if the holder lost its entry, because the plan
+// would not admit it at its VIP again. That concerns open TCP connections, and the answered flows of other protocols.
 func DependsOnHolderEntry(c *Change, e *conntrack.Entry) bool {
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
@@ -108,9 +111,10 @@ func DependsOnHolderEntry(c *Change, e *conntrack.Entry) bool {
 
 func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
 
-// IfLost returns the verdict on a connection for which the holder has no entry. It may be Prompt although the connection has had
-// its two prompts already. A firewall may take a third equal ACK for a retransmission and shorten its timeout, but without the
-// prompt the connection hangs.
+// IfLost returns the verdict on a connection for which the holder has no entry.
+//
+// Usually a connection is prompted at most twice in a row (Entry.Promptable), because a firewall may take a third equal ACK for a
+// retransmission, and shorten its timeout. IfLost ignores that limit: without the prompt, the connection hangs.
 func IfLost(c *Change, e *conntrack.Entry) Verdict {
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	switch {
@@ -126,7 +130,8 @@ func IfLost(c *Change, e *conntrack.Entry) Verdict {
 	return Reset
 }
 
-// revoked reports whether each route that can have admitted the connection now excludes its namespace.
+// revoked reports whether the pod's namespace has lost its permission: some route may have admitted the connection, and each such
+// route now excludes the namespace.
 func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
 	for _, name := range c.Routes.routesOfPod[e.Original.Src] {
 		if c.Routes.routes[name].admitted(e, vip) {
@@ -138,19 +143,22 @@ func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
 	return is
 }
 
+// ofUnsteered returns the verdict on a connection that does not go through a VIP.
 func ofUnsteered(c *Change, e *conntrack.Entry) Verdict {
 	switch {
 	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:
+		// A route has begun to match this unanswered connection.
 		return Delete // it would keep the node's IP for as long as the pod keeps trying
 	case c.FormerOwners != nil && c.PodGone(e) && c.After.MatchesAnyRoute(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort):
-		// The next pod with this address could reuse the entry, and so bypass the VIP. The first sweep (FormerOwners is nil)
-		// keeps such entries, because it cannot tell a former pod's address from one of the host's.
+		// The pod is gone, and some route has its destination. The next pod with this address could reuse the entry, and so
+		// bypass the VIP. The first sweep (FormerOwners is nil) keeps such entries, because it cannot tell a former pod's address
+		// from one of the host's.
 		return Delete
 	}
 	return Keep
 }
 
-// end resets a TCP connection, and lets any other flow start again.
+// resetOrDelete resets a TCP connection, and lets any other flow start again.
 func end(e *conntrack.Entry) Verdict {
 	if isTCP(e) && !e.Over() {
 		return Reset
@@ -171,7 +179,7 @@ func (c *Change) PodGone(e *conntrack.Entry) bool {
 	return from || to
 }
 
-// AffectedPods returns the addresses of the pods whose new connections the change may steer differently.
+// AffectedPods returns the addresses of the pods whose new connections the change may send to another VIP, or to none.
 func (c *Change) AffectedPods() []netip.Addr {
 	before := make(map[string]routeVersion, len(c.Before.Routes))
 	for _, r := range c.Before.Routes {

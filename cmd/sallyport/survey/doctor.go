@@ -36,7 +36,7 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
 	c.askAll(ctx, gateways, forwarder)
 	helmRelease := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
-	// unsteered returns a problem for each route that selects pods on nodes without an agent.
+	// The routes that select pods on nodes without an agent are problems of the whole cluster, which no host reports.
 	r := examine(ctx, c, targets, helmRelease.unsteered()...)
 	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
 		// All gateways are known to be down. So the agents' MTU probes of the VIPs fail too, and would blame the network.

@@ -41,8 +41,8 @@ type VIP struct {
 	Node     string     `json:"node"`   // the holder's node; "" unless the holder itself has answered
 	Since    time.Time  `json:"since,omitzero"`
 	Term     uint64     `json:"term"`
-	Voters   []string   `json:"voters"` // the gateways that the reporting gateway has recently heard, itself included
-	Replicas int        `json:"replicas"`
+	Voters   []string   `json:"voters"`           // the gateways that the reporting gateway has recently heard, itself included
+	Replicas int        `json:"replicas"`         // the configured number of gateways
 	Routes   []string   `json:"routes,omitempty"` // that use the VIP
 	Free     bool       `json:"free,omitempty"`   // no route uses the VIP
 	Note     string     `json:"note,omitempty"`   // what is wrong, such as why the VIP has no holder
@@ -67,7 +67,8 @@ type Route struct {
 	Partner  string `json:"partner,omitempty"` // see status.RouteHealth
 }
 
-// overview merges the members' statuses and the EgressRoutes. ofCluster are further problems, which no member reports.
+// overview merges the members' statuses and the EgressRoutes. A member is one gateway or agent. extraProblems are added to those
+// that the members report.
 func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
 	o := Overview{
 		Routes: []Route{}, Pods: []status.Pod{}, Dropped: map[string]uint64{},
@@ -87,8 +88,8 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 			o.Dropped[reason] += n.Packets
 		}
 		for _, p := range m.Status.Problems {
-			// In a rollout, a gateway with a wrong --vip list stays unready, and reports the VIPs that it lacks as unknown. The
-			// ready gateways may still hold those VIPs, so skip that problem.
+			// Skip UnknownVIP from an unready gateway if another gateway is ready. In a rollout, a gateway with a wrong --vip
+			// list stays unready and reports the VIPs that it lacks, although the ready gateways may still hold them.
 			if m.Ready || !anyReady || p.Reason != cluster.UnknownVIP {
 				o.Problems = append(o.Problems, p)
 			}
@@ -164,7 +165,7 @@ func mergeVIPs(gateways []Member) []VIP {
 			record.Nodes = v.Nodes
 			record.Block = v.Block
 			record.BlockUsed = v.BlockUsed
-			if v.ExcludedByNode { // node= keeps this gateway from the VIP, which is no fault
+			if v.ExcludedByNode { // the VIP's option node= excludes this gateway's node, which is no fault
 				record.Note = ""
 			}
 			if v.Held {
@@ -172,9 +173,11 @@ func mergeVIPs(gateways []Member) []VIP {
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
 			bestSoFar, have := best[v.Addr]
-			// The holder's record, which has a Node, always wins. Among the others, more voters win. In a tie for a VIP that
-			// selects its nodes, a record without a Note is replaced: it may be from an excluded gateway, and a later one may
-			// say why a matching gateway is ineligible.
+			// The holder's record, the only one with a Node, is never replaced. Any other is replaced:
+			//   - by the holder's record
+			//   - by one with more voters
+			//   - by one with as many voters, if it has no Note and the VIP selects its nodes. It may be from an excluded
+			//     gateway, and the new one may say why an allowed gateway is ineligible.
 			if !have || bestSoFar.Node == "" && (v.Held || len(record.Voters) > len(bestSoFar.Voters) || len(record.Voters) == len(bestSoFar.Voters) && bestSoFar.Note == "" && v.Nodes != nil) {
 				best[v.Addr] = record
 			}

@@ -84,9 +84,9 @@ func (r release) noAgent() []doctor.Finding {
 	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
 }
 
-// unsteered returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet lacks
-// some of its pods. A node whose agent is only missing for now may still have its rules, and only the gateways, which probe the
-// nodes, can tell.
+// routesWithoutAgent returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet
+// lacks some of its pods. A node whose agent is only missing for now may still have its rules, and only the gateways, which probe
+// the nodes, can tell.
 func (r release) unsteered() []cluster.Problem {
 	if len(r.missingPods("agent")) > 0 {
 		return nil
@@ -109,8 +109,10 @@ func (r release) workload(component string) (_ *metav1.ObjectMeta, pods int) {
 	return nil, 0
 }
 
-// expected returns how many gateways or agents there should be. That is the largest of three numbers: how many exist, how many
-// the workload asks for plus the gateways outside the cluster, and the size of the election's group as the gateways report it.
+// expectedCount returns how many gateways or agents there should be. That is the largest of:
+//   - how many exist
+//   - how many the workload asks for, plus the gateways outside the cluster
+//   - the number of voters, as the gateways report it
 func (r release) expected(program string) int {
 	members := r.membersOf(program)
 	_, wanted := r.workload(program)
@@ -145,7 +147,7 @@ func (r release) missingPods(program string) []doctor.Finding {
 	return finding(doctor.Warning, found, "if that lasts, see kubectl -n "+r.namespace+" events, and repeat the helm command")
 }
 
-// warning returns the message of the latest Warning event that has the reason and is about a matching object, or "".
+// lastWarning returns the message of the latest Warning event that has the reason and is about a matching object, or "".
 func (r release) warning(reason string, isObject func(corev1.ObjectReference) bool) string {
 	var last corev1.Event
 	for _, e := range r.Warnings {

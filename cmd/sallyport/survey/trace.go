@@ -30,21 +30,23 @@ type Workloads interface {
 	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 }
 
-// ResolvePodName parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the
-// release's, as for the other commands. In the first case it clears c.Namespace. current is the namespace of the
-// kubeconfig's context.
+// ResolvePodName parses a pod's name, and finds out what the user meant by --namespace (c.Namespace). In `trace -n shop web` it
+// is the pod's namespace, as for kubectl, and ResolvePodName then clears c.Namespace. In `trace -n sallyport shop/web` it is the
+// namespace of Sallyport's Helm release, as for the other commands.
+//
+// current is the namespace of the kubeconfig's context.
 func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
 	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
 	if given == "" {
 		return trace.PodName(name, current)
 	}
-	// The namespace has this pod, so it is the pod's. An error can be ignored, because Trace makes the same request again.
+	// If the namespace has this pod, it is the pod's. An error can be ignored, because Trace makes the same request again.
 	if pod, _ := cluster.Pod(ctx, given, name); pod != nil {
 		c.Namespace = ""
 		return trace.Question{Namespace: given, Pod: name}, nil
 	}
-	if _, err := c.pods(ctx, cluster); err == nil { // the namespace has Sallyport's pods, so it is the release's
+	if _, err := c.pods(ctx, cluster); err == nil { // if the namespace has Sallyport's pods, it is the release's
 		return trace.PodName(name, corev1.NamespaceDefault)
 	}
 	q, err := trace.PodName(name, given)
@@ -67,7 +69,7 @@ type traceTarget struct {
 // Trace collects the facts about a traced packet, running outside the cluster. It queries all gateways and, if a pod sends
 // the packet, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
-	// api is the sending pod as the API server has it. It stays nil for an inbound connection, whose client is q.From.
+	// podInAPI is the sending pod as the API server has it. It stays nil for an inbound connection, whose client is q.From.
 	var api *trace.Pod
 	if !q.From.IsValid() {
 		pod, err := cluster.Pod(ctx, q.Namespace, q.Pod)
@@ -78,6 +80,7 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 			return trace.Facts{Question: q, API: api}, nil
 		}
 	}
+	// members are the installation's agents and gateways.
 	members, err := c.members(ctx, cluster)
 	if err != nil {
 		return trace.Facts{}, err
@@ -140,7 +143,7 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 		targets = append(targets, &traceTarget{where: e.String(), get: e.get})
 	}
 	facts := gather(ctx, q, timeout, targets)
-	if q.From.IsValid() { // agents know nothing of calls from outside
+	if q.From.IsValid() { // agents know nothing of inbound connections
 		return facts
 	}
 	if facts.Agent == nil {
@@ -180,8 +183,9 @@ func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, e
 	return body, err
 }
 
-// gather asks all targets concurrently. The agent's answer decides which VIP is meant, and a gateway that answered for
-// another VIP is asked again.
+// gather asks all targets concurrently, and collects their answers. It asks again if the agent's answer changes the question: if
+// the destination is a Service or a VIP, or if the pod uses another VIP than a gateway has assumed. In an answer, View is how
+// that agent or gateway would treat the packet. View.Found says that it knows the pod, and View.Node is the pod's node.
 func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*traceTarget) trace.Facts {
 	facts := trace.Facts{Question: q}
 	var vip netip.Addr
@@ -207,7 +211,8 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 		}
 	}
 	if facts.Agent != nil && len(facts.Agent.Callers) > 0 {
-		// The pod connects to a VIP. Only gateways know all Services, so ask them as for an inbound connection from the pod.
+		// The pod connects to a VIP, from the address Callers[0]. Only gateways know all Services, so ask them as for an inbound
+		// connection from that address.
 		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool { return t.answer.Gateway == nil })
 		ask(ctx, timeout, server.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
 	}

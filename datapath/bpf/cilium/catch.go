@@ -43,7 +43,7 @@ const checkEvery = 2 * time.Second
 type Catcher struct {
 	dir        string // where maps and links are pinned
 	tunnel     tunnel.Config
-	secondPort uint16 // see otherPort of New
+	secondPort uint16 // see New
 	log        *slog.Logger
 
 	mu            sync.Mutex
@@ -56,8 +56,9 @@ type Catcher struct {
 	devicesSynced bool           // the last sync of the devices has succeeded
 }
 
-// New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port, besides
-// the tunnel's, whose packets must go to netfilter so that pods cannot reach it.
+// New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. Pods must not reach the tunnel's UDP
+// port, so their packets to it always go to netfilter. secondPort gets the same treatment. It is the port of the VXLAN network
+// for routed and cloud VIPs.
 func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catcher {
 	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: otherPort, log: log}
 }
@@ -223,8 +224,8 @@ func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, failed func(
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		// There is nothing to sync before the first Apply. List the devices again if they have changed or the last sync failed.
-		// Call failed only for the first failure in a row.
+		// Do nothing before the first Apply, which sets c.caught. Otherwise sync, with a new list of the devices if they have
+		// changed or the last sync failed. If this sync fails and the last one did not, call failed.
 		if wasSynced := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !wasSynced) != nil && wasSynced {
 			failed()
 		}
@@ -265,7 +266,7 @@ func (c *Catcher) PodInterfaces() map[netip.Addr]int {
 	byPod := map[netip.Addr]int{}
 	if c.kernel != nil {
 		// An error only leaves pods out. The agent then relies on the API server to learn when such a pod is gone.
-		entries, _ := read[address, uint32](c.kernel.SallyHomes)
+		entries, _ := read[address, uint32](c.kernel.SallyHomes) // the programs fill this map
 		for pod, index := range entries {
 			byPod[pod.addr()] = int(index)
 		}

@@ -32,8 +32,9 @@ type devices struct {
 // Cilium would forward past netfilter. sally_direct sees the packets that arrive without the tunnel, and sally_tunnelled and
 // sally_steered those that arrive and leave through it.
 //
-// Every device that is not known to lead to a pod counts as one that leads out of the node. The programs for DNS are attached
-// only if withDNS is true, which means that a route has FQDN destinations.
+// Every device that is not known to lead to a pod counts as one that leads out of the node. The programs called sally_dns
+// redirect pods' DNS responses to the agent, with one variant for each kind of device and direction. They are attached only if
+// withDNS is true, which means that a route has FQDN destinations.
 func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, error) {
 	links, err := listwatch.RetryDump(netlink.LinkList)
 	addrs, addrErr := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
@@ -70,7 +71,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
-		// These get no program. The inlets are Sallyport's own veth devices, to which the programs redirect packets.
+		// These devices get no program. The inlets are Sallyport's own veth devices, to which the programs redirect packets.
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
 		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // it carries no packets
 		case name == tunnel.CiliumHost:

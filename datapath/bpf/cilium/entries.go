@@ -13,15 +13,16 @@ import (
 //  2. The class and the destination address give a set of ports (type target).
 //  3. That set must have the packet's protocol and port (type port).
 //
-// In the keys of the LPM tries, Bits is the prefix length. It includes the 32 bits of a Class or a Set.
+// The keys addrRange, target and port are for longest-prefix-match (LPM) tries. At is the address or port to match, and Bits the
+// prefix length. Bits includes the 32 bits of a Class or a Set, so 203.0.113.0/24 as a target has 32+96+24.
 type (
 	// address is an IPv6 address, or an IPv4-mapped one.
 	address [16]byte
 	// source is the value for a pod's address or a pod CIDR.
 	source struct {
 		Owner        uint64 // identifies the pod, to tell it from the next pod with the same address
-		Class        uint32 // 0: netfilter needs to see no destination
-		NoPod, Named bool   // NoPod: the address belongs to no pod. Named: the agent inspects the pod's DNS responses
+		Class        uint32 // 0: the pod has no destination that netfilter must see
+		NoPod, Named bool   // NoPod: no pod has the address. InspectDNS (C: named): inspect its DNS responses
 		_            uint16
 	}
 	// addrRange is the key for a pod CIDR.
@@ -63,10 +64,11 @@ type class struct {
 	ports   map[port]uint32   // the value is always 1
 }
 
-// newClass returns the entries for the union of the targets. numberOf gives each different set of ports a number. nf.Flatten
-// cuts the targets into disjoint boxes of addresses, protocols and ports, and the loop takes one address range at a time.
+// newClass returns the entries for the union of the destinations. numberOf gives each different set of ports a number.
 func newClass(number uint32, from []nf.Target, numberOf func(ports string) uint32) class {
 	c := class{number: number, from: from, targets: map[target]uint32{}, ports: map[port]uint32{}}
+	// Flatten cuts the destinations into disjoint boxes: a range of addresses, with a range of protocols and of ports. Each round
+	// takes the n boxes that have the same addresses.
 	for boxes := nf.Flatten(from); len(boxes) > 0; {
 		n := 1
 		for n < len(boxes) && boxes[n].First == boxes[0].First {
@@ -87,7 +89,8 @@ func newClass(number uint32, from []nf.Target, numberOf func(ports string) uint3
 	return c
 }
 
-// portsOf returns the protocols and ports of one address range as prefixes of port.At, or nil if it has them all.
+// portsOf returns the protocols and ports of one address range, or nil if it has them all. It encodes them as IPv4 prefixes over
+// the four bytes of port.At, so that nf.Prefixes can split a range of ports. TCP port 443 becomes 0.6.1.187/32.
 func portsOf(boxes []nf.Box) (all []netip.Prefix) {
 	if b := boxes[0]; b.FirstProtocol == 0 && b.LastProtocol == 255 && b.Ports == nf.EveryPort {
 		return nil

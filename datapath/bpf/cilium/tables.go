@@ -67,8 +67,11 @@ func (m *mirror[K, V]) deleteUnwanted(want map[K]V) error {
 }
 
 // tables writes the BPF maps that tell Sallyport's BPF programs which packets to redirect to netfilter, which Cilium would
-// bypass. A steer.Caught describes those packets. A pod or a pod CIDR maps to a class, which is a numbered list of destinations.
-// A destination maps to a numbered set of ports. entries.go has the keys and values.
+// bypass. A steer.Caught describes those packets. entries.go has the keys and values.
+//
+// The programs look a packet up in three steps. Its source, a pod or a pod CIDR, gives the number of a "class", which is a list
+// of destinations. The class and the packet's destination give the number of a set of ports. That set must have the packet's
+// port.
 type tables struct {
 	kernel  *catchMaps
 	pods    mirror[address, source]
@@ -77,10 +80,10 @@ type tables struct {
 	ports   mirror[port, uint32]
 
 	classes map[string]class  // as of the last write, by name
-	except  []netip.Prefix    // Caught.Except of the last write
+	except  []netip.Prefix    // the CIDRs that are excepted from all classes, as of the last write
 	sets    map[string]uint32 // the number that identifies each set of ports
-	// lastNumber is the highest number of a class or a set. Numbers only count up, also from an earlier agent's entries, so an
-	// old entry never refers to a new class or set.
+	// lastNumber is the highest number of a class or a set of ports. A new agent continues from the highest number in the maps.
+	// No number is reused, so an old entry never refers to a new class or set.
 	lastNumber uint32
 }
 
@@ -99,7 +102,7 @@ func readTables(k *catchMaps) (*tables, error) {
 }
 
 // write updates the BPF maps. It adds an entry before the entries that refer to it, and deletes it after them, so every packet
-// sees either the old or the new state. own lists the node's addresses.
+// sees either the old or the new state. nodeAddrs lists the node's addresses.
 func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr) error {
 	classes, changed := t.compile(c)
 	targets, ports := t.targets.have, t.ports.have
@@ -126,7 +129,8 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	for a, s := range c.Pods {
 		owner := fnv.New64a()
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
-		// Owner tells a pod from the next one with its address. Its low bit is set, because 0 marks an address without a pod.
+		// Owner is a hash that tells a pod from the next one with its address. Its low bit is set, because 0 marks an address
+		// without a pod. Named is true if the agent inspects the pod's DNS responses.
 		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.InspectDNS}
 	}
 	for p, s := range c.Ranges {
@@ -169,6 +173,7 @@ func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed boo
 	return classes, changed
 }
 
+// numberPortSet returns the number of a set of ports, and assigns one if the set is new.
 func (t *tables) numberOf(ports string) uint32 {
 	if t.sets[ports] == 0 {
 		t.lastNumber++
@@ -189,8 +194,8 @@ func (t *tables) forgetRemovedPods(next map[address]source) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	// The array sally_served records whether the tunnel has had a packet for a pod. Several addresses hash to one slot, so a
-	// slot is cleared only if no remaining pod uses it.
+	// The BPF array sally_served records whether the tunnel has had a packet for a pod. Its index, the slot, is the last bits of
+	// the pod's address. Pods can share a slot, so it is cleared only if no remaining pod uses it.
 	shared := map[uint32]bool{}
 	for a := range next {
 		shared[a.slot()] = shared[a.slot()] || !gone[a] && !next[a].NoPod

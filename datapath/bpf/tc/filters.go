@@ -19,13 +19,13 @@ import (
 type Filters struct {
 	Prefix   string // of the programs' names
 	Priority uint16 // filters with another priority are ignored
-	// Reserved is the handle of a filter that other software, such as Cilium, will add or replace; 0: none. Put first adds a
-	// placeholder with that handle. The other filter then takes the placeholder's place, after ours, even if it arrives while
-	// this process is down.
+	// Reserved keeps our filter ahead of one that other software, such as Cilium, adds later. It is that filter's handle, or 0
+	// for none. Before Put adds our filter, it adds a placeholder with this handle. The other software's filter then replaces the
+	// placeholder, and so runs after ours, even if it arrives while this process is down.
 	Reserved uint32
 }
 
-// BuildOptions are those that the kernel needs for Filters.
+// BuildOptions names the kernel options that Filters needs.
 const BuildOptions = "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"
 
 // firstHandle is where the search for a free handle for our filters begins.
@@ -153,6 +153,7 @@ func (h Filters) Prune(want Plan) error {
 			s := Site{l.Attrs().Index, l.Attrs().Name, egress}
 			there, _ := h.at(s) // a device that is gone has none
 			for _, f := range there {
+				// Keep other software's filters and the wanted ones. Keep the placeholder if want[s] has any program.
 				if !strings.HasPrefix(f.Name, h.Prefix) || slices.ContainsFunc(want[s], func(p Program) bool { return p.Name == f.Name || f.Name == h.placeholder() }) {
 					continue
 				}

@@ -1,8 +1,14 @@
-// Package nodeprobe lets a gateway test the state of a node's rules from the network, without any process on the node. It sends
-// an ICMP echo request inside a tunnel packet. The agent's rules, which outlive the agent, drop an ordinary probe, so silence
-// means that the node sends its selected pods' traffic to the VIPs (steers it). A node with only a gateway replies. On a node
-// with neither, the tunnel's UDP port is closed. The agent's rules do answer some special probes, and that shows which features
-// they have. In all functions, from is this host's address and node is the address of the node under test.
+// Package nodeprobe lets a gateway test a node's rules from the network, without any process on the node. The probe is an ICMP
+// echo request inside a tunnel packet. It has three outcomes:
+//
+//   - Silence: the node has the agent's rules, which send its selected pods' traffic to the VIPs. They drop an ordinary probe,
+//     and they outlive the agent.
+//   - A reply: the node has only a gateway.
+//   - A closed UDP port: the node has neither.
+//
+// The agent's rules do answer some special probes, which shows the features that they have. To tell a missing feature from a
+// node that is down, a plain ping without the tunnel follows. In the exported functions, from is this host's address and node
+// is the address of the node under test.
 package nodeprobe
 
 import (
@@ -28,9 +34,9 @@ const (
 	answerTimeout = 500 * time.Millisecond // a node that answers does so at once
 )
 
-// Unsteered reports whether the node lacks the agent's rules for the addresses' family: it replies to a tunnelled ping, or its
-// tunnel port is closed. A silent node counts as steering, although its firewall may be the cause of the silence. It needs
-// CAP_NET_RAW.
+// LacksAgentRules reports whether the node lacks the agent's rules for the addresses' family: it replies to a tunnelled ping,
+// or its tunnel port is closed. A silent node counts as having them, although its firewall may be the cause of the silence. It
+// needs CAP_NET_RAW.
 func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
 	return probe(ctx, cfg, from, from, node)
 }
@@ -45,8 +51,8 @@ func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node ne
 	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
-// Blocked reports whether tunnel packets do not get through to the node: it replies to a plain ping from the VIP, but not to
-// the same ping inside a tunnel packet.
+// TunnelIsFiltered reports whether tunnel packets do not get through to the node: it replies to a plain ping from the VIP, but
+// not to the same ping inside a tunnel packet.
 func Blocked(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	if heard, err := AnswersVIP(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
@@ -70,7 +76,7 @@ func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node
 	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
-// probe pings the node through the tunnel, with outer as the outer source and from as the inner one. It reports whether the
+// probe pings the node through the tunnel, with outerSource as the outer source and from as the inner one. It reports whether the
 // node has replied or its tunnel port is closed. With the zero cfg, it sends a plain ping without the tunnel.
 func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
 	return numberedProbe(ctx, cfg, outer, from, node, 0)

@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// Bypassing plans ip rules and kernel routes that block packets from the sources to the destinations, if Cilium forwards those
-// packets in BPF, past netfilter. It makes their route lookups fail. The packets that Cilium hands to netfilter have a fwmark
-// and are not affected, nor are the host's own and those of a gateway.
+// CiliumBypassPlan keeps pods from bypassing the VIP where Cilium forwards their packets in BPF, past netfilter. It returns ip
+// rules and kernel routes that make the route lookups from the sources to the destinations fail. The packets that Cilium hands
+// to netfilter have a fwmark and are not affected. Neither are the host's own packets, nor those of a gateway.
 func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
 	p := tunnel.OneTable(v6, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
@@ -32,10 +32,11 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 	if err := errors.Join(err, linksErr); err != nil {
 		return p, fmt.Errorf("list the host's devices: %w", err)
 	}
-	// Three rule priorities: the exempt packets jump to after, past the rules that look up the blocking table.
+	// The ip rules have three priorities. Those at exemptPriority jump to resumePriority, and so skip those at blockPriority,
+	// which look up the table with the blocking routes.
 	exempt, blocked, after := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
-	// The kernel ignores a rule that skips to a priority without a rule. So this placeholder, which no packet matches, occupies
-	// the priority after.
+	// The kernel ignores a rule that jumps to a priority without a rule. So this placeholder, which no packet matches, occupies
+	// resumePriority.
 	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
 	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: cfg.Device})
 	// The rp_filter check of a packet to a pod looks up the reverse direction, and must not be blocked.

@@ -34,12 +34,12 @@ func addressChanges(addrs []address, dev link) (reqs []request) {
 	return reqs
 }
 
-// endAlias is the prefix of the device's alias (IFLA_IFALIAS). A host's agent and gateway record the host's own IPv4 end of the
-// tunnel (the source of outer packets) there, so that each can read the other's.
+// localAddrAliasPrefix begins the device's alias (IFLA_IFALIAS), as in "tunnel end 192.0.2.1". The address is the host's own IPv4
+// end of the tunnel, the source of outer packets. A host's agent and gateway record it there, so that each can read the other's.
 const endAlias = "tunnel end "
 
-// recordEnd returns the request that writes the local tunnel address into the device's alias. If the alias has an address that
-// this host still has, recordEnd returns no request: the host's other process, agent or gateway, may use that address.
+// recordLocalAddr returns the request that writes the local tunnel address into the device's alias. It returns none if the alias
+// has an address that this host still has, because the host's other process, agent or gateway, may use that address.
 func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 	if slices.ContainsFunc(addrs, func(ad address) bool { return ad.index != dev.index && dev.alias == endAlias+ad.addr.String() }) {
 		return nil
@@ -47,7 +47,7 @@ func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 	return []request{setLink(dev.index, "set the alias of "+dev.name, attr(unix.IFLA_IFALIAS, []byte(endAlias+local.String())))}
 }
 
-// recordedEnd returns the IPv4 tunnel address from the device's alias, or the zero Addr.
+// recordedLocalAddr returns the IPv4 tunnel address from the device's alias, or the zero Addr.
 func recordedEnd(dev link) netip.Addr {
 	end, _ := netip.ParseAddr(strings.TrimPrefix(dev.alias, endAlias))
 	return end

@@ -33,8 +33,8 @@ func (a *Applier) Check() []cluster.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
-	// A Harm tells the election whose traffic a problem breaks, so that another gateway can take those VIPs. report adds a
-	// problem without one, and reportOutage a problem that stops all IPv4 forwarding (OfFamily's argument is true for IPv6).
+	// A problem's Harm tells the election which traffic it breaks, so that another gateway can take over the VIPs. report adds a
+	// problem without a Harm. reportOutage adds one that stops all IPv4 forwarding: OfFamily(false) means IPv4.
 	reporterFor := func(harm cluster.Harm) reporter {
 		return func(object cluster.Object, format string, args ...any) {
 			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
@@ -44,7 +44,7 @@ func (a *Applier) Check() []cluster.Problem {
 	reportOutage := reporterFor(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
 		a.checkIPv6(report, reporterFor(cluster.Forwarding.OfFamily(true)))
-		// No IPv4 routing table is in use, which means that there is no IPv4 VIP.
+		// last is the highest of Sallyport's IPv4 routing tables. If it is 0, there is no IPv4 VIP, so skip the IPv4 checks.
 		if a.mirrors[unix.AF_INET].last == 0 {
 			return problems
 		}
@@ -55,7 +55,8 @@ func (a *Applier) Check() []cluster.Problem {
 		return problems
 	}
 	dev, err := a.conn.link(a.cfg.Device, 0)
-	// The kernel goes by the forwarding setting of the input interface, so the tunnel still works in this case.
+	// The kernel uses the forwarding setting of the input interface. If ip_forward is 0 but the tunnel device has forwarding on,
+	// the tunnel still works, so this is no outage.
 	if !forwards && err == nil && dev.forwarding != 0 {
 		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
 		forwards = true
@@ -73,7 +74,7 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && dev.forwarding == 0 {
 		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
-	local := recordedEnd(dev)
+	local := recordedEnd(dev) // this host's tunnel endpoint
 	if !local.IsValid() {
 		return problems
 	}

@@ -39,12 +39,15 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
-	// From TableBase on, each value of our fwmark bits has one routing table. The highest value is for the gateways' replies to
-	// pods. These tables are always Sallyport's.
+	// Work out which routing tables and ip rule priorities are Sallyport's. The tables from TableBase to replyTable always are:
+	// there is one for each value of our fwmark bits. The highest value (ReplySlot) is for the gateways' replies to pods.
 	replyTable, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
 	firstTable, lastTable, priorities := a.cfg.TableBase, replyTable, []int{a.cfg.RulePriority}
-	// Further tables and priorities count only while one of our ip rules uses them: TableBase itself for routing by source
-	// address, the "outward" tables for each VIP's routes to partners, and the tables after replyTable for inbound connections.
+	// Three further uses count only while one of our ip rules points to them. Such a rule adds its priority, and extends the
+	// range of tables up to its own:
+	//   - the table TableBase itself, for routing by source address
+	//   - the "outward" tables, with each VIP's routes to partners
+	//   - the tables just after replyTable, for inbound connections
 	outward := a.cfg.Outward(false, nil)
 	for _, r := range rules {
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
@@ -64,7 +67,8 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		if slices.Contains(priorities, r.Priority) {
 			found(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
 		}
-		// A rule for one exact mark without any of our bits leaves our packets alone.
+		// A rule conflicts if its mask covers any of our bits. The exception is a rule for one exact mark (a mask of all 32 bits)
+		// in which our bits are zero, because that leaves our packets alone.
 		if r.Mask&mask != 0 && (r.Mask != 1<<32-1 || r.Value&mask != 0) {
 			found(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&mask)
 		}

@@ -16,12 +16,12 @@ import (
 // event that is not a simple change, after lost events, and when the copy is old: the kernel sends no events for the
 // routes of a device that goes down (net/ipv4/fib_frontend.c, fib_disable_ip).
 type mirror struct {
-	requests, events *conn
+	requests, events *conn // netlink sockets: one lists the routes, the other receives their events
 	family           uint8
 	subscribed       bool
 
-	first, last int // the range of routing tables that have covers; 0 while suspended
-	// have is sorted as by sortedRoutes. It is nil if the routes must be read again.
+	first, last int // the range of routing tables that the copy covers; 0 while suspended
+	// routes is the copy, sorted as by sortedRoutes. It is nil if the routes must be read again.
 	have    []*kernelRoute
 	expires time.Time // when the routes are read again in any case
 }
@@ -68,8 +68,8 @@ func (m *mirror) suspend() error {
 	return m.subscribe(false)
 }
 
-// current returns the routes of the tables first to last, as they are now. The result is read-only, and valid until the next
-// call. sizeHint is the expected number of routes.
+// current returns the routes of the tables first to last, as they are now. The result is read-only, and valid until the
+// next call. sizeHint is the expected number of routes.
 func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 	if !m.subscribed {
 		if err := m.subscribe(true); err != nil {
@@ -112,7 +112,7 @@ func (m *mirror) readEvents() {
 	}
 }
 
-// takeEvent processes one event. Routes vanish without an event when their device or its last address goes, so any
+// applyEvent processes one event. Routes vanish without an event when their device or its last address goes, so any
 // change to such a device invalidates the copy.
 func (m *mirror) takeEvent(h netlink.Header, b []byte) {
 	switch h.Type {
@@ -134,19 +134,19 @@ func (m *mirror) takeEvent(h netlink.Header, b []byte) {
 	}
 }
 
-// takeRoute processes the event of a route that was added or deleted.
+// applyRouteEvent processes the event of a route that was added or deleted.
 func (m *mirror) takeRoute(e *kernelRoute, h netlink.Header) {
 	at, exists := slices.BinarySearchFunc(m.have, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
 	several := exists && at+1 < len(m.have) && m.have[at+1].key == e.key
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
 	case several || !e.noTOS || exists && !m.have[at].noTOS:
-		// There are or may be several routes with this key: one with a TOS can exist beside one without. Only the kernel knows
-		// their order, so read the routes again.
+		// The key has several routes, or may have: a route with a TOS (!noTOS) can exist beside one without. Only the kernel
+		// knows their order, so read the routes again.
 		m.have = nil
 	case h.Type == unix.RTM_DELROUTE && exists:
 		m.have = slices.Delete(m.have, at, at+1)
-	case h.Type == unix.RTM_DELROUTE:
+	case h.Type == unix.RTM_DELROUTE: // the copy already lacks the route
 	case !exists:
 		m.have = slices.Insert(m.have, at, e)
 	case replaces:

@@ -11,25 +11,25 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// A slot is the number that stands for a VIP in a fwmark. A host's agent and gateway share the slots through the kernel: each
-// reserves one by adding an ip rule that routes nothing, and has the VIP as its destination.
+// A slot is the number that stands for a VIP in a fwmark. A host's agent and gateway must give a VIP the same slot, so they
+// record the slots in the kernel. Each slot is reserved by an ip rule that routes nothing, and has the slot as its fwmark and the
+// VIP as its destination (Rule.ReservedFor).
 
-// Reserve reserves a fwmark slot for each VIP. It returns the marks with all slots that are then reserved on this host. A
-// host's agent and gateway must agree on the slots, and a connection keeps the mark of its slot for life. If both reserve a
-// slot at once, the kernel's order of the ip rules decides which reservation was first.
+// Reserve reserves a fwmark slot for each VIP. It returns marks with Given set to all slots that are then reserved on this host.
+// A reserved slot must not change, because a connection keeps its mark for life. If the agent and the gateway reserve one slot at
+// once, the rule that comes first in the kernel wins.
 //
-// Reserve works in rounds. Each round reads the reservations from the kernel, and passes them to planned. planned returns the
-// plan with the reservation rules that the caller wants, and an error if the VIPs do not fit into the slots. The plan then
-// covers those that have a slot. Reserve writes the differences, and ends when a round finds none. A rule is a reservation if
-// its ReservedFor names a VIP.
+// Reserve works in rounds, and ends when a round has nothing to write. Each round reads the reservations from the kernel, passes
+// them to planFor, and writes the reservation rules of the resulting plan. If there are too few slots, planFor returns an error,
+// and a plan for the VIPs that have one.
 //
 // Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless, because
 // each family has its own rules and routes.
 func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var full error             // the previous round's error that the VIPs do not fit
-	for range 10 * maxRounds { // a round is wasted only if the other program reserves a new VIP at that moment
+	var full error             // set if the previous round had too few slots
+	for range 10 * maxRounds { // more rounds are needed only if agent and gateway reserve at the same moment
 		list, err := a.conn.rules(unix.AF_UNSPEC)
 		if err != nil {
 			return marks, err
@@ -51,8 +51,8 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(
 				reqs = append(reqs, addRule(r))
 			}
 		}
-		// If the VIPs do not fit, try once more without the slots in marks.Given that no rule reserves any longer. Give up only
-		// if they do not fit in two rounds in a row.
+		// Stop if there is nothing to write, unless this is the first round with too few slots. marks.Given may still have slots
+		// that no rule reserves any longer, so such a round drops them and tries again.
 		if len(reqs) == 0 && (err == nil || full != nil) {
 			return marks, err
 		}

@@ -199,7 +199,7 @@ func encapOf(remote netip.Addr) int {
 	return unix.LWTUNNEL_ENCAP_IP
 }
 
-// is reports whether the kernel's route equals the wanted route r, which has the same key. at is this host's end of the tunnel.
+// equals reports whether the kernel's route equals the wanted route r, which has the same key.
 func (e *kernelRoute) is(r tunnel.Route, at localEnd) bool {
 	switch {
 	case e.foreignAttrs || !e.noTOS || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
@@ -208,6 +208,7 @@ func (e *kernelRoute) is(r tunnel.Route, at localEnd) bool {
 		// The interface is compared only if r names one, because IPv6 gives lo to a route without an interface.
 		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
 	}
+	// A route into the tunnel must have what putRoute writes. Only over IPv6 does that include a locked MTU and a UDP checksum.
 	over6 := r.Remote.Is6()
 	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.outerSource(r) && e.mtu == at.mtu &&
 		e.locked == over6 && e.checksum == over6

@@ -17,10 +17,12 @@ import (
 
 // Watch follows the kernel's events until ctx is done.
 //
-// It calls reapply when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
-// then large packets are lost. It also calls reapply when other software adds an ip rule that unmarked packets would skip by
-// tunnel.Plan.Shortcut, our rule that jumps over Sallyport's other rules. And it calls reapply when an interface that has lost
-// its routes can have them again.
+// It calls reapply in three cases:
+//   - An interface's MTU has changed. Our device follows the underlay only at the next Apply, and until then large packets are
+//     lost.
+//   - Other software has added an ip rule among Sallyport's. Unmarked packets jump over those priorities (tunnel.Plan.Shortcut),
+//     and would skip that rule too.
+//   - An interface is up again, and lacks our routes through it.
 //
 // It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
 // every ip rule when it restarts.
@@ -97,7 +99,7 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 	}
 }
 
-// link processes the new state of an interface. When our device goes down or away, its routes vanish without events.
+// onLink processes the new state of an interface. When our device goes down or away, its routes vanish without events.
 func (w *watch) link(l link, gone bool) {
 	name := w.applier.cfg.Device
 	if mtuChanged := w.mtus.update(l, gone); mtuChanged && l.name != name {
@@ -150,9 +152,10 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	if m.Header.Pid == a.conn.Port() || have == nil {
 		return ""
 	}
-	// hits reports whether we manage a routing table: either have covers it (have.last is 0 if it covers none), or another
-	// applied plan does, which is then marked for repair. ours says whether the event's object has our protocol number. In a
-	// table that belongs to other software (SharedTableDevice), only such objects count.
+	// managesTable reports whether a routing table is Sallyport's, so that a change to it needs repair. There are two kinds:
+	//   - The tunnel's tables, which routeCopy covers (routeCopy.last is 0 if it covers none).
+	//   - The tables of a plan from ApplyRoutes. managesTable also marks that plan for repair. If the plan shares its table with
+	//     other software (SharedTableDevice), only an object with our protocol number counts.
 	hits := func(table int, ours bool) bool {
 		return (have.last != 0 && have.first <= table && table <= have.last) || a.markForRepair(func(p tunnel.Plan) bool {
 			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.SharedTableDevice == "")

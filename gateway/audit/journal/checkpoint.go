@@ -11,9 +11,13 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// A checkpoint is the path of a file of one line, which says up to when the journal (the audit log) was complete, and whether
-// its writer has stopped. It is overwritten in place, so it needs no room on a full disk. From it, the gateway's next run learns
-// whether this one has crashed, and a search learns that a log without new lines is still current.
+// A checkpoint is the path of a one-line file beside the journal (the audit log), such as
+//
+//	2026-03-01T12:00:00.000Z running
+//
+// The line says up to when the journal was complete, and whether its writer has stopped. The gateway's next run learns from it
+// whether this one has crashed. A search of the log learns from it that a log without new lines is still current. The file is
+// overwritten in place, so it needs no room on a full disk.
 type checkpoint string
 
 const (
@@ -52,12 +56,12 @@ func (c checkpoint) write(now time.Time, state string, flags int) {
 	}
 }
 
-// Begin starts a run of the journal's writer. Unless the last run has ended with everything written, the next line that the
-// journal writes reports a loss.
+// Begin starts a run of the journal's writer. If the last run did not end with everything written, the journal's next line
+// reports a loss.
 func (j *Journal) Begin(now time.Time) {
-	j.setBusySince(now)
+	j.setBusySince(now) // lets the status report a disk that hangs
 	defer j.setBusySince(time.Time{})
-	j.prefaceDue = true // see Journal.Preface
+	j.prefaceDue = true // each run begins with the records of Journal.Preface
 	if _, cleanEnd := j.checkpoint.read(); !cleanEnd {
 		j.crashed = true
 		return

@@ -32,15 +32,15 @@ func rotatedFiles(path string) ([]string, error) {
 	return names, nil
 }
 
-// prune removes the rotated files that are older than cfg.For, if that is set. It also removes the oldest ones until the rest
-// and a full current file fit into cfg.Keep bytes.
+// prune removes the rotated files that are older than cfg.KeepFor, if that is set. It also removes the oldest ones until the
+// rest and a full current file fit into cfg.KeepBytes.
 func prune(cfg Config, now time.Time) error {
 	names, err := rotatedFiles(cfg.Path)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	left := cfg.Keep - cfg.Keep/filesPerKeep // bytes for rotated files; the current file may grow to Keep/filesPerKeep
+	left := cfg.Keep - cfg.Keep/filesPerKeep // bytes for rotated files; the rest is for the current file
 	for _, name := range slices.Backward(names) {
 		info, err := os.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {

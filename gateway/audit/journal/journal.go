@@ -22,18 +22,18 @@ const Stdout = "-"
 type Config struct {
 	// Path is the file that is written. Rotated files lie beside it, with the time appended to the name.
 	Path string
-	// Keep is how many bytes all files have together, at most.
+	// KeepBytes is how many bytes all files have together, at most.
 	Keep int64
-	// For is how long a file is kept after its last record; 0: until there is no room.
+	// KeepFor is how long a file is kept after its last record; 0: until there is no room.
 	For time.Duration
 	// Gateway is the name of the gateway that writes.
 	Gateway string
-	// Dir is the directory of the checkpoint if Path is Stdout. Otherwise the checkpoint lies beside Path. The checkpoint is a
-	// small file that says up to when the log was complete, and so tells the next run of a crash.
+	// CheckpointDir is the directory of the checkpoint if Path is Stdout. Otherwise the checkpoint lies beside Path. It is a
+	// small file that says up to when the log was complete. From it the next run learns whether a crash has lost records.
 	Dir string
 }
 
-// MinKeep is the smallest valid Config.Keep.
+// MinKeep is the smallest valid Config.KeepBytes.
 const MinKeep = 1 << 20
 
 // Validate returns all errors of the configuration.
@@ -52,7 +52,7 @@ func (c Config) Validate() error {
 }
 
 const (
-	// filesPerKeep divides Config.Keep: a file is rotated at that fraction of it.
+	// filesPerKeep sets the size at which a file is rotated: Config.KeepBytes / filesPerKeep.
 	filesPerKeep = 8
 	// flushBytes is the size of the buffer at which Add flushes it.
 	flushBytes = 64 << 10
@@ -64,8 +64,8 @@ const (
 // is left to the kernel's writeback, which takes half a minute or so. Syncing it would stall all others that share the
 // disk, such as the etcd of a control plane.
 type Journal struct {
-	// Preface returns the records that begin each run, each file and each day, so that these can be read alone. It may
-	// be nil.
+	// Preface returns the records to write at the start of each run, each file and each day, such as who holds each VIP. With
+	// them, each of those parts can be read alone. It may be nil.
 	Preface func(now time.Time) []audit.Record
 
 	cfg        Config
@@ -88,7 +88,7 @@ type State struct {
 	Lines uint64 // written
 	Lost  uint64 // lines that could not be written
 	Error string // why the last write failed, "" when it did not
-	// Since is when the write in progress began; zero if there is none.
+	// BusySince is when the write in progress began; zero if there is none.
 	Since time.Time
 }
 
@@ -124,8 +124,8 @@ func (j *Journal) Add(r *audit.Record, now time.Time) {
 func (j *Journal) Flush(now time.Time) {
 	j.setBusySince(now)
 	defer j.setBusySince(time.Time{})
-	// Return early if there is nothing to write or report, and no daily rotation is due: this day has had its rotation, or there
-	// is no file yet.
+	// Return early if there is nothing to do: no record, loss or preface waits, and no daily rotation is due. None is due if the
+	// file is already today's, or if there is no file yet.
 	if j.complete() && !j.prefaceDue && (j.day == day(now) || j.day == "" && !j.exists()) {
 		return
 	}

@@ -12,10 +12,12 @@ import (
 // causeQueueFull is the Cause of a LostEvent, the record that says that records are missing, if the queue was full.
 const causeQueueFull = "more connections than were written down in time"
 
-// compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route has
-// become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped has no
-// record, and compare counts those in a LostEvent. spare is a buffer for drain.
+// compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route
+// has become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped
+// has no record, and compare counts those in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
+	// gap says why the comparison is needed. The queue has dropped gap.began events of new connections, the kernel has dropped
+	// an unknown number of events (overrun), or a route has become audited (newRoutes).
 	gap := a.queue.takeGaps()
 	d := a.directory.Load() // the routes and pods that records refer to
 	var present []audit.Observation
@@ -39,8 +41,9 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 		out = a.drain(out, spare)
 		out = a.tracker.EndMissing(out, missing, time.Now(), d)
 	}
-	// tracker.Found counts the connections that were discovered without an event for their beginning, and a.found is how many of
-	// those earlier comparisons have accounted for. Each remaining one makes up for one dropped beginning.
+	// Count the lost connections. If the queue has dropped 10 beginnings and 7 connections were discovered without one, as in
+	// the dump, then 3 are lost. tracker.Found is the total of such discoveries, and earlier comparisons have accounted for
+	// a.found of them.
 	found := a.tracker.Found() - a.found
 	if gap.overrun || gap.newRoutes { // these discoveries may be older connections, so they make up for nothing
 		a.found += found
@@ -51,11 +54,11 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
 	switch {
 	case gap.overrun: // the number of lost connections is unknown
-	case gap.newRoutes: // unknown too, because found was not usable
+	case gap.newRoutes: // unknown too, because the discoveries include older connections
 		r.Cause = causeQueueFull
 	default:
-		// n connections began and ended unseen. If found exceeds gap.began, the surplus are beginnings that were dropped after
-		// this comparison began, and is left for the next one.
+		// unseen counts the connections that began and ended without any record. If more were discovered than dropped, the
+		// surplus was dropped after this comparison began, and is left for the next one.
 		n := uint64(max(0, int64(gap.began)-found))
 		a.found += int64(gap.began - n)
 		r.Lost, r.Cause = &n, causeQueueFull

@@ -39,7 +39,8 @@ type queue struct {
 	unsyncedCount map[netip.Addr]int // how often each VIP has lost sync
 }
 
-// gaps are the reasons to compare the tracked connections with a dump of the conntrack table.
+// gaps are the reasons why the recorder may have missed connections. It then catches up by a "comparison" of the connections that
+// it knows with a dump of the conntrack table.
 type gaps struct {
 	began     uint64 // how many observations of new connections were dropped since the last comparison
 	dropped   bool   // an event was dropped, by this queue or by the kernel
@@ -70,7 +71,8 @@ func (q *queue) add(t item) {
 	q.put(&t)
 }
 
-// prepareSynced returns a function that adds a kindSynced item, unless the VIP has lost sync again by then.
+// prepareSynced returns a function that the caller can use later to add a kindSynced item. That function does nothing if
+// addUnsynced has been called for the VIP in between.
 func (q *queue) prepareSynced(vip netip.Addr) (addSynced func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

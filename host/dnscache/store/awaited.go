@@ -11,9 +11,9 @@ import (
 // When a node starts, the holder may have known a hostname's addresses for hours. Until the node has received them, it cannot
 // tell which of a pod's connections go to that hostname. Such a hostname is "awaited".
 
-// Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it before
-// SetRoutes, first with the routes that it has saved before its restart, and for the last time with the first routes from the
-// live cluster state.
+// Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it only while it
+// starts, each time before SetRoutes. The first call has the routes that were saved before the restart. The last call has the
+// first routes from the live cluster state.
 func (s *Store) Await(routes []cluster.Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,6 +26,8 @@ func (s *Store) Await(routes []cluster.Route) {
 	for _, r := range routes {
 		for _, d := range r.Destinations {
 			cache := s.caches[r.VIP()]
+			// A result is missing if the VIP has no cache, if the hostname is new to the store, or if the cache has nothing for
+			// it.
 			if d.Host != "" && !r.FailOpen && (cache == nil || !earlier[d.Host] || !hasResult(*cache, d.Host)) {
 				s.awaited[d.Host] = true
 			}
@@ -52,8 +54,8 @@ func (s *Store) endWaits(vip netip.Addr, ofHolder dnscache.Cache) (changed bool)
 	return changed
 }
 
-// Missing returns what is missing from the addresses that BeginApply last returned for the kernel: the awaited hostnames, and
-// the addresses that were evicted from the caches.
+// Missing returns the gaps in the addresses that are being written to nftables (see BeginApply): the awaited hostnames, and the
+// addresses that a full cache has evicted.
 func (s *Store) Missing() cluster.MissingAddrs {
 	s.mu.Lock()
 	defer s.mu.Unlock()

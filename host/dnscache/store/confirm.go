@@ -25,8 +25,8 @@ const (
 	claimRetryAfter = 50 * time.Millisecond
 )
 
-// LookUp runs on the holder, and verifies a claim: a DNS response that a node has seen. It resolves the hostname if that may
-// confirm the claim, and returns the cache entry once it is in nftables. The entry's Failure says why the lookup failed.
+// LookUp runs on the holder, and verifies a claim. It resolves the hostname if that may confirm the claim, and returns the
+// cache entry once it is in nftables. The entry's Failure says why the lookup failed.
 func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim, resolver lookup.Resolver) (dnscache.Name, error) {
 	hosts := s.Hosts(vip)
 	host := slices.IndexFunc(hosts, func(h string) bool { return cluster.HostMatches(h, claim.Name) })
@@ -34,8 +34,8 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 		return dnscache.Name{}, fmt.Errorf("no EgressRoute with VIP %s has %s", vip, claim.Name)
 	}
 	var failed error
-	// Claims for one name share a lookup. A lookup that another claim has started may have begun before this claim's addresses
-	// were in DNS, so it is followed by a second if necessary.
+	// Claims for one name share a lookup. If another claim has started it, it may have begun before this claim's addresses were
+	// in DNS. So the loop runs a second time if a lookup is still needed.
 	for range 2 {
 		var needed bool
 		s.Change(vip, func(b *dnscache.Cache) bool {
@@ -78,7 +78,8 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 // claim.
 func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Claim, host string, resolver lookup.Resolver) error {
 	name := claim.Name
-	// The pod may have queried a CNAME target (Via) to which the hostname no longer leads. Resolve that target then.
+	// A pod that has cached a CNAME record queries only its target (claim.Via). If the hostname no longer leads to that target,
+	// resolve the target instead of the hostname.
 	if target, known := s.Steered(vip, name).Target(claim.Via); known && !target.Current() {
 		name = target.Name
 	}
@@ -140,8 +141,11 @@ func (s *Store) checkHolderResponds(vip netip.Addr) error {
 	return nil
 }
 
-// caughtUp reports whether the local entry n has all current addresses of the holder's entry, record, and every part of the
-// claim that record confirms.
+// caughtUp reports whether this host has applied enough of holderEntry for the pod to get its response. n is the applied entry.
+// It must have:
+//
+//   - the addresses that DNS currently returns to the holder;
+//   - those of the claim's addresses and CNAME targets that the holder has confirmed.
 func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
 	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) })
@@ -149,7 +153,7 @@ func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
 	return n.HasTargets(targets) && (len(record.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }
 
-// await waits until wanted returns true for the hostname's entry, as Steered returns it.
+// await waits until wanted returns true for the part of the hostname's entry that is in nftables (see Steered).
 func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted func(*dnscache.Name) bool) error {
 	for {
 		_, _, updated := s.AppliedCache(vip)
@@ -164,9 +168,9 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 	}
 }
 
-// Steered returns a hostname's cache entry, or nil, with only the addresses that both this node and the holder have in nftables.
-// A node continues to send the packets for an address through the VIP after the holder has dropped that address, but the holder
-// would reject them.
+// Steered returns a hostname's cache entry, or nil, with only the addresses that a pod can reach through the VIP. Those are the
+// ones that both this node and the holder have in nftables. If only this node still has an address, it sends the packets to the
+// holder, which rejects them.
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.appliedCaches[vip].Names[name]
@@ -184,8 +188,8 @@ func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	both.Addresses = nil
 	for _, a := range theirs.Addresses {
 		if inKernel, is := own.Find(a.Addr); is {
-			// The holder may have newer addresses, which are not in this node's kernel yet. So an address that is current here
-			// stays current: a zero Last means that DNS still returns it.
+			// Last is when DNS last returned an address, and zero while it still does ("current"). The holder may have newer
+			// addresses, which are not in this node's kernel yet. So an address that is current here stays current.
 			if inKernel.Current() {
 				a.Last = time.Time{}
 			}

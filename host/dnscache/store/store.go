@@ -1,6 +1,6 @@
-// Package store keeps an agent's or gateway's caches of the addresses of FQDN destinations, one for each VIP. It tracks which
-// addresses are applied, that is, written to nftables. Only an applied address is published to the Store's readers. It is also
-// saved in a file, so that it survives a restart.
+// Package store keeps an agent's or gateway's caches of the addresses of FQDN destinations, one for each VIP. An address is
+// "applied" once it has been written to nftables. Only then does the Store publish it to its readers, and save it in a file, so
+// that it survives a restart.
 package store
 
 import (
@@ -64,7 +64,7 @@ type Store struct {
 	mu       sync.Mutex
 	caches   map[netip.Addr]*dnscache.Cache
 	hosts    map[netip.Addr][]string     // by VIP: the hostnames and wildcards of its routes, sorted
-	standIns map[netip.Addr][]netip.Addr // see StandIns
+	standIns map[netip.Addr][]netip.Addr // by VIP: the VIPs whose holders can resolve them instead
 	// retired keeps the entries of hostnames that no route has any more, in case such a route returns.
 	retired dnscache.Retired
 	// holderCaches has the cache last received from each VIP's holder. It may have names that no route here has yet.
@@ -77,16 +77,16 @@ type Store struct {
 	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
 	targets        map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
-	// Only an agent has these. evicted are the addresses that a full cache dropped early. awaited are the hostnames of
-	// fail-closed routes without a lookup result yet. The two slices are awaited as of the last BeginApply, and as last saved.
-	evicted                       dnscache.Evicted
-	awaited                       map[string]bool
-	applyingAwaited, savedAwaited []string
+	// Only an agent uses the next four fields.
+	evicted                       dnscache.Evicted // the addresses that a full cache has dropped early
+	awaited                       map[string]bool  // the hostnames of fail-closed routes that have no lookup result yet
+	applyingAwaited, savedAwaited []string         // awaited as of the last BeginApply, and as last saved
 
-	// A transition keeps a destination in effect for a while after an edit of its route has replaced it with a hostname.
+	// If an edit replaces a route's CIDR with a hostname, pods may still use addresses that they resolved earlier. So the CIDR
+	// stays in effect for a while: a "transition". savedTransitions are those in the file.
 	transitions, savedTransitions dnscache.Transitions
-	transitionEnds                *time.Timer // calls Changed when the next transition ends
-	lookups                       singleflight.Group
+	transitionEnds                *time.Timer        // calls Changed when the next transition ends
+	lookups                       singleflight.Group // merges equal DNS lookups that run at the same time
 }
 
 // New returns a Store with the names that an earlier run saved.
@@ -132,17 +132,17 @@ func restore(file string) (s stored, err error) {
 	return s, nil
 }
 
-// SetRoutes sets the hostnames to track to those of the routes. It groups them by VIP, whose holder resolves them. It returns the
-// routes to apply. These still include removed destinations while new hostnames take over (see dnscache.Transitions).
+// SetRoutes makes the Store track the hostnames of these routes. It groups them by VIP, whose holder resolves them. It returns
+// the routes to apply: the given ones, plus the removed destinations that a transition keeps in effect.
 func (s *Store) SetRoutes(routes []cluster.Route) []cluster.Route {
 	s.track(s.advanceTransitions(routes))
-	// Advance again: track may have restored retired addresses, which resolves a hostname without a lookup. Nothing else would
-	// then trigger the apply that advances its transition.
+	// Advance again. rebuildCaches may have restored a hostname's addresses from s.retired, so that it is resolved without a
+	// lookup. No lookup result would then trigger the apply that advances its transition.
 	return s.advanceTransitions(routes)
 }
 
-// advanceTransitions advances the transitions, and returns the routes plus the replaced destinations that are still in effect.
-// It schedules a call of Changed for when the next transition ends.
+// advanceTransitions starts and ends transitions according to the new routes. It returns the routes plus the removed destinations
+// that are still in effect. It schedules a call of Changed for when the next transition ends.
 func (s *Store) advanceTransitions(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,7 +173,8 @@ func (s *Store) Notes() []cluster.Problem {
 	return s.transitions.Notes()
 }
 
-// track rebuilds the caches for the routes' hostnames, and retires the entries that no route needs any more.
+// rebuildCaches gives each VIP a cache with the hostnames of its routes. It moves the entries that no route needs any more to
+// s.retired.
 func (s *Store) track(routes []cluster.Route) {
 	hosts := map[netip.Addr][]string{}
 	standIns := map[netip.Addr][]netip.Addr{}
@@ -194,6 +195,7 @@ func (s *Store) track(routes []cluster.Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.standIns = standIns
+	// Stop awaiting the hostnames that no route has any more.
 	maps.DeleteFunc(s.awaited, func(host string, _ bool) bool {
 		return !slices.ContainsFunc(slices.Collect(maps.Values(hosts)), func(ofVIP []string) bool { return slices.Contains(ofVIP, host) })
 	})
@@ -251,6 +253,7 @@ func (s *Store) Applied() {
 	applying, transitions := s.applying, s.transitions
 	// The file's content, apart from the caches.
 	fileContent := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
+	// Compare the caches, the awaited hostnames and the transitions with those that were saved last.
 	unchanged := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(fileContent.Awaited, s.savedAwaited) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
@@ -368,7 +371,8 @@ func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip 
 			s.mu.Lock()
 			// Without caches, Next only drops the expired entries.
 			s.retired = s.retired.Next(nil, nil, now, s.OnGateway)
-			// An eviction that has run out needs an apply, which removes its reject rule.
+			// The agent rejects connections to an evicted address for a while. When that time is over, an apply must remove the
+			// rule.
 			evictionEnded := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
 			s.mu.Unlock()
 			for _, vip := range vips {

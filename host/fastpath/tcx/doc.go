@@ -1,21 +1,22 @@
 // Package tcx lets the packets of established connections bypass netfilter, on their pod's node (NodePath) and on the gateway
-// (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one packet a
-// second. BPF programs forward the other packets as the slow path did, and deliver the replies. On a node they can send a
-// pod's packet only into the tunnel, to the remote endpoint that the slow path chose. A flow that they do not know, or whose
-// lease (see below) has expired, takes the slow path. For TCP on the slow path, the programs only add and remove the tunnel's
-// headers.
+// (Gateway).
+//
+// The "slow path" is netfilter and routing. It decides on the first packets of every flow, and then on one packet a second. BPF
+// programs forward the other packets as the slow path did, and deliver the replies. On a node they can send a pod's packet only
+// into the tunnel, to the remote endpoint that the slow path chose. A flow that they do not know takes the slow path.
 //
 // It needs Linux 6.6 (tcx). The programs live as long as the process, and leave nothing behind.
 //
 // # What a flow's lease covers
 //
-// A flow's lease is its permission to bypass netfilter for one second, and is unrelated to a VIP's lease. It covers only packets
-// that resemble those that passed the slow path unchanged. A packet must have the same DSCP, and must not be larger. The size
-// matters because bpf_fib_lookup ignores a kernel route's MTU unless that MTU is locked. On the pod's node, replies are exempt
-// from the size check.
+// A flow's lease is its permission to bypass netfilter for one second, and is unrelated to a VIP's lease. When it expires, the
+// flow takes the slow path again. It covers only packets that resemble those that passed the slow path unchanged: they must have
+// the same DSCP, and must not be larger. The size matters because bpf_fib_lookup ignores a kernel route's MTU unless that MTU is
+// locked. On the pod's node, replies are exempt from the size check.
 //
-// A packet renews the lease at the end of the slow path, so the only filter that it can miss is a BPF program that is attached
-// after Sallyport's on a pod's interface. The kernel sends no event for such a program, so the agent polls every 0.4 seconds.
+// A packet renews the lease only at the end of the slow path, when it has passed the filters. One kind of filter comes later
+// still: a BPF program that is attached after Sallyport's on a pod's interface. The kernel sends no event for such a program, so
+// the agent looks for one every 0.4 seconds.
 //
 // The programs repeat the route and neighbour lookup once per kernel tick. A lookup for every packet would get slower with every
 // ip rule on the host. As a result, after a failover the programs use the old holder's MAC for up to one tick. With ECMP,
@@ -28,12 +29,15 @@
 // encapsulates GSO packets, because each segment needs its own checksum. The device also decapsulates GSO packets,
 // unless the kernel has BPF_F_ADJ_ROOM_DECAP_L4_UDP. Linux 7.3 has that flag, and 6.18 does not.
 //
-// For TCP on the slow path, the inner packet passes netfilter as usual, so BPF needs no second NAT. Only the tunnel packet skips
-// the OUTPUT and INPUT chains. The permission to skip them is another lease of one second, for each pair of tunnel ends. A
-// packet renews it by passing those chains. A packet that skipped them never renews a flow's lease. Otherwise the two leases
-// would add up, and a new rule in those chains could be missed for two seconds. No tunnel packet skips the chains on a node with
-// IPsec policies, or with other software's filters on its interface. The agent checks for these when pods or VIPs change, and
-// every 10 to 30 seconds.
+// For TCP, the programs do that even on the slow path. The inner packet then passes netfilter as usual, so BPF needs no second
+// NAT. Only the outer tunnel packet skips the OUTPUT and INPUT chains.
+//
+// Skipping those chains needs a second kind of lease, also of one second, for each pair of tunnel ends. A tunnel packet renews it
+// by passing the chains. A packet that has skipped them never renews a flow's lease. Otherwise the two leases would add up, and a
+// new rule in those chains could be missed for two seconds.
+//
+// No tunnel packet skips the chains on a node with IPsec policies, or with other software's filters on its interface. The agent
+// checks for these when pods or VIPs change, and every 10 to 30 seconds.
 //
 // Other software may have a rule that sets the DSCP of tunnel packets. On a gateway, such a rule keeps the replies on the slow
 // path. On a pod's node, it only makes the tunnel packets pass the VXLAN device and OUTPUT.

@@ -9,33 +9,37 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// A gateway must remove a deleted pod's connections from its BPF maps. A walk through the maps costs as much as all other pods'
-// connections, so the gateway remembers the keys that it has added for each pod.
+// This file removes connections from the gateway's BPF fast path, as when their pod is deleted. Walking the whole map would take
+// longer with every other pod's connections. So the gateway lists the keys that it adds, by pod, and walks the map only if a list
+// is incomplete.
 //
-// A connection has one map entry, a half, for each direction. The half for the pod's packets has the tuple before SNAT as its
-// key (inside). The half for replies is in the map SallyHome, and has the tuple after SNAT as its key (outside).
+// A connection has two map entries, called halves, one for each direction. The half for the pod's packets is keyed by the
+// "inside" tuple, which has the pod's address. The half for replies is in the map SallyHome, and is keyed by the "outside" tuple,
+// which has the VIP.
 
 const (
-	// mostKeysPerPod limits the keys that are listed for one pod and route.
+	// maxKeysPerPod limits the keys that are listed for one pod and route.
 	mostKeysPerPod = 1024
-	// mostKeys limits all lists together to about 4 MB.
+	// maxListedKeys limits all lists together to about 4 MB.
 	mostKeys = 1 << 16
 )
 
-// OffloadedFlow describes a connection on the fast path, for the caller of End to decide on.
+// OffloadedFlow identifies the pod and route of a connection on the fast path, so that the caller of End can decide on it. All
+// connections of one pod and route have the same value, which therefore also identifies their list of keys.
 type OffloadedFlow struct {
 	Pod, Node netip.Addr
 	Counter   int // the index of the route's traffic counter, which identifies the route
 }
 
-// describe returns the connection whose half for replies is h. That half DNATs to the pod (Addr), and tunnels to the pod's node
-// (Far). h.Counter counts one direction, and each route has two such counters.
+// describe returns the pod and route of h, which must be a half for replies. Such a half DNATs to the pod (Addr), and tunnels to
+// the pod's node (Far). The route with index i has the counters 2i and 2i+1, one for each direction.
 func (h half) describe() OffloadedFlow {
 	return OffloadedFlow{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
 }
 
-// End immediately removes the connections for which isOver returns true. A connection that is added meanwhile is harmless: the
-// slow path no longer passes its packets, so it never gets permission to bypass netfilter.
+// End immediately removes the connections for which isOver returns true. It may miss a connection that is added meanwhile, which
+// is harmless. A connection may use the fast path only after netfilter has passed one of its packets, and netfilter now drops
+// them.
 func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
@@ -72,7 +76,7 @@ func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 type addedFlows struct {
 	mu    sync.Mutex
 	lists map[OffloadedFlow][]key // a nil list has grown too long, and only a walk finds its keys
-	size  int                     // of all lists
+	size  int                     // the number of keys in all lists
 }
 
 func (a *addedFlows) add(to OffloadedFlow, outside key) {
@@ -86,6 +90,7 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 			a.unlist(pod)
 		}
 	}
+	// A list that was dropped stays dropped, because it would be incomplete. A full one is dropped now.
 	if list, has := a.lists[to]; has && list == nil || len(list) == mostKeysPerPod {
 		a.unlist(to)
 	} else {
@@ -94,13 +99,14 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 	}
 }
 
-// unlist drops a pod's keys, and leaves a nil list, so that End walks the map for that pod.
+// dropList drops a pod's keys, and leaves a nil list, so that End walks the map for that pod.
 func (a *addedFlows) unlist(pod OffloadedFlow) {
 	a.size -= len(a.lists[pod])
 	a.lists[pod] = nil
 }
 
-// take removes the lists for which isOver returns true. complete is false if keys may lack some of their connections.
+// takeEnded removes the lists for which isOver returns true, and returns their owners and their keys. complete is false if one of
+// them had been dropped, so that keys may lack some connections.
 func (a *addedFlows) take(isOver func(OffloadedFlow) bool) (ended []OffloadedFlow, keys []key, complete bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,7 +121,7 @@ func (a *addedFlows) take(isOver func(OffloadedFlow) bool) (ended []OffloadedFlo
 	return ended, keys, complete
 }
 
-// needWalk undoes take after a failure, so that a retry finds the connections.
+// needWalk leaves a nil list for each pod in ended. After End has failed, its next call then walks the map for their connections.
 func (a *addedFlows) needWalk(ended []OffloadedFlow) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -37,41 +37,45 @@ func (k key) flow() Flow {
 // addrOf undoes As16, which maps IPv4 addresses into IPv6.
 func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
-// flow is a connection's state on its pod's node. It mirrors struct flow of node.c. A lease here is the permission to bypass
-// netfilter for one second, and a packet that passes netfilter (the slow path) renews it. A seal is a checksum over some fields
-// and the entry's key, which shows that the fields were written for that key.
+// flow is a connection's state on its pod's node. It mirrors struct flow of node.c, whose field names are given in parentheses
+// where they differ.
+//
+// A lease here is the permission to bypass netfilter for one second. A packet that passes netfilter (the slow path) renews it. A
+// flow has three leases: for the pod's packets, for the same packets once they are encapsulated, and for the replies.
+//
+// A seal is a checksum over some fields and the entry's key. It shows that the fields were written for that key.
 type flow struct {
-	Until       uint64   // end of the lease for the pod's packets
-	Far, Near   [16]byte // the remote and the local tunnel endpoint
-	Way         uint64   // seal of Far and Near
-	Slow        uint32   // packets that netfilter saw before Open was set
+	Until       uint64   // end of the lease for the pod's packets (until)
+	Far, Near   [16]byte // the remote and the local tunnel endpoint (ends)
+	Way         uint64   // seal of Far and Near (ends_seal)
+	Slow        uint32   // packets that netfilter saw before Open was set (slow)
 	Open        uint32   // 1: the connection is on the fast path
 	Interface   uint32   // the pod's host-side interface; 0 until its first packet
 	Ethernet    [14]byte // header for packets to the pod
 	_           [6]byte
-	Home        uint64    // seal of Interface and Ethernet
-	HomeUntil   uint64    // end of the lease for replies
-	WireUntil   uint64    // end of the lease for the connection's encapsulated packets
+	Home        uint64    // seal of Interface and Ethernet (home_seal)
+	HomeUntil   uint64    // end of the lease for replies (home_until)
+	WireUntil   uint64    // end of the lease for the encapsulated packets (wire_until)
 	Acked       [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
 	Out, In     hop       // for the pod's packets, and for the replies
-	Largest     uint32    // size of the largest packet that the lease in Until allows
-	WireLargest uint32    // size of the largest packet that the lease in WireUntil allows
+	Largest     uint32    // the largest packet that the lease for the pod's packets allows (largest)
+	WireLargest uint32    // the same for the encapsulated packets (wire_largest)
 }
 
 // half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
 type half struct {
-	Until           uint64   // end of the lease
+	Until           uint64   // end of the lease (until)
 	Far, Near, Addr [16]byte // the remote and the local tunnel endpoint, and the address that NAT writes
 	Port            [2]byte  // the port that NAT writes
 	Sum             uint16   // what writing Addr adds to a checksum
-	VIP             uint32   // index in the LeaseMap, which says until when this gateway may use each VIP
+	VIP             uint32   // index in the LeaseMap, which says until when this gateway holds each VIP
 	Counter         uint32   // index of the traffic counter
 	Interface       uint32   // egress interface towards the partner
-	Slow            uint32   // packets that netfilter saw
+	Slow            uint32   // packets that netfilter saw (slow)
 	Open            uint32   // 1: the connection is on the fast path
 	Seal            uint64   // see ofHalf
 	Acked           uint32   // TCP acknowledgement number
-	Largest         uint32   // largest packet size that the lease covers
+	Largest         uint32   // the largest packet that the lease allows (largest)
 	Hop             hop
 }
 

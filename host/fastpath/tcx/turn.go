@@ -32,8 +32,8 @@ type End struct {
 	Mark   uint32
 }
 
-// end is a tunnel endpoint on this host, as the program's map has it. VIP is the index of the VIP's lease in the LeaseMap, or
-// neverExpires for an address of the host itself. The type mirrors struct end of turn.c.
+// end is a tunnel endpoint on this host, as the program's map has it. It mirrors struct end of turn.c. LeaseIndex (vip in C) is
+// the index of the VIP's lease in the LeaseMap, or neverExpires for an address of the host itself.
 type end struct {
 	VIP, Mark uint32
 }

@@ -8,21 +8,22 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// On the fast path, BPF programs send and receive tunnel packets directly at the underlay interface (the "wire"). A BPF map
-// records for which pairs of tunnel endpoints the host's firewall has lately allowed that traffic.
+// On the fast path, BPF programs send and receive tunnel packets directly at the underlay interface, and so skip the host's
+// firewall. They may do so for one second after the firewall has let a tunnel packet between the same two endpoints pass. A BPF
+// map, sally_wires, holds these permits.
 
-// ends is a pair of tunnel endpoints, remote (Far) and local (Near). It mirrors struct ends of tunnel.h.
+// endpointPair is the map's key: two tunnel endpoints. It mirrors struct ends of tunnel.h, where the fields are far and near.
 type ends struct{ Far, Near [16]byte }
 
-// wire says until when the tunnel packets between two endpoints may skip the host's OUTPUT and INPUT chains. It mirrors
-// struct wire of wire.h.
+// firewallPermit is the map's value. It says until when the tunnel packets between two endpoints may skip the host's OUTPUT and
+// INPUT chains. It mirrors struct wire of wire.h.
 type wire struct {
 	OutUntil, InUntil uint64 // for each direction, by bpf_ktime_get_coarse_ns
 	// Only the BPF programs use these.
 	OutMark, Priority, Largest, InMark uint32
 }
 
-// keepWires deletes the map's entries whose remote endpoint is not listed in far.
+// pruneFirewallPermits deletes the map's entries whose remote endpoint is not among remotes.
 func keepWires(wires *ebpf.Map, far []netip.Addr) error {
 	kept := make(map[[16]byte]bool, len(far))
 	for _, a := range far {

@@ -16,14 +16,14 @@ import (
 )
 
 // callbackServices watches the LoadBalancer Services that serve inbound connections to VIPs (callbacks), and their
-// EndpointSlices. It begins to watch the EndpointSlices only when the first route with callbacks appears. An agent needs the
-// Services only to DNAT its own pods' connections to a VIP, so it watches neither kind until a pod of its node may make such a
-// connection.
+// EndpointSlices. Most clusters have no callbacks, so some watches start only on demand:
+//   - A gateway watches the Services from the start, and the EndpointSlices once a route has callbacks.
+//   - An agent watches both once a pod of its node may connect to a VIP. It needs them only to DNAT such connections.
 type callbackServices struct {
 	client        *Client
 	forAgent      bool
-	needCallbacks func()        // closes needed, which starts the watch of EndpointSlices
-	needed        chan struct{} // closed once the Services are needed; see values
+	needCallbacks func()        // closes needed; may be called repeatedly
+	needed        chan struct{} // closed once callbacks are in use, which starts the remaining watches
 
 	services *table[*objects.CallbackService] // nil for a Service of another loadBalancerClass
 	slices   *table[objects.Endpoints]
@@ -71,10 +71,10 @@ func (c *callbackServices) run(ctx context.Context) {
 	followLoadBalancers(ctx, c.client, c.services, c.needed)
 }
 
-// followLoadBalancers follows the Services of type LoadBalancer until the context ends. It has two phases. Until needed is
-// closed, no route has callbacks, so failures are not reported, and a Forbidden error ends the watch. After that it watches
-// again and reports failures. A Forbidden error then marks the table as complete, so that nothing waits for Services that the
-// service account may not read.
+// followLoadBalancers watches the Services of type LoadBalancer until the context ends. It has two phases:
+//   - Until needed is closed, no route has callbacks. Failures are not reported, and a Forbidden error ends the watch.
+//   - Then the watch starts again, and reports failures. A Forbidden error now marks the table as complete, so that nothing waits
+//     for Services that the service account may not read.
 func followLoadBalancers[T any](ctx context.Context, client *Client, services *table[T], needed <-chan struct{}) {
 	r := resource{
 		client: client.core, plural: "services", example: &corev1.Service{},
@@ -98,9 +98,9 @@ func followLoadBalancers[T any](ctx context.Context, client *Client, services *t
 	}
 }
 
-// values returns the Services with their ready pods. need says that the caller needs them: a route has callbacks, or, for an
-// agent, its pods may connect to a VIP. That starts the remaining watches. Until need has been true once, values returns no
-// Services. From then on, the last result is false until all Services and EndpointSlices have been read.
+// values returns the Services with their ready pods, their Problems, and whether the result is complete. The caller sets need if
+// a route has callbacks or, on an agent, if its pods may connect to a VIP. Until need has been true once, the result has no
+// Services and counts as complete. From then on, it is complete once all Services and EndpointSlices have been read.
 func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Problem, bool) {
 	if c == nil {
 		return nil, nil, true

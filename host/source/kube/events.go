@@ -66,7 +66,7 @@ func (e *Events) Tell(events []conditions.Event) {
 	e.add(events, func(_ conditions.Event, at time.Time) uint64 { return uint64(at.UnixNano()) })
 }
 
-// enqueue queues events that another gateway may post too. Each name is a hash of the content and of dedupKey, a string that
+// tellOnce queues events that another gateway may post too. Each name is a hash of the content and of dedupKey, a string that
 // all gateways compute alike. So the API server keeps only the first copy.
 func (e *Events) enqueue(events []conditions.Event, dedupKey string) {
 	e.add(events, func(event conditions.Event, _ time.Time) uint64 {

@@ -59,8 +59,9 @@ const Join = "kube:"
 // Problems returns why the watches of the API server fail at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.watchErrors.problems() }
 
-// NextIsStopped looks ahead in the StatefulSet's rollout, which replaces the next pod once the pod named self is ready. It
-// reports whether that next pod is stopped already.
+// NextIsStopped reports whether the StatefulSet's rolling update, once the pod named self is ready, would next replace a pod
+// that is stopped already. Replacing that pod costs no vote, so self can become ready without waiting for its VIPs to have a
+// holder.
 func (p *Peers) NextIsStopped(self string) bool {
 	pods := p.rollout.Load()
 	return pods != nil && nextIsStopped(*pods, self)

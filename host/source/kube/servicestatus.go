@@ -29,14 +29,15 @@ type serviceStatus struct {
 	client        *Client
 	events        *Events
 	log           *slog.Logger
-	needCallbacks func()        // closes needed
-	needed        chan struct{} // closed once a route allows inbound connections (callbacks); watch errors count from then on
+	needCallbacks func()        // closes callbacksNeeded
+	needed        chan struct{} // closed once a route allows inbound connections (callbacks); see run
 
-	services *table[*service] // a Service of another loadBalancerClass is nil
-	// lastEvents were posted in period, the current interval of repeatEventsEvery. The intervals follow the wall clock, so all
-	// gateways name an event alike, and the API server keeps only one copy.
+	services *table[*service] // the LoadBalancer Services; nil for one of another loadBalancerClass
+	// Time is divided into periods of repeatEventsEvery, and an event is posted once in each. lastEvents were posted in the
+	// current period. The periods follow the wall clock, so all gateways give an event the same name, and the API server keeps
+	// only one copy.
 	lastEvents []conditions.Event
-	period     string // the interval's start
+	period     string // the start of the current period
 }
 
 // service is the part of a Service that its status is computed from.
@@ -66,8 +67,9 @@ func newServiceStatus(client *Client, events *Events, log *slog.Logger) *service
 	return a
 }
 
-// run follows the Services until the context ends, even while no route has callbacks. The last such route may have been
-// deleted while no gateway ran, and the Services' status would then list the VIPs for ever.
+// run follows the Services until the context ends. It does so even while no route has callbacks: the last such route may have
+// been deleted while no gateway ran, and the Services' status would then list the VIPs for ever. But it reports watch errors only
+// once callbacksNeeded is closed.
 func (a *serviceStatus) run(ctx context.Context) {
 	followLoadBalancers(ctx, a.client, a.services, a.needed)
 }

@@ -25,19 +25,22 @@ import (
 
 const nodePatchTimeout = 10 * time.Second
 
-// StartupTaint lets pods be scheduled on one node once its agent's rules are in place. It can do that in two ways. It removes a
-// taint that a node template has set. And it copies the Node's boot ID to the annotation BootIDKey: the chart's admission
-// policy keeps a new or rebooted node tainted until the two are equal.
+// StartupTaint lets pods be scheduled on one node once its agent's rules are in place. It releases the node in one or both of
+// these ways:
+//
+//   - It removes a taint that a node template has set.
+//   - It copies the Node's boot ID to the annotation BootIDKey. The chart's admission policy keeps a new or rebooted node tainted
+//     until the two are equal.
 //
 // StartupTaint keeps watching the Node, because an autoscaler may add the taint after the agent has started, a kubelet may
 // report its boot ID late, and a Node may be registered again.
 type StartupTaint struct {
 	client  *Client
 	node    string
-	key     string // of the taint to remove; "": none
+	key     string // "": no taint is removed
 	release bool   // whether to set BootIDKey
 	log     *slog.Logger
-	own     *table[startupState] // has only this node
+	own     *table[startupState] // the cache of the watch, which has only this node
 	loop    *reconcile.Loop
 	lifted  atomic.Bool // Lift has been called
 }
@@ -48,7 +51,8 @@ type startupState struct {
 	bootID, releasedBootID string
 }
 
-// NewStartupTaint starts nothing. The key is that of the taint to remove, or "". With release, it sets BootIDKey.
+// NewStartupTaint starts nothing. taintKey is the key of the taint to remove, or "". If annotateBootID is true, the StartupTaint
+// also sets BootIDKey.
 func NewStartupTaint(client *Client, node, key string, release bool, log *slog.Logger) (*StartupTaint, error) {
 	if key != "" && len(validation.IsQualifiedName(key)) > 0 {
 		return nil, fmt.Errorf("--startup-taint %q: give a taint's key, without a value or an effect", key)

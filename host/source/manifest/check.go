@@ -24,11 +24,14 @@ type Checked struct {
 // Check reads files and directories once, and finds everything that is wrong with the objects in them, alone and in
 // combination. Of other software's objects it checks only the pod templates.
 //
-// A directory that directly contains a file with a Node is treated as a --source directory, and is checked as agents and
-// gateways would. Manifests outside such a directory are often only part of the cluster's state. For them, a missing Node,
-// Namespace or ready pod is reported only if the files have at least one of that kind. The same goes for a missing route,
-// unless a Pod object names it, rather than a pod template. Each directory of such manifests may be for another cluster, so the
-// same object in two directories is not a duplicate.
+// How strict Check is depends on the directory. One that directly contains a file with a Node is taken for a --source directory,
+// from which agents and gateways read the whole cluster state. It is checked as they would check it.
+//
+// Other manifests are often only part of a cluster's state, so Check is more lenient:
+//
+//   - A missing Node, Namespace or ready pod is reported only if the files have at least one of that kind.
+//   - A missing route is reported only if the files have a route, or if a Pod object names it, rather than a pod template.
+//   - The same object in two directories is not a duplicate, because each directory may be for another cluster.
 //
 // resolve returns the addresses of a route's hostname. If it is nil, no hostnames are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
@@ -39,10 +42,10 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 type Gateways struct {
 	VIPs   []netip.Addr   // nil if they are not known
 	Blocks cluster.Blocks // each VIP's CIDR of further egress IPs
-	// Fit returns an error if there are more VIPs than fwmarks. It may be nil.
+	// CheckVIPCount returns an error if there are more VIPs than fwmarks. It may be nil.
 	Fit func(vips []netip.Addr) error
-	// Assumed means that VIPs and Fit are guesses, which the user has not stated for these manifests. Findings that depend on
-	// them are notes.
+	// Guessed means that the user has not stated VIPs and CheckVIPCount for these manifests. Findings that depend on them are
+	// notes.
 	Assumed bool
 	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks (inbound connections to a VIP) cannot use.
 	// Findings about them are always notes.
@@ -68,8 +71,8 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	snap.Problems = nil
 	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
-	// Drop the notes about the same object in two directories, unless the directories may together form one --source directory.
-	// They may if they have a Node, and none of them is a --source directory by itself.
+	// The same object in two directories has caused a note. Keep it only if the directories may be meant as parts of one --source
+	// directory: they have a Node, and none is a --source directory by itself.
 	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
 		readProblems = slices.DeleteFunc(readProblems, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
@@ -77,6 +80,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 		found = withoutAbsentKinds(found, snap)
 		notes = withoutAbsentKinds(notes, snap)
 	}
+	// Add each problem's file and line. Report a pod template's problems for its workload, such as a Deployment.
 	r.locate(found)
 	found = r.attributeToWorkloads(found)
 	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
@@ -115,10 +119,13 @@ func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluste
 	})
 }
 
-// misplacedVIPs returns the Problems of VIPs that are a Node's address or lie in a pod CIDR. One case is only a note: the
-// manifests are no --source directory, and the Node has another address of the VIP's family. They may then come from a cluster
-// whose cloud provider lists a held VIP among the Node's addresses.
+// misplacedVIPs returns the Problems of VIPs that are a Node's address or lie in a pod CIDR.
+//
+// A cloud provider lists a held VIP among the Node's addresses, which is harmless. The manifests may have been exported from such
+// a cluster. So it is only a note if the Node also has another address of the VIP's family, unless the manifests are a --source
+// directory.
 func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
+	// The function argument says whether a Node lists the VIP only because it has held it.
 	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
 	certain := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
 		return len(r.sources) == 0 && slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool {
@@ -132,7 +139,7 @@ func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Assumed && g.VIPs != nil {
-		// A problem that disappears without the assumed VIPs is only a note.
+		// A problem that disappears without the guessed VIPs is only a note.
 		certain := setOf(Gateways{}.build(snap))
 		for i, p := range found {
 			found[i].Note = p.Note || !certain[p]
@@ -149,9 +156,12 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	return append(found, withoutFwmark...)
 }
 
-// possibleOverlaps returns the overlaps between routes that are not among found. It returns none if a pod has an address,
-// because running pods show which routes are used together, and found has those overlaps. The result is notes if the manifests
-// have Pods and no pod templates: none of those Pods has both routes, or found would have the overlap.
+// possibleOverlaps returns the overlaps between routes that found lacks. Two routes that overlap matter only to a pod that has
+// both, and found has those cases. What else is reported depends on the pods in the manifests:
+//
+//   - If a pod has an address, the manifests show running pods, and so which routes are used together. Nothing is returned.
+//   - If there are Pods but no pod templates, none of the Pods has both routes. The overlaps are notes.
+//   - Otherwise the overlaps are problems.
 func possibleOverlaps(snap cluster.Snapshot, found []cluster.Problem) []cluster.Problem {
 	if slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
 		return nil

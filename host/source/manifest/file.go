@@ -34,10 +34,10 @@ func stampOf(info fs.FileInfo, err error) stamp {
 
 // fileState is what the polls remember of one file.
 type fileState struct {
-	last      stamp     // at the last poll
+	last      stamp     // the stamp at the last poll
 	since     time.Time // when the stamp last changed
 	polls     int       // how many polls found it waiting to be read
-	read      stamp     // the stamp when it was last read
+	read      stamp     // the stamp when the file was last read
 	hash      uint64    // of what was read
 	readError string    // why it could not be read
 }
@@ -106,10 +106,13 @@ func (s *Source) update(path string, f *fileState, text []byte, err error) {
 
 var errWriting = errors.New("another process is writing the file")
 
-// readWhole reads a file, or returns errWriting if it may be half written. The kernel grants a read lease (fcntl(2)) only while
-// nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file system without
-// leases, the file counts as complete if unchanged is true: its stamp is the same as at the last poll. idle means that the
-// stamp has been the same for writerTimeout. Such a file is always read, even if it is open for writing.
+// readWhole reads a file, or returns errWriting if it may be half written. It finds that out with a read lease (fcntl(2)). The
+// kernel grants one only while nobody has the file open for writing, and a writer that opens it then waits until the read is
+// done.
+//
+// unchanged means that the file's stamp is the same as at the last poll. On a file system without leases, such a file counts as
+// complete. writerTimedOut means that the stamp has been the same for writerTimeout. Such a file is always read, even if it is
+// open for writing.
 func readWhole(path string, unchanged, idle bool) ([]byte, error) {
 	f, err := safefile.Open(path)
 	if err != nil {

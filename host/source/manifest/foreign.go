@@ -33,8 +33,8 @@ const (
 // mentionsOurs matches the signs that an unparsable text was meant for Sallyport.
 var mentionsOurs = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(EgressRoute|Pod|Namespace|Node)\b`)
 
-// skip reports whether an unparsable document may be skipped. It must come from a directory given to sallyport check, and be
-// either other software's or a template, which can be read only after rendering.
+// maySkip reports whether an unparsable document may be skipped. It must come from a directory given to sallyport check. It must
+// also be either other software's, or a template, which can be read only after rendering.
 func (p *parser) skip(d *document) bool {
 	switch {
 	case p.origin != checkedFolder:
@@ -59,7 +59,7 @@ func (p *parser) noteTemplate(d *document) {
 	}
 }
 
-// unrendered reports whether the text has template actions, or variables for Flux to substitute.
+// isUnrendered reports whether the text has template actions, or variables for Flux to substitute.
 func unrendered(text []byte) bool {
 	return bytes.Contains(text, []byte("{{")) || bytes.Contains(text, []byte("${"))
 }
@@ -71,7 +71,7 @@ var (
 
 func init() { utilruntime.Must(corev1.AddToScheme(core)) }
 
-// foreign reports whether the object belongs to other software. It returns false for an object that looks like a misspelling of
+// isForeign reports whether the object belongs to other software. It returns false for an object that looks like a misspelling of
 // one of kindsOfOurs, so that the typo is reported.
 func foreign(h header) bool {
 	switch {
@@ -80,7 +80,7 @@ func foreign(h header) bool {
 	// A document without a kind is no Kubernetes object, unless it has the apiVersion of one.
 	case h.Kind == "":
 		return h.APIVersion == "" || h.APIVersion == "v2" // Helm's Chart.yaml
-	// A real kind of the core group that Sallyport does not read, such as ConfigMap.
+	// In the core group, a kind is foreign if it exists and Sallyport does not read it, such as ConfigMap.
 	case h.APIVersion == "v1":
 		return core.Recognizes(corev1.SchemeGroupVersion.WithKind(h.Kind)) && !slices.Contains(kindsOfOurs, h.Kind)
 	}
@@ -118,8 +118,8 @@ type podTemplate struct {
 	} `json:"spec"`
 }
 
-// workload reads the pod template of an object of any kind, if it has one. It adds the template to p.objects as a Pod. path is
-// the object's place in its document: "", or "items[3]." in a List.
+// addPodTemplate adds the pod template of an object of any kind, if it has one, to p.objects as a made-up Pod. path is the
+// object's place in its document: "", or "items[3]." in a List.
 func (p *parser) workload(d *document, path string, k key, raw []byte) {
 	var o struct {
 		Template podTemplate `json:"template"`
@@ -152,12 +152,11 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 	}
 }
 
-// attributeToWorkloads makes the problems of pod templates name their workload, instead of the Pod that parser.workload made
-// up.
+// attributeToWorkloads makes the problems of pod templates name their workload, instead of the Pod that addPodTemplate made up.
 //
-// It also drops the problems that only show that the checked manifests are part of a whole. One cause is a namespace that they
-// lack, or that is chosen only when they are applied. The other is that they have no routes at all: UnknownRoute is then kept
-// only for plain Pods.
+// It also drops the problems that arise only because the checked manifests are not the whole cluster:
+//   - A workload or a Service is in a namespace that the manifests lack, or that is chosen only when they are applied.
+//   - An annotation names an unknown route, and the manifests have no routes at all. That is still reported for a plain Pod.
 func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
 	hasNamespace, hasRoutes := map[string]bool{}, false

@@ -49,9 +49,8 @@ func parseAs(from origin, path string, text []byte, intern objects.Intern) conte
 	return p.contents
 }
 
-// read parses the file's text. Here and below, a document that cannot be parsed is refused, unless skip finds that it may be
-// ignored: `sallyport check` tolerates templates and other software's files. The empty arguments of refuse say that no object
-// or field is known.
+// read parses the file's text. Here and below, p.refuse reports a document that cannot be parsed. Its empty arguments say that no
+// object or field is known. p.skip is asked first, because `sallyport check` tolerates templates and other software's files.
 func (p *parser) read(text []byte) {
 	text = decode(text) // to UTF-8, without a byte order mark
 	p.blank = len(bytes.TrimSpace(text)) == 0
@@ -107,7 +106,7 @@ func (p *parser) json(text []byte) {
 		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
-	line, counted := 1, 0 // line is the line number at the offset counted
+	line, counted := 1, 0 // line is the number of the line that has the byte offset countedUpTo
 	for {
 		start := decoder.InputOffset()
 		err := decoder.Decode(new(skipped)) // only finds the end of the value

@@ -23,8 +23,8 @@ type folder struct {
 	problem cluster.Problem
 }
 
-// fullScanEvery is the number of polls from one that checks every file to the next. The polls in between cost one system call
-// for each directory: creating, deleting or replacing a file changes its directory's stamp.
+// Only one poll in fullScanEvery checks every file. The others cost one stat(2) for each directory: creating, deleting or
+// replacing a file changes that result, the directory's stamp.
 const fullScanEvery = 10
 
 // poll scans the directory once, and sets s.changed if the objects or problems have changed, so that a new Snapshot is needed.
@@ -53,8 +53,9 @@ func (s *Source) poll(now time.Time) {
 	}
 }
 
-// present reports whether the directory can be scanned. A directory that has come back is scanned only once its files have
-// stopped changing. realDir is its path without links.
+// readyToScan reports whether the directory can be scanned now. After it was missing or replaced, somebody may still be copying
+// files into it, and a scan would take the rest for deleted. So it is ready only once its files have stopped changing. realDir is
+// its path without links.
 func (s *Source) present(realDir string) bool {
 	info, err := os.Stat(s.dir)
 	switch {
@@ -62,8 +63,8 @@ func (s *Source) present(realDir string) bool {
 	case !info.IsDir():
 		err = fmt.Errorf("%s is not a directory", s.dir)
 	case s.root != nil && !os.SameFile(info, s.root):
-		// The path leads to another directory than before. If a symbolic link was switched, its new target is taken for
-		// complete, so there is nothing to wait for. Any other replacement may still be filling up.
+		// The path leads to another directory than before. If a symbolic link was switched to a directory with manifests, that
+		// one counts as complete at once. Any other replacement may still be filling up.
 		if realDir != s.realDir && hasManifests(s.dir) {
 			s.root = info
 		} else {
@@ -78,7 +79,8 @@ func (s *Source) present(realDir string) bool {
 	if s.root != nil {
 		return true
 	}
-	// s.root is nil, so this is the first poll, or the directory was unreadable. Only in the second case does top exist.
+	// s.root, the directory's stat(2) result, is nil at the first poll, and after the directory was unreadable. Only in the
+	// second case does s.folders have an entry for it.
 	if top := s.folders[s.dir]; top != nil {
 		if !s.refilled() {
 			return false
@@ -118,7 +120,7 @@ func (s *Source) markUnreadable(err error) {
 	s.changed = true
 }
 
-// refilled reports whether a directory that has come back is complete: two polls in a row found the same files in it. An
+// isCompleteAgain reports whether a directory that has come back is complete: two polls in a row found the same files in it. An
 // empty directory does not count if it had files before.
 func (s *Source) refilled() bool {
 	files, _, err := list(s.dir)
@@ -236,8 +238,9 @@ func (s *Source) dropFolder(dir string) {
 	delete(s.folders, dir)
 }
 
-// deletions are the files that are gone. They count as deleted only when a poll finds no further ones. A directory that
-// vanishes must keep its objects, but `rm -r` deletes the files first, which would look like ordinary deletions.
+// deletions are the files that are gone, but whose objects are still in effect. If the whole directory vanishes, its objects must
+// stay. But `rm -r` deletes the files first, which looks like ordinary deletions. So files count as deleted only once a poll
+// finds no further ones gone.
 type deletions struct {
 	paths map[string]bool
 	first int  // the poll that found the first of them

@@ -38,8 +38,9 @@ func newStore() *store {
 	return &store{files: map[string]*file{}, copies: map[key]int{}}
 }
 
-// put replaces a file's contents. c.refused has the keys of the objects that are in the file but cannot be used, and each of
-// those keeps its earlier version. The zero key in c.refused stands for any object, so it keeps all that c lacks.
+// put replaces a file's contents. A mistake in the file must not remove an object, so an object that cannot be used keeps its
+// earlier version. c.refused has the keys of those objects. If the text is too broken to tell which object it was, c.refused has
+// the zero key. Every earlier object that c lacks then stays.
 func (s *store) put(path string, c contents) {
 	f, existed := s.files[path]
 	if !existed {
@@ -60,8 +61,8 @@ func (s *store) put(path string, c contents) {
 		earlier := kept(before.objects, c)
 		c.objects, c.problems = append(c.objects, earlier...), warnStillInEffect(c.problems, earlier)
 	}
-	// invalid has the readable parts of refused routes, whose pods must fail closed. Keep those too if the file may still have
-	// them.
+	// c.invalid has the readable parts of refused routes, whose pods must fail closed. If the new text has none, but has a part
+	// that could be any object (the zero key), keep the earlier ones.
 	if c.invalid == nil && slices.Contains(c.refused, key{}) {
 		c.invalid = before.invalid
 	}
@@ -102,7 +103,8 @@ func (s *store) unreadable(path string, err error) {
 	}}})
 }
 
-// kept returns the earlier objects that stay in effect: those that c lacks but may have among its refused objects.
+// stillInEffect returns the objects of a file's earlier version that must stay. An object stays if the new contents c lack it,
+// and one of c's refused objects could be its broken new version.
 func kept(before []object, c contents) []object {
 	now := make(map[key]bool, len(c.objects))
 	for _, o := range c.objects {
@@ -133,9 +135,14 @@ func warnStillInEffect(problems []cluster.Problem, kept []object) []cluster.Prob
 	return problems
 }
 
-// refusedKeys is a set of keys of refused objects, in which a key may be incomplete. A misspelt kind is stored as "", and an
-// object without a name as the zero key. A missing namespace matches every namespace. So each key is also stored with
-// anyNamespace, where mayBe looks up the objects that have none.
+// refusedKeys is a set of keys of refused objects. It serves to find the earlier object that a broken one was meant to be,
+// although a part of its key may be unreadable:
+//
+//   - If the kind is misspelt, it is stored as "", which matches every kind.
+//   - If the namespace is missing, it is "", which matches every namespace.
+//   - If the name is missing, the zero key is stored, which matches every object.
+//
+// An earlier object may lack a namespace too. So each key is stored a second time with anyNamespace, where mayBe looks those up.
 type refusedKeys map[key]bool
 
 const anyNamespace = "*"

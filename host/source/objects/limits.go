@@ -33,9 +33,9 @@ func tooManyRanges(all []cluster.Destination) field.ErrorList {
 		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostDestinationRanges))}
 }
 
-// countRanges counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports. It
-// returns the sum. Each CIDR or exception that lies within a destination counts as one range, including the destination's own
-// CIDR.
+// countRanges estimates how many nftables set elements the destinations need. A destination counts as one address range, plus
+// one for each exception or other destination inside it. That number is multiplied by its ports. For example, 10.0.0.0/8 with
+// two exceptions and four ports counts as 3 × 4 = 12.
 func countRanges(all []cluster.Destination) (n int) {
 	for _, whole := range all {
 		ranges := 0

@@ -7,9 +7,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Reported converts the part of a route's status that agents need: whether it describes the current spec, and the condition
-// Dropping, by which the gateways say that the route's traffic is dropped. It ignores a condition that was written for an
-// earlier generation of the spec, which a gateway of an older release leaves in place.
+// Reported converts the two facts that agents need from a route's status. Pending says that the status does not describe the
+// current spec yet. Problems has the condition Dropping, by which the gateways say that the route's traffic is dropped.
+//
+// A condition is ignored if it was written for an earlier generation of the spec. A gateway of an older release leaves such a
+// condition in place.
 func Reported(r *v1alpha1.EgressRoute) cluster.Reported {
 	out := cluster.Reported{Pending: r.Status.ObservedGeneration != r.Generation}
 	for _, c := range r.Status.Conditions {

@@ -47,9 +47,11 @@ func transitions(r Route, to Status) []Event {
 	return events
 }
 
-// PodEvents returns the events that describe the pods' current state. The event Steered lists a pod's routes, except those that
-// drop traffic. After it come the pod's warnings: its own problems, the problems of its namespace's annotation if the pod has
-// none of its own, and the problems for which its routes drop traffic. ChangedEvents picks the events to record.
+// PodEvents returns the Kubernetes events that describe the pods' current state. ChangedEvents picks those to record. A pod gets:
+//   - the event Steered, which lists its routes, except those that drop traffic;
+//   - a warning for each problem for which one of its routes drops traffic;
+//   - a warning for each problem of its own;
+//   - a warning for each problem of its namespace's annotation, unless the pod has its own annotation.
 func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
 	// affected maps a pod or a namespace to the pods that its problems concern.
 	affected := make(map[cluster.Object][]Object, len(pods))
@@ -109,9 +111,9 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 	return slices.Compact(events)
 }
 
-// PodEventsAfter is like PodEvents, but includes the problems that the gateways have written to the routes' status. While the
-// status of one of a pod's routes is not up to date, the pod keeps its events in before, the previous result, and gains only
-// warnings.
+// PodEventsAfter is like PodEvents, but includes the problems that the gateways have written to the routes' status. before is its
+// previous result. A route's status may not describe the current spec yet (Pending). Until it does, the route's pods keep their
+// previous events, and gain only warnings.
 func PodEventsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
 	pending := map[string]bool{}
 	problems = slices.Clone(problems)

@@ -17,8 +17,8 @@ const (
 	// outageGrace is how long an outage must last before it changes the condition Ready. It gives a holder with a fault the time
 	// to hand its VIP to a healthy gateway.
 	outageGrace = 4 * time.Second
-	// newHolderGrace is how long a new holder's outages do not count as lasting, because it may have found them while it was a
-	// standby.
+	// newHolderGrace is how long after a change of the holder no outage counts as lasting. The new holder may have found the
+	// outage while it was a standby.
 	newHolderGrace = 2 * time.Second
 	// detectionTime is how long a new holder may need to detect an outage that the last holder had too.
 	detectionTime = 12 * time.Second
@@ -37,12 +37,13 @@ type vipFault struct {
 // episode is a period in which the VIP's successive holders all had one kind of fault.
 type episode struct{ first, last time.Time }
 
-// Observe returns the outages that apply to each VIP at its present holder, and sets Lasting in those that have lasted.
-// own are the outages that this gateway has or would have as a holder. reported has the faults that other holders report.
+// Observe returns, by VIP, the outages at its present holder. It sets Lasting in those that are old enough to change a condition.
+// ownOutages are those that this gateway has, or would have as a holder. reportedFaults has, by VIP, the faults that another
+// holder reports.
 //
-// Another holder reports only the kinds of its faults, not the affected routes. But it keeps its VIP only while no gateway is
-// healthier, so this gateway has those faults too. This gateway's own outages of those kinds therefore show which routes are
-// affected.
+// Another holder reports only the kinds of its faults, and not which routes they affect. Observe infers the routes. That holder
+// would have handed its VIP to a healthier gateway, so this gateway must have the same faults. Its own outages of those kinds
+// therefore show the routes.
 func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
@@ -58,13 +59,14 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[net
 		}
 		for _, o := range own {
 			switch {
-			// Held means that this gateway is the holder. Old evidence (Stale) may only explain the fault of another holder.
+			// Skip an outage of other VIPs. If this gateway is the holder (Held), also skip one whose evidence is old (Stale).
+			// Old evidence serves only to explain a fault that another holder reports.
 			case !o.Affects(v.Addr), o.Stale && v.Held:
 				continue
 			case o.Fault == 0: // the cause is not on a gateway, so the outage applies to any holder
 			case v.Held:
 				o.Cause = fmt.Sprintf("node %s holds %s, but cannot carry the traffic: %s", s.Node, v.Addr, o.Cause)
-			case o.Fault&^theirs == 0: // the other holder reports the same faults
+			case o.Fault&^theirs == 0: // another gateway is the holder, and reports all faults of this outage
 				o.Cause = ofHolder(o.Fault)
 			default:
 				continue
@@ -78,7 +80,8 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[net
 	return found
 }
 
-// extend records that the VIP's holder has the faults, and returns for how long its holders have had one of them.
+// recordFaults records that the VIP's holder has the faults now. It returns the age of the oldest of their episodes. An episode
+// continues if its fault is seen again within detectionTime.
 func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (longest time.Duration) {
 	if t.episodes == nil {
 		t.episodes = map[vipFault]episode{}
@@ -97,9 +100,11 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 }
 
 // outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the condition
-// Dropping. It is Unknown, with the previous message, while a new holder may not have detected the previous outage yet (see
-// detectionTime). That wait also ends when the condition has been Unknown for as long, so a VIP that keeps moving cannot prolong
-// it.
+// Dropping.
+//
+// After a failover, the new holder may not have detected the previous holder's outage yet. The route must not look healthy
+// meanwhile. So for detectionTime, outage returns the previous message with Unknown. A VIP that keeps moving cannot prolong this
+// wait, because it also ends once the condition has been Unknown for that long.
 func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
 	before := r.Status.Programmed // as last written to the API
 	for _, v := range vips {

@@ -16,8 +16,8 @@ import (
 // This file computes the status of an EgressRoute (the conditions Accepted, Programmed, Ready and Dropping), and decides which
 // gateway replica writes it.
 
-// NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less. So it
-// causes only the event for the new holder, and none for losing and regaining the Programmed condition.
+// NoHolderGrace is how long a VIP must be without a holder before a route's status says so. A failover takes far less. It
+// therefore causes one event, for the new holder, and the Programmed condition stays true.
 const NoHolderGrace = 5 * time.Second
 
 // Change is a status to be written.
@@ -76,14 +76,18 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 	}
 }
 
-// IsWriterOf reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so one
-// holder means one writer. If that VIP has no holder, the writer is the holder of the lowest VIP that has one, among the VIPs
-// that all gateways are configured with. If no VIP has a holder, the first of the reachable voters does. Nobody writes while
-// another VIP of the route may just be moving to another gateway.
+// IsWriterOf reports whether this replica writes the route's status. Only one replica should. The writer is the first of these
+// that exists:
 //
-// That first voter may be cut off from a live holder, or from another replica that sees no holder either. So that voter never
-// overwrites a Programmed condition that became true after it last saw a holder. It also does not write again once the status
-// says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
+//   - The holder of the route's first VIP.
+//   - The holder of the lowest VIP that has one. Only the VIPs that all gateways are configured with count.
+//   - The first of the reachable voters.
+//
+// Nobody writes while a VIP of the route has been without a holder for less than NoHolderGrace, because it may just be moving.
+//
+// In a partition, each side may choose its own writer, and the two must not correct each other forever. So a replica that sees no
+// holder of the first VIP keeps a Programmed condition that became true after it last saw one. And the first voter does not write
+// again once the status says NoHolder.
 func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
 	if len(s.Abandoned) > 0 { // this gateway has stopped, and leaves these VIPs without a holder
@@ -118,13 +122,14 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 		}
 	}
 	p := r.Status.Programmed
+	// No VIP has a holder. Do not write if that has only just begun, or if the status of this generation already says so.
 	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
 		return false
 	}
 	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name
 }
 
-// isForeign reports whether the route has a VIP that only other gateways know, as during a rollout.
+// hasVIPOnlyOnOthers reports whether the route has a VIP that only other gateways know, as during a rollout.
 func (s ReplicaState) isForeign(r Route) bool {
 	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.OnlyOnOthers, addr) })
 }
@@ -255,7 +260,8 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 	return all
 }
 
-// vipCondition returns the Programmed condition for one VIP. lost says what happens to the traffic if it has no holder.
+// vipCondition returns the Programmed condition for one VIP. consequence says what happens to the traffic if it has no holder.
+// v.Held means that this gateway is the holder.
 func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 	not := func(reason, format string, args ...any) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
@@ -265,7 +271,7 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 		return not(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, lost, s.Name)
 	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
-	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP's node= excludes this gateway's node
+	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP is limited to other nodes, which v.Nodes names
 		return not(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, lost, v.Nodes)
 	case !v.Held && v.WhyIneligible != "" && !v.ExcludedByNode:
 		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.WhyIneligible)
@@ -286,8 +292,8 @@ func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
 	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr)}
 }
 
-// cloudCondition reports the first problem of a VIP's mover, the command that calls the cloud's API. A mover that fails does
-// no harm while the cloud delivers the VIP here.
+// cloudCondition reports the first problem of a VIP's mover, the command that calls the cloud's API. A mover that fails does no
+// harm while the cloud delivers the VIP here. So the condition stays true if that is the only problem.
 func cloudCondition(v status.VIP) Condition {
 	p := v.Cloud.Problems[0]
 	c := Condition{Status: False, Reason: string(p.Reason), Message: fmt.Sprintf("%s: %s", v.Addr, p.Message)}

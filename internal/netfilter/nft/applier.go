@@ -22,7 +22,7 @@ type Applier struct {
 	mu  sync.Mutex // one transaction at a time: two would undo each other
 
 	mirrors map[wire.Table]*mirror                    // cached copies of the kernel's tables
-	cache   *flattenCache                             // the disjoint ranges that the last Apply has computed
+	cache   *flattenCache                             // the last Apply's CIDRs as disjoint ranges, for reuse
 	owning  bool                                      // tables get this process as their owner (NFT_TABLE_F_OWNER): see Own
 	flags   uint32                                    // of new tables, unless owning
 	commit  func(*wire.Conn, *wire.Transaction) error // Conn.Commit, except in tests
@@ -62,7 +62,8 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 		have, err = m.read()
 	}
 	if err == nil {
-		// An earlier process may have left the table, and a temporary copy of it (a stand-in: see replace).
+		// The table may be an earlier process's, so become its owner. That process may also have left the temporary copy
+		// (stand-in) that replace makes.
 		a.takeOwnership(m)
 		err = m.removeStandIn()
 	}
@@ -75,16 +76,18 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 
 // write brings the table from have to want. It changes the table in place if it can, and otherwise replaces it.
 func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err error) {
-	want.numberClasses(have) // keeps the numbers that the kernel has for the classifiers' lists of targets
+	want.numberClasses(have) // each list of destinations (class) keeps the number that it has in the kernel
 	flags, fits := have.flags, want.canUpdateInPlace(have)
 	if have.flags&a.flags != a.flags { // the table has lost flags, as after other software has saved and restored it
 		fits = false
 	}
+	// A table gets new flags if it is missing, if it cannot be updated in place, or if it is to be owned and lacks Persist. That
+	// flag lets a table outlive its owner.
 	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change
-	// A table is also replaced if it needs the flag Persist, which lets it outlive its owner, and lacks it.
+	// Replace an existing table if it cannot be updated in place, or if it is to gain Persist, which only a new table can.
 	replace := have.exists && (!fits || flags&^have.flags&wire.Persist != 0)
 	switch {
 	case replace:

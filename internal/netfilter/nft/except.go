@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// A classifier looks a packet up by the class number of its source, and by its destination (see class.go). Classifier.Except
-// lists the destinations that must never match.
+// A classifier looks a packet up in two steps (see class.go). The source address gives a class number, and that number and the
+// destination give the result. This file implements Classifier.Except, the destinations that must never match.
 
 // exceptedClass is the class number given to packets with such a destination. No map has an entry for it, so they match no
 // target.
@@ -21,9 +21,9 @@ const exceptedClass = defaultClass - 1
 // except adds the nftables sets for Classifier.Except, and returns the statements that look a packet's destination up in
 // them. Classifiers with the same exceptions share the sets.
 //
-// Each prefix length has a hash set. A cluster has thousands of excepted CIDRs, such as the nodes' addresses, but few lengths.
-// A new node then only adds its own elements. In a set of intervals, it would also have to merge or split the adjacent
-// intervals.
+// There is one hash set for each prefix length, and the packet's destination is masked to that length for the lookup. A cluster
+// has thousands of excepted CIDRs but few lengths, such as /32 for the nodes and /24 for their pod CIDRs. A new node then only
+// adds its own elements. In one set of intervals, it would also have to merge or split the adjacent intervals.
 func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
 	// Shared sets are named after the first classifier that has these exceptions.
 	owner := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
@@ -36,7 +36,7 @@ func (w *wantedTable) except(c netfilter.Classifier, all []netfilter.Classifier)
 	}
 	byLength := map[int][]element{}
 	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", owner.Name, bits) }
-	// raw is the prefix's address in binary. keys skips the prefixes of the other address family.
+	// w.keys yields the index and the binary address of each exception that is of this table's address family.
 	for i, raw := range w.keys(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
 		bits := c.Except[i].Bits()
 		list := byLength[bits]

@@ -62,8 +62,8 @@ func features(f family) []feature {
 	}
 }
 
-// Missing names the kernel options that our rules need and that this kernel lacks. It tries IPv4, and IPv6 if this
-// applier has a table of that family.
+// Missing names the kernel options that our rules need and that this kernel lacks. It tries IPv4, and IPv6 if this applier has a
+// table of that family. The rare features of a family are tried only if the kernel has refused one of its tables.
 func (a *Applier) Missing(context.Context) (names []string, err error) {
 	// refused has the families to try, and whether the kernel has refused the last write of one of their tables.
 	refused := map[family]bool{ipv4: false}
@@ -104,6 +104,7 @@ func missing(c *wire.Conn, f family, features []feature) (names []string, err er
 	}
 	lacks := map[string]bool{}
 	for _, p := range features {
+		// A feature is missing if its basis is, or if its trial fails. Only the second case is reported.
 		if lacks[p.option] = lacks[p.basis] || try(c, f, p) != nil; lacks[p.option] && !lacks[p.basis] {
 			names = append(names, p.option)
 		}

@@ -11,9 +11,10 @@ import (
 // disjoint ranges (boxes), from one Apply to the next. A change of one route leaves the other lists as they were, and
 // flattening a list takes far longer than comparing it.
 type flattenCache struct {
-	seed        maphash.Seed
-	before, now map[uint64]flatTargets // used by the previous and by the current Apply, by the hash of the targets
-	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
+	seed maphash.Seed
+	// The results that the previous and the current Apply have used, by the hash of the targets.
+	before, now map[uint64]flatTargets
+	// buffers holds the elements of large nftables sets and maps, by name. Each Apply reuses their memory.
 	buffers   map[string]elements
 	questions map[queryRuleKey][]kernelRule // compiled rules that match a DNS query name
 }
@@ -41,13 +42,12 @@ func (f *flattenCache) buffer(set string, n int) elements {
 	return f.buffers[set]
 }
 
-// startApply begins the compilation of a table. The next call of startApply drops the cache entries that this table has not
-// used.
+// startApply must be called before a table is compiled. It drops the cached results that the last Apply has not used.
 func (f *flattenCache) startApply() {
 	f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now))
 }
 
-// of returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
+// flatten returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
 func (f *flattenCache) of(targets []netfilter.Target) []netfilter.Box {
 	at := f.hash(targets)
 	known, is := f.now[at]

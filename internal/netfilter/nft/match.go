@@ -53,8 +53,8 @@ func (w *wantedTable) match(m netfilter.Match) wire.Statement {
 	return wire.All(first, second, matchConnection(m), connMarkIn(m.ConnMarkIn), w.matchLookups(m), matchRate(m.Above))
 }
 
-// matchRate must be the last match, because each packet that reaches it takes tokens. The bucket for packets holds a tenth of a
-// second.
+// matchRate must be the last match, because each packet that reaches it takes tokens. A packet rate allows a burst of a tenth of
+// a second's packets.
 func matchRate(r netfilter.Rate) wire.Statement {
 	switch {
 	case r.PerSecond == 0:
@@ -67,8 +67,9 @@ func matchRate(r netfilter.Rate) wire.Statement {
 
 // matchMark matches a fwmark that has the value is, and not the value isNot. Either may be nil.
 //
-// A mask may have extra bits, which belong to other software, above Sallyport's own bits (Masked.Field). A fwmark with an extra
-// bit counts as the value zero, so a test for zero cannot be a plain comparison.
+// A mask may have extra bits above Sallyport's own bits (Masked.Field). A fwmark with an extra bit is other software's, and
+// counts as the value zero. For example, the mask 0x9f00 has the own bits 0x1f00 and the extra bit 0x8000. The fwmarks 0 and
+// 0x8100 both count as zero, so a test for zero cannot be a plain comparison.
 func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
 	zeroWithExtraBits := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
 	if zeroWithExtraBits(is) {
@@ -140,6 +141,7 @@ func (w *wantedTable) matchHeaders(m netfilter.Match) (s wire.Statement) {
 		s = append(s, wire.TCPFlags.Masked(wire.Byte(syn)).IsNot(wire.Byte(0))...)
 	}
 	if m.Data {
+		// Match only packets that are longer than a TCP keepalive.
 		const keepalive = 32 + 1 // a TCP header with timestamps, and the one byte that RFC 9293 allows in a keepalive
 		// IPv4's total length includes the IP header. IPv6's payload length does not.
 		length, header := wire.Network(2, 2), uint16(20)

@@ -22,13 +22,13 @@ type mirror struct {
 	conn      *wire.Conn      // reads and writes the table; nil before the first use
 	socket    *netlink.Socket // receives events; nil if not subscribed
 
-	have        *kernelTable              // nil if the table must be read again
+	have        *kernelTable              // the copy; nil if the table must be read again
 	events      map[string][]elementEvent // by set; received, but not yet merged into have
 	generation  uint32                    // the generation of the ruleset that have reflects
 	checkedUpTo uint32                    // the generation after the last Apply, which has repaired all earlier changes
 	owned       bool                      // conn owns the table (NFT_TABLE_F_OWNER), so no other program can change it
-	refused     bool                      // the last Apply failed
-	standInGone bool                      // no temporary copy of the table (see Applier.replace) is left in the kernel
+	refused     bool
+	standInGone bool // no temporary copy of the table (see Applier.replace) is left in the kernel
 }
 
 // eventBufferSize has room for the events of some ten thousand elements between two Applies.
@@ -53,8 +53,9 @@ func (m *mirror) current() (*kernelTable, error) {
 	return m.read()
 }
 
-// read reads the whole table. Events from before the read may still arrive afterwards. Each sets m.generation back to its own,
-// older generation. So current does not trust the copy until the last of those events has arrived.
+// read reads the whole table. Events from before the read may still arrive afterwards, and each sets m.generation back to its
+// own. That is safe: the generation then differs from the kernel's, so current does not trust the copy until the last of those
+// events has arrived.
 func (m *mirror) read() (have *kernelTable, err error) {
 	m.have = nil
 	m.readEvents()

@@ -30,7 +30,8 @@ func ForeignWrites() ([]netfilter.Writes, error) {
 			clear(found)
 			return everyRule(f, func(at chainID, expressions string) error {
 				rule := effectOf(expressions)
-				// In such a chain, clearing mark bits is harmless. Count only the bits that the rule may set.
+				// A later NAT chain in prerouting may safely clear mark bits (see isPreroutingNAT). For such a chain, count only
+				// the bits that the rule may set.
 				if rule.mark != rule.markSet && isPreroutingNAT(at) {
 					rule.mark = rule.markSet
 				}
@@ -141,8 +142,8 @@ type register struct {
 	value   string // the constant that an immediate expression has loaded
 }
 
-// changedBits returns which bits of a mark can change if the register is written to that mark. of is "meta" for the fwmark, or
-// "ct" for the ct mark.
+// changedBits returns which bits of a mark can change if the register is written to that mark. The argument is "meta" for the
+// fwmark, or "ct" for the ct mark.
 func (r register) changedBits(of string) uint32 {
 	if r.of != of {
 		return allBits
@@ -167,6 +168,7 @@ func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]r
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
 		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
+	// load records that the expression fills its destination register: with a mark, or with something unknown.
 	load := func(dreg uint16) {
 		regs[num(dreg)] = register{}
 		if mark {
@@ -220,6 +222,7 @@ func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]r
 
 // target records what an iptables target writes. info is its struct from include/uapi/linux/netfilter/xt_*.h.
 func (e *ruleEffect) target(name string, revision uint32, info string) {
+	// word returns the ith 32-bit field of info.
 	word := func(i int) uint32 {
 		if len(info) < 4*i+4 {
 			return 0
@@ -255,9 +258,10 @@ func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VA
 
 func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 
-// foreignChains lists other programs' chains, each with the text that describe returns for it. It leaves out a chain for which
-// that text is "". The argument has of describe says whether matches accepts any rule in the chain's scope. scope maps a chain
-// to the ID under which rules are grouped: the chain itself, or its whole table.
+// foreignChains lists the chains of other programs for which describe returns a text, each with that text.
+//
+// describe is told whether matches accepts any rule in the chain's scope. scope chooses how far that reaches. If it returns its
+// argument, only the chain's own rules count. If it clears the chain's name, all rules of the table count.
 func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, wire.Inet} {

@@ -30,9 +30,10 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	if !have.exists {
 		return []netfilter.Pending{{Object: fmt.Sprintf("table %s %s", f, t.Name), Text: "is missing"}}, nil
 	}
-	want.numberClasses(have) // use the kernel's numbers for the classes, so that elements can be compared
+	// A class is a numbered list of destinations. Use the kernel's numbers, so that set elements can be compared.
+	want.numberClasses(have)
 	var out []netfilter.Pending
-	// The first argument becomes Pending.Set, which tells a fault of a set from one of the rules.
+	// add reports a difference. set is true if it is in a set, and false if it is in the table or a chain.
 	add := func(set bool, kind, name, format string, args ...any) {
 		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
 	}
@@ -79,14 +80,19 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	return slices.Compact(out), nil // one netfilter.Rule may be several rules in the kernel
 }
 
-// elementFilter returns a function that reports whether an element belongs to one of the addresses, or to one of their classes,
-// or to the class of all other sources. A classifier maps each source address to a class, which is a numbered list of
-// destinations. The elements of kinds that belong to no address always count.
+// elementFilter returns a function that reports whether a set element affects the packets of the addresses in about. A classifier
+// looks a packet up in two steps: its source address gives a class, and the class and its destination give the result. So these
+// elements count:
+//
+//   - Those whose key has one of the addresses.
+//   - The destinations of those addresses' classes, and of defaultClass, which all other sources have.
+//   - All elements of the sets that are not about single addresses, such as those keyed by a mark.
 func (w *wantedTable) elementFilter(about []netip.Addr, have map[string]elements) func(setKind, key) bool {
 	addrs, classes := map[string]bool{}, map[uint32]bool{defaultClass: true}
 	for _, a := range about {
 		addrs[string(a.AsSlice())] = true
 	}
+	// Collect the addresses' classes, from the wanted maps and from the kernel's. An address may have a second, fallback class.
 	for _, c := range w.classifiers {
 		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)], w.sets[fallbacksMap(c.name)].elements, have[fallbacksMap(c.name)]} {
 			for _, e := range sources {

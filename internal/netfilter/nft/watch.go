@@ -14,9 +14,11 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Watch calls changed when another program has changed a table with one of the names, which is possible only while this process
-// does not own the table (see Own). IPTablesFilter is the host's own table, in which Sallyport has only some rules. For that name
-// Watch calls changed when any program has deleted one of those rules. It returns when ctx is done.
+// Watch calls changed when one of the named tables needs a repair. It returns when ctx is done.
+//
+// One of Sallyport's tables needs that when another program has changed it, which is possible only while this process does not
+// own the table (see Own). The name IPTablesFilter stands for the host's filter table, in which Sallyport has only some rules.
+// That table needs a repair when any program has deleted one of those rules.
 func (a *Applier) Watch(ctx context.Context, changed func(wire.Table), names ...string) error {
 	return a.follower(changed, names...).Run(ctx)
 }
@@ -91,8 +93,9 @@ func decodeEvent(m syscall.NetlinkMessage) (f family, table string, newGeneratio
 	return family(m.Data[0]), table, newGeneration
 }
 
-// needsNoRepair reports whether a generation of the ruleset, which the socket with the given port made, needs no repair:
-// this applier does not keep the table, owns it, made that generation itself, or has checked the table since.
+// needsNoRepair reports whether a transaction can be ignored for the table. generation and senderPort are as in followTables.
+// It can be ignored if this applier does not manage the table, owns it, has sent the transaction itself, or has checked the
+// table since.
 func (a *Applier) needsNoRepair(t wire.Table, generation, port uint32) bool {
 	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()

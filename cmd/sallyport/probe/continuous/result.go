@@ -18,21 +18,21 @@ const (
 type Result struct {
 	Verdict   string             `json:"verdict"`
 	Failures  []string           `json:"failures,omitempty"`
-	Unchecked []string           `json:"unchecked,omitempty"` // what the server did not allow to be checked
+	Unchecked []string           `json:"unchecked,omitempty"` // the checks that were not possible with this server
 	Sources   map[netip.Addr]int `json:"sources,omitempty"`   // connections, by the source that the server saw
 	New       *New               `json:"new,omitempty"`       // nil if the first connection failed
 	Kept      *Kept              `json:"kept,omitempty"`      // nil without a long-lived TCP connection
 	UDP       *Kept              `json:"udp,omitempty"`       // nil without a long-lived UDP flow
 }
 
-// New has the statistics of the short connections that were opened throughout the measurement.
+// NewConnections has the statistics of the short connections that were opened throughout the measurement.
 type New struct {
 	Attempts          int     `json:"attempts"`
 	Lost              int     `json:"lost"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
-// Kept has the statistics of the long-lived TCP connection, or of the UDP flow.
+// LongLived has the statistics of the long-lived TCP connection, or of the UDP flow.
 type Kept struct {
 	Broken            bool    `json:"broken"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
@@ -66,7 +66,7 @@ func (t *tally) result(now time.Time) Result {
 			fail("the server saw the wrong source %s", source)
 		}
 	}
-	// series is the longest run of consecutive losses. --max-gap judges that run, so --max-loss, a percentage, leaves it out.
+	// longestRun is the most losses in a row. --max-gap judges that run, so --max-loss, a percentage, leaves it out.
 	all, lost, series := t.losses()
 	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
 	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {

@@ -19,8 +19,8 @@ type Transaction struct {
 
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
 type operation struct {
-	what    string   // for an error
-	options []string // the kernel build options (CONFIG_…) that the operation can do without
+	what    string   // describes the operation in an error
+	options []string // kernel options (CONFIG_…) that it uses; if they are missing, it is sent again with substitutes
 	table   Table
 	encode  func(*encoder)
 }
@@ -89,8 +89,8 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 	})
 }
 
-// AddRule appends a rule to a chain. The comment may be empty. In a table that the transaction replaces, a hash of the rule
-// precedes the comment, so that the rule can be compared with the kernel's later.
+// AddRule appends a rule to a chain. The comment may be empty. If the transaction replaces the whole table (ReplaceTable), a hash
+// of the rule is put before the comment. That hash later shows whether the kernel still has the same rule.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
 	if w := tx.tableSpecs[t]; w != nil {
