@@ -52,6 +52,7 @@ func TestBlockShowsInTheTools(t *testing.T) {
 	own := w.lastOfBlock(theVIP)
 	w.must(w.Manifests.WriteRoute("payments", poolSpec([]netip.Addr{own.Prev()}, "audit: true\n")))
 	w.seenEventually(selected(2), partner, own.Prev())
+	w.prints("audit --at $(date -u +%FT%T.%NZ) "+log+" --vip "+own.String(), "was held by n1") // the audit has begun
 	s, err := w.StartStream(selected(2), partner, pace)
 	w.must(err)
 	w.survive([]*lab.Stream{s})
