@@ -20,7 +20,7 @@ type hairpins struct {
 
 // endDisallowed deletes the conntrack entries of the hairpin connections that the new cluster state no longer allows. A gateway
 // does the same for external clients.
-func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
+func (h *hairpins) endDisallowed(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
 	before := h.allowed
 	// If a Service has moved to another VIP, its open connections at the former VIP may stay.
 	now := cluster.WithFormerVIPs(before, h.allowedCallbacks(snap, pods, plan))
@@ -53,10 +53,10 @@ func (h *hairpins) allowedCallbacks(snap cluster.Snapshot, pods []cluster.Pod, p
 // node is gone, and the next pod may get its address.
 func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
-	at, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
+	vipPort, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
 	// These name the Service that the pod may reach at this port; "" means none.
-	was, is := cluster.ServiceFor(before, protocol, o.Src, at), cluster.ServiceFor(now, protocol, o.Src, at)
+	serviceBefore, serviceNow := cluster.ServiceFor(before, protocol, o.Src, vipPort), cluster.ServiceFor(now, protocol, o.Src, vipPort)
 	// The connection has ended if the pod has lost the Service that it reached, or if it is a UDP flow to a former endpoint.
 	// Entries in other conntrack zones than 0, such as that of a gateway on this host, are not hairpin connections.
-	return e.Zone == 0 && (was != "" && was != is || is != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, at, endpoint))
+	return e.Zone == 0 && (serviceBefore != "" && serviceBefore != serviceNow || serviceNow != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, vipPort, endpoint))
 }

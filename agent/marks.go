@@ -21,7 +21,7 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 		a.marks = marks
 		a.formerVIPs = sweep.NewFormerVIPs(a.saved.Plan, reserved)
 	}
-	return a.formerVIPs.Needed(plan, a.marks)
+	return a.formerVIPs.UpdateNeeded(plan, a.marks)
 }
 
 // followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. Other software may set the same
@@ -35,5 +35,5 @@ func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 		}
 		a.saved = ctmark.View{}
 	}
-	a.ctMarks.Follow(view, run.policyRoutes)
+	a.ctMarks.AddView(view, run.policyRoutes)
 }

@@ -89,7 +89,7 @@ func (a *Agent) kernelPart() part {
 		Problems: sources{
 			func() []cluster.Problem { return apply.Stuck(a.cfg.NodeName, a.Healthy()) },
 			a.filter.Problems,
-			func() []cluster.Problem { return apply.TamperingProblems(a.loop.Undone()) },
+			func() []cluster.Problem { return apply.TamperingProblems(a.loop.ContestedObject()) },
 			a.tunnel.Check,
 			func() []cluster.Problem {
 				return routingProblems(a.tunnel, a.cfg.Tunnel.Device, a.wanted.Load(), a.loop.Err())

@@ -21,17 +21,17 @@ func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([
 		a.loop.Kick()
 	}
 	network.NoPodSinceBoot = a.gate.Closed() // the gate is the CNI plugin that makes pods wait after a boot
-	s := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
-	for _, t := range s.Lost {
-		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", t.Addr, "pod", t.Pod)
+	update := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
+	for _, ownership := range update.Lost {
+		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", ownership.Addr, "pod", ownership.Pod)
 	}
-	for _, t := range s.Regained {
-		a.log.Info("the pod has its address again", "address", t.Addr, "pod", t.Pod)
+	for _, ownership := range update.Regained {
+		a.log.Info("the pod has its address again", "address", ownership.Addr, "pod", ownership.Pod)
 	}
-	if s.RecheckIn > 0 {
-		time.AfterFunc(s.RecheckIn, a.loop.Kick)
+	if update.RecheckIn > 0 {
+		time.AfterFunc(update.RecheckIn, a.loop.Kick)
 	}
-	return s.Pods, a.outliers.Follow(s.Pods, a.podCIDRs(snap), network, a.podBridges, time.Now())
+	return update.Pods, a.outliers.Update(update.Pods, a.podCIDRs(snap), network, a.podBridges, time.Now())
 }
 
 // podCIDRs returns the node's pod CIDRs of both address families.
@@ -48,5 +48,5 @@ func (a *Agent) podBridges() []netip.Prefix {
 	if err != nil {
 		a.log.Warn("cannot find the subnet of a pod outside the pod CIDRs", "error", err)
 	}
-	return slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a.end(p.Addr().Is6())) })
+	return slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a.tunnelEndpoint(p.Addr().Is6())) })
 }

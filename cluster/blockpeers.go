@@ -40,7 +40,7 @@ func DecodeBlocks(advert []byte) Blocks {
 }
 
 // usesAddrOnlyIn reports whether a route has an egress IP that is in block but not in other. Either may be the zero Prefix.
-func (p Plan) usesOutside(block, other netip.Prefix) bool {
+func (p Plan) usesAddrOnlyIn(block, other netip.Prefix) bool {
 	return block != other && slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.EgressIPs(), func(a netip.Addr) bool { return block.Contains(a) && !other.Contains(a) })
 	})
@@ -60,14 +60,14 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	effect := ""
 	fix := "give all gateways the same --vip"
 	switch {
-	case p.usesOutside(theirs, own):
+	case p.usesAddrOnlyIn(theirs, own):
 		problem.Harm = Block.Of(vip) // ranks this gateway lower as a holder of the VIP
 		effect = ", so " + self + " cannot serve some routes"
-	case p.usesOutside(own, theirs) && other == holder:
+	case p.usesAddrOnlyIn(own, theirs) && other == holder:
 		problem.Effect = Drop
 		effect = ", so the holder " + other + " drops the traffic of some routes"
 		fix = "move the VIP with `sallyport handover`, and " + fix
-	case p.usesOutside(own, theirs):
+	case p.usesAddrOnlyIn(own, theirs):
 		effect = ", so " + other + " cannot serve some routes"
 	}
 	problem.Message = fmt.Sprintf("gateway %s has %s and gateway %s has %s%s: %s", other, describe(theirs), self, describe(own), effect, fix)

@@ -204,19 +204,19 @@ func (p Plan) CallbackPods(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 
 // ReserveGatewayPorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each.
 // These are the tunnel's UDP port, and the TCP port at which agents ask the holder for the addresses of FQDN destinations.
-func (p *Plan) ReserveGatewayPorts(tunnel, names uint16) []Problem {
-	return append(p.ReservePort(UDP, tunnel, "the tunnel's port"), p.ReservePort(TCP, names, "used by --names-port")...)
+func (p *Plan) ReserveGatewayPorts(tunnel, namesPort uint16) []Problem {
+	return append(p.ReservePort(UDP, tunnel, "the tunnel's port"), p.ReservePort(TCP, namesPort, "used by --names-port")...)
 }
 
 // ReservePort removes the callbacks on one port of the VIPs, and returns a Problem for each. otherUse says in the Problem's
 // message what else needs the port.
-func (p *Plan) ReservePort(protocol Protocol, port uint16, whose string) []Problem {
+func (p *Plan) ReservePort(protocol Protocol, port uint16, otherUse string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {
 		if c.Protocol != protocol || c.Port != port {
 			return false
 		}
-		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken, "%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, whose)
+		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken, "%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, otherUse)
 		return true
 	})
 	return found

@@ -48,5 +48,5 @@ func NewClusterIPs(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) C
 	if listed.Pods == nil {
 		return ClusterIPs{}
 	}
-	return ClusterIPs{Listed: Classifier("", listed, func(PlannedRoute) uint32 { return 1 }), Outside: outside(s, v6, podRanges)}
+	return ClusterIPs{Listed: Classifier("", listed, func(PlannedRoute) uint32 { return 1 }), Outside: outsideCluster(s, v6, podRanges)}
 }

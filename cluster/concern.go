@@ -21,7 +21,7 @@ type PodFilter struct {
 	sel          *selection // matches pods against the routes' selectors
 	nonPodLabels []string   // keys in podSelectors that pods usually lack; see reportForeignLabels
 
-	own          reserved // the cluster's own CIDRs
+	ownCIDRs     reserved // the cluster's own CIDRs
 	destinations []Destination
 	// bounds divides the address space into intervals, so that all addresses of an interval are in the same destinations. It has
 	// the sorted addresses at which a destination or one of its exceptions begins or ends. 203.0.113.0/24, for example, adds
@@ -49,7 +49,7 @@ const (
 
 // NamedInProblem reports whether a Problem's message names the fact's example pod. Build names the pod with the lowest address,
 // so that pod must be the example.
-func (f Fact) Named() bool { return f.kind == inDestination }
+func (f Fact) NamedInProblem() bool { return f.kind == inDestination }
 
 // NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the Snapshot's Routes, Namespaces, Nodes and
 // InternalRanges.
@@ -57,7 +57,7 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 	var ignored problems // Build reports these
 	routes := byPrecedence(s.Routes, &ignored)
 	c := &PodFilter{node: node, namespaces: s.Namespaces, sel: newSelection(routes, s.Namespaces, &ignored), covered: map[int]bool{}}
-	c.own = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.InternalRanges())
+	c.ownCIDRs = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.InternalRanges())
 	for _, r := range routes {
 		c.callbacks = c.callbacks || len(r.Callbacks) > 0
 		if r.PodSelector != nil {
@@ -84,11 +84,11 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 
 // maxCachedClasses bounds the caches of PodFilter.sel. A class is the result of matching a pod: its routes. The caches would grow
 // for ever if a selector looks at a label with ever new values, such as a Job's name.
-const mostClasses = 1 << 15
+const maxCachedClasses = 1 << 15
 
 // Needs reports whether the pod is selected, has a Problem of its own, or may call a VIP from the gateway's node.
 func (c *PodFilter) Needs(p *Pod) bool {
-	if len(c.sel.classes) > mostClasses {
+	if len(c.sel.classes) > maxCachedClasses {
 		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
 	}
 	class := c.sel.class(p)
@@ -122,7 +122,7 @@ func (c *PodFilter) Facts(p *Pod, found func(Fact, netip.Addr)) {
 			found(Fact{localPod, addr.BitLen()}, addr)
 		}
 		if bound, covered := c.boundAfter(addr); covered {
-			if _, excluded := c.own.containing(addr); !excluded {
+			if _, excluded := c.ownCIDRs.containing(addr); !excluded {
 				found(Fact{inDestination, bound}, addr)
 			}
 		}

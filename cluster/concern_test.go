@@ -72,7 +72,7 @@ func TestAGatewayConcludesTheSameWithoutTheOtherPods(t *testing.T) {
 			}
 			if pods.ReplacePods(whole.Pods) || changed {
 				narrow = whole
-				narrow.Pods = pods.View(whole, nil)
+				narrow.Pods = pods.UpdateView(whole, nil)
 			}
 			if got, want := conclusions(narrow), conclusions(whole); !reflect.DeepEqual(got, want) {
 				t.Fatalf("the narrow view gives\n%+v\nand the whole view\n%+v", got, want)

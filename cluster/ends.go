@@ -5,17 +5,17 @@ import "net/netip"
 // TunnelAddrIndex is Snapshot.TunnelAddr for many lookups: it indexes the nodes once. The returned function finds a node's
 // VXLAN endpoint address in the family that v6 selects. That is the address preferred, if it has that family, and otherwise the
 // node's first address of the family.
-func (s Snapshot) TunnelAddrIndex() func(node string, given netip.Addr, v6 bool) netip.Addr {
+func (s Snapshot) TunnelAddrIndex() func(node string, preferred netip.Addr, v6 bool) netip.Addr {
 	nodes := s.Nodes // the function must not keep the pods in memory
 	byName := make(map[string]int, len(nodes))
 	for i := range nodes {
 		byName[nodes[i].Name] = i
 	}
-	return func(node string, given netip.Addr, v6 bool) netip.Addr {
+	return func(node string, preferred netip.Addr, v6 bool) netip.Addr {
 		var one Snapshot
 		if i, known := byName[node]; known {
 			one.Nodes = nodes[i : i+1]
 		}
-		return one.TunnelAddr(node, given, v6)
+		return one.TunnelAddr(node, preferred, v6)
 	}
 }

@@ -62,12 +62,12 @@ func TestExplain(t *testing.T) {
 	} {
 		e := Explain(view, test.namespace, test.pod, Packet{netip.MustParseAddr(test.to), test.protocol, test.port})
 		c := chance(e, test.chance)
-		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.SelectedBy != test.by || !strings.Contains(c.Refuses, test.refuses) || (test.refuses == "") != (c.Refuses == "") {
+		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.SelectedBy != test.by || !strings.Contains(c.WhyNoMatch, test.refuses) || (test.refuses == "") != (c.WhyNoMatch == "") {
 			t.Errorf("%s/%s to %s port %d: %+v", test.namespace, test.pod, test.to, test.port, e)
 		}
 	}
 	e := Explain(view, "ns", "a", Packet{netip.MustParseAddr("198.51.100.1"), TCP, 443})
-	if c := chance(e, "closed"); !c.Exists || c.Admits || c.SelectedBy != ByAnnotation || c.Refuses != "" {
+	if c := chance(e, "closed"); !c.Exists || c.AdmitsNamespace || c.SelectedBy != ByAnnotation || c.WhyNoMatch != "" {
 		t.Errorf("a route that does not admit the namespace: %+v", c)
 	}
 	if c := chance(e, "nowhere"); c.Exists || c.SelectedBy != ByAnnotation {

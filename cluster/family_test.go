@@ -100,10 +100,10 @@ func TestARouteOfTwoFamilies(t *testing.T) {
 	wantProblems(t, Notes(view), "EgressRoute four: spec.destinations: only IPv4 CIDRs, but the cluster's pods also have IPv6")
 	view.Pods[0].Addrs = view.Pods[0].Addrs[:1]
 	wantProblems(t, Notes(view))
-	if view.Routes = view.Routes[1:]; plan.Has(true) != true {
+	if view.Routes = view.Routes[1:]; plan.UsesFamily(true) != true {
 		t.Error("the plan has IPv6")
 	}
-	if plan, _ = Build(view, nil); plan.Has(true) {
+	if plan, _ = Build(view, nil); plan.UsesFamily(true) {
 		t.Error("IPv6 is made though no route has any")
 	}
 }

@@ -23,11 +23,11 @@ const minClassesToShare = 16
 
 // LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, selections := groupPodsByRoutes(name, plan) // routeSets has each distinct set of routes of a pod
-	uses := make([]int, len(plan.Routes))
-	for _, routes := range selections {
+	c, routeSets := groupPodsByRoutes(name, plan) // routeSets has each distinct set of routes of a pod
+	setsWithRoute := make([]int, len(plan.Routes))
+	for _, routes := range routeSets {
 		for _, r := range routes {
-			uses[r]++
+			setsWithRoute[r]++
 		}
 	}
 	add := func(targets []rankedTarget) int {
@@ -35,9 +35,9 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		return len(c.Classes) - 1
 	}
 	commons := map[string]*commonClass{}
-	sources := make([]netfilter.Source, len(selections))
-	for i, routes := range selections {
-		isCommon := func(r int) bool { return uses[r] >= minClassesToShare }
+	sources := make([]netfilter.Source, len(routeSets))
+	for i, routes := range routeSets {
+		isCommon := func(r int) bool { return setsWithRoute[r] >= minClassesToShare }
 		if !slices.ContainsFunc(routes, isCommon) {
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 			continue
@@ -117,7 +117,7 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 	for _, t := range own {
 		// First the common targets inside t. The common class may go first only if each wins over t: it has a longer prefix, and
 		// no higher Tier.
-		highest := t.Tier
+		highestTier := t.Tier
 		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
 		for _, other := range l.sorted[first:] {
 			if !t.CIDR.Contains(other.CIDR.Addr()) {
@@ -125,7 +125,7 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 			}
 			found.inside = append(found.inside, other)
 			found.mayGoFirst = found.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
-			highest = max(highest, other.Tier)
+			highestTier = max(highestTier, other.Tier)
 		}
 		// Then the wider common targets that contain t. Their prefix is shorter, so they win only by a lower Tier. For the common
 		// class to go first, they must all win. For it to go second, they must all lose.
@@ -135,7 +135,7 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 			}
 			for _, tier := range l.tiers[netip.PrefixFrom(t.CIDR.Addr(), bits).Masked()] {
 				found.mayGoFirst = found.mayGoFirst && tier < t.Tier
-				found.mayGoSecond = found.mayGoSecond && tier >= highest
+				found.mayGoSecond = found.mayGoSecond && tier >= highestTier
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	}
 	rejecting := map[int]int{} // index of a route → index of the route added for its evicted addresses
 	for i, r := range plan.Routes {
-		plan.Routes[i].Awaits = len(m.awaitedBy(r)) > 0
+		plan.Routes[i].AwaitsAddrs = len(m.awaitedBy(r)) > 0
 		if len(evicted[r.Name]) > 0 {
 			rejecting[i] = len(plan.Routes)
 			// With Blocks and Rejects, the node rejects the connections to these destinations that no other route matches.
@@ -79,11 +79,11 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 // those. It adds them to r, which lists the pods whose traffic out of the cluster the node drops. If there are such pods, it also
 // adds the node's pod CIDRs, because a pod that is not known yet may have the same route. plan must be of one address family.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
-	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
+	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.AwaitsAddrs && r.Pods > 0 }) {
 		return
 	}
 	for _, pod := range plan.Pods {
-		if slices.ContainsFunc(pod.Routes, func(i int) bool { return plan.Routes[i].Awaits }) {
+		if slices.ContainsFunc(pod.Routes, func(i int) bool { return plan.Routes[i].AwaitsAddrs }) {
 			r.Pods = append(r.Pods, pod.Addr)
 		}
 	}

@@ -49,7 +49,7 @@ func TestOnlyPodsShowWhereUnknownSendersAreHeld(t *testing.T) {
 			if s.shown {
 				network.LinkOf = map[netip.Addr]PodLink{addrs[0]: {Interface: 5}}
 			}
-			if got := fmt.Sprint(UnknownPodRanges{}.With(o.Follow(pods, ranges("10.244.1.0/24"), network, bridges, now), false).Ranges); got != s.want {
+			if got := fmt.Sprint(UnknownPodRanges{}.WithOutliers(o.Update(pods, ranges("10.244.1.0/24"), network, bridges, now), false).Ranges); got != s.want {
 				t.Errorf("%s, step %d: the node holds %s, want %s", c.name, i, got, s.want)
 			}
 		}

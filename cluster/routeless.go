@@ -30,14 +30,14 @@ func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
 // NewRouteless finds the routeless pods in s, one node's cached cluster state. buildProblems is what Build has returned for s.
 // podRanges has the node's pod CIDRs and known pods, in the address family that v6 selects.
-func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRanges) Routeless {
+func NewRouteless(s Snapshot, buildProblems []Problem, v6 bool, podRanges UnknownPodRanges) Routeless {
 	var out Routeless
 	for _, server := range s.APIServers {
 		if server.Addr().Is6() == v6 {
 			out.APIServers = append(out.APIServers, server)
 		}
 	}
-	for _, p := range RoutelessPods(s.Pods, found) {
+	for _, p := range RoutelessPods(s.Pods, buildProblems) {
 		out.Pods = append(out.Pods, p.Addrs...)
 		if len(p.Addrs) == 0 && !p.Terminating {
 			out.Ranges = podRanges.Ranges
@@ -52,7 +52,7 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, podRanges UnknownPodRang
 
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
-	r.Outside, r.InPool = outside(s, v6, podRanges), nil
+	r.Outside, r.InPool = outsideCluster(s, v6, podRanges), nil
 	// An InPool target is the pool, except the addresses that are known to be the cluster's own. outsideCluster finds those,
 	// but would count the pool itself among them. So remove the pool from the local copies of podRanges and s.
 	pools := s.PodPool
@@ -60,31 +60,31 @@ func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRan
 	s.PodPool = nil
 	for _, pool := range pools {
 		if pool.Addr().Is6() == v6 {
-			r.InPool = append(r.InPool, netfilter.Target{CIDR: pool, Value: 1, Except: outside(s, v6, podRanges).Except})
+			r.InPool = append(r.InPool, netfilter.Target{CIDR: pool, Value: 1, Except: outsideCluster(s, v6, podRanges).Except})
 		}
 	}
 }
 
 // RoutelessPods returns those of the pods that are routeless, by the Problems that Build has found.
-func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
+func RoutelessPods(pods []Pod, buildProblems []Problem) (routeless []*Pod) {
 	// hasBadAnnotation has the pods and namespaces whose annotation cannot be used.
-	wrong := map[Object]bool{}
-	for _, p := range found {
+	hasBadAnnotation := map[Object]bool{}
+	for _, p := range buildProblems {
 		if p.Reason == UnknownRoute || p.Reason == NotAllowed || p.Reason == UnknownNamespace || p.Reason == UnknownAnnotation {
-			wrong[p.Object] = true
+			hasBadAnnotation[p.Object] = true
 		}
 	}
-	if len(wrong) == 0 {
+	if len(hasBadAnnotation) == 0 {
 		return nil
 	}
 	for i := range pods {
 		p := &pods[i]
 		// The namespace's annotation applies, unless the pod has its own, or has a problem such as a misspelt key.
 		annotationOwner := namespaceObject(p.Namespace)
-		if p.Annotated || wrong[podObject(p)] {
+		if p.Annotated || hasBadAnnotation[podObject(p)] {
 			annotationOwner = podObject(p)
 		}
-		if wrong[annotationOwner] && !p.HostNetwork && !p.Ended {
+		if hasBadAnnotation[annotationOwner] && !p.HostNetwork && !p.Ended {
 			routeless = append(routeless, p)
 		}
 	}
@@ -92,14 +92,14 @@ func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 }
 
 // outsideCluster returns a target for all addresses of the family except the cluster's own. Its Value is 1.
-func outside(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.Target {
+func outsideCluster(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.Target {
 	t := netfilter.Target{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Value: 1}
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
 	// A pod CIDR that is the CNI's whole pool may contain partners. InternalRanges has the pool without them.
-	own := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) })
-	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), own)) {
+	ownPodCIDRs := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) })
+	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), ownPodCIDRs)) {
 		if r.Addr().Is6() == v6 {
 			t.Except = append(t.Except, r.Prefix)
 		}

@@ -20,11 +20,11 @@ type selection struct {
 
 	admits                 []matcher        // namespaceSelector of each route
 	routesByNamespaceLabel map[label][]int  // routes by the first of their namespaceSelector's labels
-	unlabelled             []verdict        // by route: notAdmitted if it requires a namespace label, else unevaluated
+	initialVerdicts        []verdict        // by route: notAdmitted if it requires a namespace label, else unevaluated
 	podSelectors           []matcher        // podSelector of each route that has one
 	routesByPodLabel       map[label][]int  // routes by the first of their podSelector's labels
 	routesWithoutPodLabel  []int            // routes whose podSelector requires no label's value
-	keys                   []string         // every label key that a podSelector looks at
+	podLabelKeys           []string         // every label key that a podSelector looks at
 	podMatches             map[string]int32 // values of those keys → index into matchedRoutes
 	matchedRoutes          [][]int          // routes whose podSelector matches, ascending
 
@@ -32,11 +32,11 @@ type selection struct {
 	annotations     map[string]int32 // value of sallyport.dev/egress-routes → index into annotationNames
 	annotationNames [][]string       // the route names in each value
 	classes         map[classKey]*class
-	sets            map[string]*routeSet // by the list of routes, as text
+	routeSets       map[string]*routeSet // by the list of routes, as text
 
-	unknown map[string][]mention // the annotations that name a missing route, by that name
+	missingRouteMentions map[string][]mention // the annotations that name a missing route, by that name
 
-	values []byte // scratch buffer of podMatch
+	keyBuffer []byte // scratch buffer of podMatch
 }
 
 type namespace struct {
@@ -83,18 +83,18 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	s := &selection{
 		routes: routes, byName: make(map[string]int, len(routes)), found: found,
 		admits: make([]matcher, len(routes)), podSelectors: make([]matcher, len(routes)),
-		routesByNamespaceLabel: map[label][]int{}, unlabelled: make([]verdict, len(routes)),
+		routesByNamespaceLabel: map[label][]int{}, initialVerdicts: make([]verdict, len(routes)),
 		routesByPodLabel: map[label][]int{}, podMatches: map[string]int32{},
 		namespaces: make(map[string]*namespace, len(namespaces)), annotations: map[string]int32{},
-		classes: map[classKey]*class{}, sets: map[string]*routeSet{}, unknown: map[string][]mention{},
+		classes: map[classKey]*class{}, routeSets: map[string]*routeSet{}, missingRouteMentions: map[string][]mention{},
 	}
-	keys := map[string]bool{}
+	podLabelKeys := map[string]bool{}
 	for i, r := range routes {
 		s.byName[r.Name] = i
 		s.admits[i] = compile(r.NamespaceSelector)
 		if required := s.admits[i].labels; len(required) > 0 {
 			s.routesByNamespaceLabel[required[0]] = append(s.routesByNamespaceLabel[required[0]], i)
-			s.unlabelled[i] = notAdmitted
+			s.initialVerdicts[i] = notAdmitted
 		}
 		if r.PodSelector == nil {
 			continue
@@ -102,10 +102,10 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 		m := compile(*r.PodSelector)
 		s.podSelectors[i] = m
 		for _, l := range m.labels {
-			keys[l.key] = true
+			podLabelKeys[l.key] = true
 		}
 		for _, e := range m.expressions {
-			keys[e.Key] = true
+			podLabelKeys[e.Key] = true
 		}
 		if len(m.labels) > 0 {
 			s.routesByPodLabel[m.labels[0]] = append(s.routesByPodLabel[m.labels[0]], i)
@@ -113,7 +113,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			s.routesWithoutPodLabel = append(s.routesWithoutPodLabel, i)
 		}
 	}
-	s.keys = slices.Sorted(maps.Keys(keys))
+	s.podLabelKeys = slices.Sorted(maps.Keys(podLabelKeys))
 	for _, ns := range namespaces {
 		s.addNamespace(ns)
 	}
@@ -171,7 +171,7 @@ func (s *selection) admitted(ns *namespace, route int) bool {
 	if ns.admits == nil {
 		// This is the first use of the namespace. Every route that requires labels starts as notAdmitted. If the namespace has
 		// the route's first label, the route may match after all, and is evaluated below when it is asked for.
-		ns.admits = slices.Clone(s.unlabelled)
+		ns.admits = slices.Clone(s.initialVerdicts)
 		for key, value := range ns.Labels {
 			for _, r := range s.routesByNamespaceLabel[label{key, value}] {
 				ns.admits[r] = unevaluated
@@ -225,7 +225,7 @@ func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, unus
 func (s *selection) report(object Object, namespace string, w unusableRoute) {
 	switch w.reason {
 	case UnknownRoute:
-		s.unknown[w.name] = append(s.unknown[w.name], mention{len(*s.found), namespace})
+		s.missingRouteMentions[w.name] = append(s.missingRouteMentions[w.name], mention{len(*s.found), namespace})
 		s.found.drop(object, annotationField, w.reason, "there is no EgressRoute %s: create it, or correct the annotation", w.name)
 	case UnknownNamespace:
 		s.found.drop(object, annotationField, w.reason,
@@ -240,19 +240,19 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 // values of the labels that any podSelector looks at.
 func (s *selection) podMatch(labels map[string]string) int32 {
 	// Build the cache key: LENGTH:VALUE for each label key that the pod has, and "-" for each that it lacks.
-	s.values = s.values[:0]
-	for _, key := range s.keys {
+	s.keyBuffer = s.keyBuffer[:0]
+	for _, key := range s.podLabelKeys {
 		if value, ok := labels[key]; ok {
-			s.values = append(strconv.AppendInt(s.values, int64(len(value)), 10), ':')
-			s.values = append(s.values, value...)
+			s.keyBuffer = append(strconv.AppendInt(s.keyBuffer, int64(len(value)), 10), ':')
+			s.keyBuffer = append(s.keyBuffer, value...)
 		} else {
-			s.values = append(s.values, '-')
+			s.keyBuffer = append(s.keyBuffer, '-')
 		}
 	}
-	i, ok := s.podMatches[string(s.values)]
+	i, ok := s.podMatches[string(s.keyBuffer)]
 	if !ok {
 		var routes []int
-		for _, key := range s.keys {
+		for _, key := range s.podLabelKeys {
 			for _, r := range s.routesByPodLabel[label{key, labels[key]}] {
 				if s.podSelectors[r].matches(labels) {
 					routes = append(routes, r)
@@ -267,7 +267,7 @@ func (s *selection) podMatch(labels map[string]string) int32 {
 		slices.Sort(routes)
 		i = int32(len(s.matchedRoutes))
 		s.matchedRoutes = append(s.matchedRoutes, routes)
-		s.podMatches[string(s.values)] = i
+		s.podMatches[string(s.keyBuffer)] = i
 	}
 	return i
 }
@@ -308,7 +308,7 @@ func (s *selection) set(routes []int) *routeSet {
 	for _, r := range routes {
 		key = append(strconv.AppendInt(key, int64(r), 10), ',')
 	}
-	set := s.sets[string(key)]
+	set := s.routeSets[string(key)]
 	if set == nil {
 		set = &routeSet{all: routes}
 		for _, r := range routes {
@@ -320,7 +320,7 @@ func (s *selection) set(routes []int) *routeSet {
 				set.v6 = append(set.v6, r)
 			}
 		}
-		s.sets[string(key)] = set
+		s.routeSets[string(key)] = set
 	}
 	return set
 }

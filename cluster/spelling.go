@@ -52,7 +52,7 @@ func (s *selection) reportLabel(object Object) {
 			slices.ContainsFunc(m.expressions, func(r Requirement) bool { return r.Key == annotation })
 	}
 	// s.keys are the label keys of all podSelectors, and s.admits are the namespaceSelectors.
-	if !slices.Contains(s.keys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
+	if !slices.Contains(s.podLabelKeys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
 		s.found.drop(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
 	}
 }
@@ -66,14 +66,14 @@ type mention struct {
 // suggestRoutes adds the likely spelling to the Problems about unknown routes, but only if the annotated object's namespace may
 // use the suggested route. The names of other teams' routes are not revealed.
 func (s *selection) suggestRoutes() {
-	if len(s.unknown) == 0 {
+	if len(s.missingRouteMentions) == 0 {
 		return
 	}
 	routes := slices.Sorted(maps.Keys(s.byName))
-	names := slices.Sorted(maps.Keys(s.unknown))
+	names := slices.Sorted(maps.Keys(s.missingRouteMentions))
 	for _, name := range names[:min(len(names), mostSuggestions)] {
 		if meant := spelling.Nearest(strings.ToLower(name), routes); meant != "" {
-			for _, m := range s.unknown[name] {
+			for _, m := range s.missingRouteMentions[name] {
 				if s.admitted(s.namespace(m.namespace), s.byName[meant]) {
 					(*s.found)[m.problem].Message += " (did you mean " + meant + "?)"
 				}

@@ -125,7 +125,7 @@ func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classi
 
 // ExclusiveClassifier returns a classifier for the packets to destinations of exclusive routes. An exclusive route blocks its
 // destinations for all pods that have no route to them.
-func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
+func ExclusiveClassifier(name string, plan Plan, value uint32) netfilter.Classifier {
 	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
 	// A route to all of one address family also gets the other family's public addresses, so that its own pods cannot bypass
 	// the VIP. Those implied destinations concern only the route's pods, so they are not blocked for others.

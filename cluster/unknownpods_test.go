@@ -70,7 +70,7 @@ func TestHeldAndExclusive(t *testing.T) {
 	if got, want := fmt.Sprint(FailClosedClassifier("held", plan, 1).DefaultTargets), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("held %s, want %s", got, want)
 	}
-	if got, want := fmt.Sprint(Exclusive("only", plan, 1).DefaultTargets), "[192.88.99.0/24: 0x1]"; got != want {
+	if got, want := fmt.Sprint(ExclusiveClassifier("only", plan, 1).DefaultTargets), "[192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("exclusive %s, want %s", got, want)
 	}
 }

@@ -48,9 +48,9 @@ func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes 
 		}
 		if !r.FailOpen && at.Sub(r.Created) >= DeletedRouteBlocksFor {
 			r.FailOpen = true // the second phase begins
-			v.Pods = withMissing(r.terminating(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
+			v.Pods = withMissing(r.terminatingPods(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
 		}
-		if !r.FailOpen || len(r.terminating(v.Pods, now.Namespaces)) > 0 {
+		if !r.FailOpen || len(r.terminatingPods(v.Pods, now.Namespaces)) > 0 {
 			kept = append(kept, r)
 		}
 	}
@@ -93,7 +93,7 @@ func (r *Route) isReplacedBy(next Route) bool {
 
 // terminatingPods returns the route's pods that are being deleted. An uninstall deletes a route together with its pods, which
 // may then run for minutes.
-func (r *Route) terminating(pods []Pod, namespaces []Namespace) []Pod {
+func (r *Route) terminatingPods(pods []Pod, namespaces []Namespace) []Pod {
 	sel := newSelection([]*Route{r}, namespaces, new(problems))
 	return filter(pods, func(p *Pod) bool { return p.Terminating && !p.Ended && len(sel.class(p).all) > 0 })
 }
@@ -111,7 +111,7 @@ func (v DeletedRoutes) NextExpiry() (first time.Time) {
 // selectingRoutes returns the deleted routes that can select a pod. A route without a podSelector selects only by annotation,
 // so it is left out unless a pod or a namespace names it. A pod that names it later cannot slip through: a new pod is blocked
 // until the node knows it, and so is one that names a missing route (see Routeless).
-func (v DeletedRoutes) blocking(now Snapshot) []Route {
+func (v DeletedRoutes) selectingRoutes(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
 		byNamespace := func(n Namespace) bool { return strings.Contains(n.Annotation, r.Name) }
@@ -123,7 +123,7 @@ func (v DeletedRoutes) blocking(now Snapshot) []Route {
 // WithBlockingRoutes returns the plan for the node's rules, which is the only plan that has the deleted and the invalid routes.
 // They have PlannedRoute.Blocks set, so the node drops their traffic. base is the ordinary plan that b has built from now.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
-	routes := v.blocking(now)
+	routes := v.selectingRoutes(now)
 	for _, r := range now.Invalid {
 		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
 			name := r.Name + " (invalid)" // a deleted route may have the plain name
@@ -135,23 +135,23 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 	}
 	addrs := SortedAddrs(AddrsOf(now.Pods))
 	// A remembered pod is added only if no present pod has one of its addresses.
-	free := func(p *Pod) bool {
+	addrsUnused := func(p *Pod) bool {
 		return !slices.ContainsFunc(p.Addrs, func(a netip.Addr) bool {
 			_, taken := slices.BinarySearchFunc(addrs, a, netip.Addr.Compare)
 			return taken
 		})
 	}
-	more := Snapshot{Routes: routes, Pods: filter(v.Pods, free), Namespaces: v.Namespaces}
-	for i := range more.Routes {
-		more.Routes[i].blocks = true
+	additions := Snapshot{Routes: routes, Pods: filter(v.Pods, addrsUnused), Namespaces: v.Namespaces}
+	for i := range additions.Routes {
+		additions.Routes[i].dropOnly = true
 	}
-	plan, _ := b.Build(now.WithMissing(more), nil)
+	plan, _ := b.Build(now.WithMissing(additions), nil)
 	plan.Callbacks = base.Callbacks
 	// A deleted route in its second phase (FailOpen) applies only to the remembered terminating pods. Remove it from the other
 	// pods.
 	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
-		isKept := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
-		if !slices.ContainsFunc(v.Pods, isKept) {
+		isTerminatingPod := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
+		if !slices.ContainsFunc(v.Pods, isTerminatingPod) {
 			pod.Routes = filter(pod.Routes, func(r *int) bool { return !plan.Routes[*r].Blocks || !plan.Routes[*r].FailOpen })
 		}
 		return len(pod.Routes) > 0

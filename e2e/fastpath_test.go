@@ -44,8 +44,8 @@ func (w *world) passesBeside(j int) {
 		if now := s.FastPath; now == nil || now.PacketsOut < before.PacketsOut+enough || now.PacketsIn < before.PacketsIn+enough {
 			return fmt.Errorf("the gateway of n%d: %+v, before %+v", j, now, before)
 		}
-		if s.Routes[0].Sent.Packets < s.FastPath.PacketsOut+s.FastPath.PacketsIn {
-			w.t.Errorf("the route had %d packets, %+v of them beside netfilter", s.Routes[0].Sent.Packets, *s.FastPath)
+		if s.Routes[0].Traffic.Packets < s.FastPath.PacketsOut+s.FastPath.PacketsIn {
+			w.t.Errorf("the route had %d packets, %+v of them beside netfilter", s.Routes[0].Traffic.Packets, *s.FastPath)
 		}
 		return nil
 	})

@@ -36,15 +36,15 @@ func (m *Machine) change() Change {
 	if len(m.cfg.PreviousVoters) == 0 {
 		return Change{}
 	}
-	return m.members.lists
+	return m.members.voterDigests
 }
 
 // Involves reports whether another member's change c concerns this member. It does if c starts from this member's voters, leads
 // to them, or leads back to its previous voters, as a rollback does. Pass a message with such a change to Step, even if its
 // sender has no vote.
 func (m *Machine) Involves(c Change) bool {
-	own := m.members.lists
-	return m.members.named && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
+	own := m.members.voterDigests
+	return m.members.seatsFixed && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
 }
 
 // voterCountFits reports whether the sender's configuration is compatible with this member's. A sender with a change must involve
@@ -89,13 +89,13 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 		// VIPs, and is expected back with the new list, so it counts as changed now.
 		p.changedAt = now
 	case list == 0: // only the periodic message lists the voters
-	case list != m.members.lists.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
+	case list != m.members.voterDigests.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
 		// The sender's list is not the new one. Nor is it the previous one, which has another length. The sender runs with only a
 		// number of voters, and no names. That is no rollback, so nothing changes.
-	case list != m.members.lists.To: // the sender has not changed yet, or was rolled back
+	case list != m.members.voterDigests.To: // the sender has not changed yet, or was rolled back
 		p.changedAt = 0
 	case p.changedAt == 0:
-		p.changedAt = now + max(m.earlierPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
+		p.changedAt = now + max(m.previousRunPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
 	}
 }
 

@@ -46,7 +46,7 @@ func onOneVote(x *explorer, s *state) {
 // twoTimings has leases of eight ticks and of three.
 var twoTimings = []Config{
 	{Replicas: 3, Voters: three, Timing: Timing{Lease: 80 * time.Millisecond, Heartbeat: 20 * time.Millisecond, Spread: coarse.Spread}},
-	{Replicas: 3, Voters: three, Timing: coarse, SlowestLease: 80 * time.Millisecond},
+	{Replicas: 3, Voters: three, Timing: coarse, LongestPreviousLease: 80 * time.Millisecond},
 }
 
 // adapting has a lease of three to eight ticks, and a fixed one.
@@ -143,8 +143,8 @@ func TestEachSafeguardHasACounterexample(t *testing.T) {
 		{"the promise", "one vote", func(m *Machine) { m.rules.promise = 0 }},
 		{"the end of the lease", "steady", func(m *Machine) { m.rules.span = func(t Timing) time.Duration { return t.Lease + t.Heartbeat } }},
 		{"the wait after a start", "one vote", func(m *Machine) { m.abstainEnds = 0 }},
-		{"the stored promise", "to a shorter timing", func(m *Machine) { m.abstainEnds = m.started + m.rules.wait }},
-		{"the wait for unheard voters", "to a shorter timing, without memory", func(m *Machine) { m.cfg.SlowestLease = 0 }},
+		{"the stored promise", "to a shorter timing", func(m *Machine) { m.abstainEnds = m.started + m.rules.abstention }},
+		{"the wait for unheard voters", "to a shorter timing, without memory", func(m *Machine) { m.cfg.LongestPreviousLease = 0 }},
 		{"the voter's own lease", "to a longer timing", func(m *Machine) { m.rules.span = func(Timing) time.Duration { return m.cfg.Timing.Span() } }},
 		{"the previous voters", "1 to 3", func(m *Machine) { m.cfg.PreviousVoters = nil }},
 		{"the long wait after a start", "auto, as the lease shrinks", func(m *Machine) { m.abstainEnds = m.started + coarse.Lease }},

@@ -191,7 +191,7 @@ func TestLongListsOfVIPsAreTold(t *testing.T) {
 	}
 	w.run(time.Second)
 	for _, s := range w.nodes[2].m.Status() {
-		if one := s.VIP == vips[0]; s.Unshared != one || (s.Holder == "") != one {
+		if one := s.VIP == vips[0]; s.LacksConfiguredQuorum != one || (s.Holder == "") != one {
 			t.Errorf("%+v", s)
 		}
 	}

@@ -40,9 +40,9 @@ func (m *Machine) Memory() (memory Memory) {
 		memory.Changed = m.change()
 	}
 	if !m.mayHaveUnknownPromise() {
-		memory.Promise = m.rules.wait // how long a member with this run's timing must abstain
-		if m.last < m.abstainEnds {   // m.last is the current time: the previous run's promise may still last
-			memory.Promise = max(memory.Promise, m.earlierPromise)
+		memory.Promise = m.rules.abstention // how long a member with this run's timing must abstain
+		if m.last < m.abstainEnds {         // m.last is the current time: the previous run's promise may still last
+			memory.Promise = max(memory.Promise, m.previousRunPromise)
 		}
 	}
 	return memory
@@ -52,7 +52,7 @@ func (m *Machine) Memory() (memory Memory) {
 // arises if that run has stored no Memory.Promise. It ends after Config.SlowestLease, or once the lease lengths of all voters are
 // known, because no holder relies on a promise for longer than its own lease.
 func (m *Machine) mayHaveUnknownPromise() bool {
-	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.SlowestLease {
+	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.LongestPreviousLease {
 		return false
 	}
 	// A voter's lease length is unknown if the list of voters (seats) is not full yet, or if that voter has never been heard.
@@ -65,8 +65,8 @@ func (m *Machine) mayHaveUnknownPromise() bool {
 // waitOutPromise lengthens the abstention at this member's start. promise is a length that a promise of its previous run may have
 // had, such as another member's lease. Once the member has stopped abstaining and has no doubt left, the call does nothing.
 func (m *Machine) waitOutPromise(promise time.Duration) {
-	if promise > m.earlierPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
-		m.earlierPromise = min(promise, maxLease)
-		m.abstainUntil(m.started + m.earlierPromise)
+	if promise > m.previousRunPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
+		m.previousRunPromise = min(promise, maxLease)
+		m.abstainUntil(m.started + m.previousRunPromise)
 	}
 }

@@ -21,7 +21,7 @@ func TestARestartWaitsOutTheStoredPromise(t *testing.T) {
 func TestAStandbyThatLeavesSoonAfterTheFirstStartDeposesNoHolder(t *testing.T) {
 	eachSeed(t, 3, func(w *world) string {
 		for _, n := range w.nodes {
-			n.cfg.SlowestLease = 50 * w.timing.Lease
+			n.cfg.LongestPreviousLease = 50 * w.timing.Lease
 			n.start()
 		}
 		w.run(4 * w.timing.Lease)

@@ -33,7 +33,7 @@ func (r *addressReport) update(now time.Duration, addrs []string, expiry time.Du
 // floating are those that other software, such as keepalived, has added. The next hello tells the other members.
 func (m *Machine) SetAddresses(own, floating []string) {
 	m.cfg.Own = own
-	m.floating = floating
+	m.floatingAddrs = floating
 }
 
 // Occupants returns two names of other members, each "" if there is none. own is a member whose host has addr as its own
@@ -51,7 +51,7 @@ func (m *Machine) owner(vip string) string {
 // occupant returns the member with the lowest name whose report, as selected by of, has the address. A silent member counts,
 // because its host may still be up.
 func (m *Machine) occupant(addr string, of func(*member) addressReport) (first string) {
-	if !m.members.anyReport {
+	if !m.members.anyAddressReport {
 		return ""
 	}
 	for id, p := range m.members.known {

@@ -80,7 +80,7 @@ func TestAFirstStartWaitsOnlyForVotersThatItHasNotHeard(t *testing.T) {
 	eachSeed(t, 3, func(w *world) string {
 		up := w.nodes[:2+w.rand.IntN(2)]
 		for _, n := range up {
-			n.cfg.SlowestLease = 6 * w.timing.Lease
+			n.cfg.LongestPreviousLease = 6 * w.timing.Lease
 			n.startWith(three...)
 		}
 		if w.run(3 * w.timing.Lease); len(w.holders(vip)) != len(up)-2 {

@@ -69,11 +69,11 @@ func (m *Machine) Problems() []string {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",
 				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
-		if ms.settled && m.isLive(id) && !m.exchangesVotesWith(id) { // settled: the voters (seats) have been chosen
+		if ms.seatsAssigned && m.isLive(id) && !m.exchangesVotesWith(id) { // settled: the voters (seats) have been chosen
 			surplus = append(surplus, id)
 		}
 	}
-	if ms.settled && !m.leaving && !m.isVoter(m.cfg.ID) {
+	if ms.seatsAssigned && !m.leaving && !m.isVoter(m.cfg.ID) {
 		surplus = append(surplus, m.cfg.ID)
 		slices.Sort(surplus)
 	}

@@ -28,20 +28,20 @@ func ranksBefore(vip, a, b string) bool {
 // firstChoice returns the member that should hold a VIP that has had no holder yet. It deals out the VIPs in order, like cards,
 // until it gets to this one. Ranks alone would often leave one of three members without any of six VIPs.
 func (m *Machine) firstChoice(vip string) string {
-	given := map[string]int{} // how many VIPs each member has got so far
+	vipCount := map[string]int{} // how many VIPs each member has got so far
 	choice := ""
 	for _, c := range m.vipStates {
 		choice = ""
 		for _, id := range m.members.seats { // the voting members, sorted
 			// Among the live members that may hold c.vip, choose the one with the fewest VIPs so far. The rank breaks a tie.
-			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
+			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || vipCount[id] < vipCount[choice] || vipCount[id] == vipCount[choice] && ranksBefore(c.vip, id, choice)) {
 				choice = id
 			}
 		}
 		if c.vip == vip {
 			break
 		}
-		given[choice]++
+		vipCount[choice]++
 	}
 	return choice
 }

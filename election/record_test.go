@@ -9,41 +9,41 @@ const ms = time.Millisecond
 
 func TestRecordOfAFailover(t *testing.T) {
 	r := NewRecord(0)
-	if _, ok := r.Last(); ok {
+	if _, ok := r.LastFailover(); ok {
 		t.Error("a failover before there was a holder")
 	}
 	enter := func(at time.Duration, from, to, reason string, silent time.Duration) {
-		r.Enter(Transition{From: from, To: to, Reason: reason, Silent: silent}, at)
+		r.RecordTransition(Transition{From: from, To: to, Reason: reason, Silent: silent}, at)
 	}
 	enter(50*ms, "", "a", "it says so", 0)
-	if _, ok := r.Last(); ok {
+	if _, ok := r.LastFailover(); ok {
 		t.Error("the first holder is no failover")
 	}
-	if got := r.Without(80 * ms); got != 50*ms {
+	if got := r.TimeWithoutHolder(80 * ms); got != 50*ms {
 		t.Errorf("%v without a holder, want 50ms", got)
 	}
 	enter(60*ms, "a", "a", "elected again in a newer term", 10*ms)
-	if _, ok := r.Last(); ok {
+	if _, ok := r.LastFailover(); ok {
 		t.Error("a newer term is no failover")
 	}
 	enter(1000*ms, "a", "", "no heartbeat for a lease", 100*ms)
-	if got := r.Without(1010 * ms); got != 60*ms {
+	if got := r.TimeWithoutHolder(1010 * ms); got != 60*ms {
 		t.Errorf("%v without a holder, want 60ms", got)
 	}
 	enter(1020*ms, "", "b", "it says so", 0)
 	want := Failover{From: "a", To: "b", Reason: "no heartbeat for a lease", Took: 120 * ms, At: 1020 * ms}
-	if got, _ := r.Last(); got != want {
+	if got, _ := r.LastFailover(); got != want {
 		t.Errorf("the failover is %+v, want %+v", got, want)
 	}
-	if got := r.Without(5 * time.Second); got != 70*ms {
+	if got := r.TimeWithoutHolder(5 * time.Second); got != 70*ms {
 		t.Errorf("%v without a holder, want 70ms", got)
 	}
 	enter(6000*ms, "b", "c", "it says so", 15*ms)
 	want = Failover{From: "b", To: "c", Reason: "another took over", Took: 15 * ms, At: 6000 * ms}
-	if got, _ := r.Last(); got != want {
+	if got, _ := r.LastFailover(); got != want {
 		t.Errorf("the hand-over is %+v, want %+v", got, want)
 	}
-	if got := r.Without(7 * time.Second); got != 70*ms {
+	if got := r.TimeWithoutHolder(7 * time.Second); got != 70*ms {
 		t.Errorf("%v without a holder after a hand-over, want 70ms", got)
 	}
 }
@@ -64,7 +64,7 @@ func TestRecordOfALease(t *testing.T) {
 		{500 * ms, 600 * ms, 0, false},      // once more
 		{520 * ms, 620 * ms, 80 * ms, true}, // renewed
 	} {
-		if left, renewed := r.Lease(LeaseChange{Until: c.until}, c.at); left != c.left || renewed != c.renewed {
+		if left, renewed := r.RecordLease(LeaseChange{Until: c.until}, c.at); left != c.left || renewed != c.renewed {
 			t.Errorf("step %d: %v left, %t, want %v, %t", i, left, renewed, c.left, c.renewed)
 		}
 	}
@@ -72,7 +72,7 @@ func TestRecordOfALease(t *testing.T) {
 
 func TestAHandoverSoonAfterAFailureCountsAsUnplanned(t *testing.T) {
 	r := NewRecord(0)
-	r.Enter(Transition{To: "n1"}, 0)
+	r.RecordTransition(Transition{To: "n1"}, 0)
 	if _, got := r.TookOverAt("n1"); !got {
 		t.Error("a first holder prompts no connections")
 	}
@@ -86,8 +86,8 @@ func TestAHandoverSoonAfterAFailureCountsAsUnplanned(t *testing.T) {
 		{23 * time.Second, "n3", "n1", reasonGaveUp, true},
 		{time.Minute, "n1", "n2", reasonHandedOver, false},
 	} {
-		r.Enter(Transition{From: move.from, Reason: move.reason}, move.at)
-		r.Enter(Transition{To: move.to}, move.at)
+		r.RecordTransition(Transition{From: move.from, Reason: move.reason}, move.at)
+		r.RecordTransition(Transition{To: move.to}, move.at)
 		if _, got := r.TookOverAt(move.to); got != move.want {
 			t.Errorf("after %+v, the new holder prompts connections: %t", move, got)
 		}

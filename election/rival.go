@@ -20,10 +20,10 @@ const reasonRival = "another gateway holds it"
 // rival is another holder of a VIP than the one that this member's voters have elected.
 type rival struct {
 	leadership
-	foreign bool          // it has another list of voters than this member
-	sent    time.Duration // Entry.Sent of its latest heartbeat
-	since   time.Duration // when the present series of its heartbeats began
-	until   time.Duration // when it counts as gone; 0 once that was handled
+	otherVoters bool          // it has another list of voters than this member
+	sent        time.Duration // Entry.Sent of its latest heartbeat
+	since       time.Duration // when the present series of its heartbeats began
+	until       time.Duration // when it counts as gone; 0 once that was handled
 }
 
 // StepNonVoter processes a message of a gateway that has no vote here, and does what has become due.
@@ -51,16 +51,16 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	// If the member has no vote here, it has other voters. That is certain only once the seats, this member's list of voters,
 	// are settled.
 	case !m.isVoter(id):
-		return ms.settled
+		return ms.seatsAssigned
 	}
 	// Otherwise compare the two lists. That is possible only if the configuration names the voters (named), the member has
 	// reported as many, and no change is under way.
-	return ms.named && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
+	return ms.seatsFixed && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
 // watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. otherVoters is true
 // if the sender has a different set of voters.
-func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
+func (m *Machine) watchRivals(now time.Duration, msg Message, otherVoters bool) {
 	if msg.From == m.cfg.ID {
 		return
 	}
@@ -74,20 +74,20 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, foreign bool) {
 		c := m.vipState(e.VIP)
 		switch {
 		case c == nil:
-		case e.Kind == Heartbeat && (foreign || c.stage == holding):
-			c.onRival(now, msg, e, foreign)
-		case e.Kind == Release && c.rival.by(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
+		case e.Kind == Heartbeat && (otherVoters || c.stage == holding):
+			c.onRival(now, msg, e, otherVoters)
+		case e.Kind == Release && c.rival.belongsTo(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
 			c.rival.until = min(c.rival.until, now)
 		// An objection is a Refuse that names its sender as Successor. To rule out a replay, it must answer a heartbeat of this
 		// run of the process (e.For), sent since this member became the holder (e.Sent).
-		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.since:
+		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.holderSince:
 			c.resign(now, reasonRival)
 		}
 	}
 }
 
 // onRival processes a second holder's heartbeat. This member may give up the VIP, or object with a Refuse.
-func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool) {
+func (c *vipState) onRival(now time.Duration, msg Message, e Entry, otherVoters bool) {
 	other := leadership{msg.From, msg.Incarnation, e.Term}
 	r := &c.rival
 	// Ignore a heartbeat that is late or replayed.
@@ -99,12 +99,12 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 		c.heartbeatDue = c.stage == holding // gives the rival something to object to
 	}
 	lease := min(msg.Timing.Lease, maxLease)
-	*r = rival{leadership: other, foreign: foreign, sent: e.Sent, since: r.since, until: now + lease}
+	*r = rival{leadership: other, otherVoters: otherVoters, sent: e.Sent, since: r.since, until: now + lease}
 	switch {
 	case c.stage != holding:
 		c.abandon(now, reasonRival)
 	// If the rival has kept holding for two leases, it does not hear objections.
-	case foreign && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
+	case otherVoters && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
 		c.resign(now, reasonRival)
 	// Object if this member has precedence. It goes to the holder with more voters, then to the higher term, then to the lower
 	// ID.
@@ -115,7 +115,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, foreign bool
 
 // foreignHolderUntil returns until when a member with other voters is known to hold the VIP.
 func (c *vipState) foreignHolderUntil() time.Duration {
-	if c.rival.foreign {
+	if c.rival.otherVoters {
 		return c.rival.until
 	}
 	return 0

@@ -173,7 +173,7 @@ func (n *node) start() {
 		panic(err)
 	}
 	n.w.rules(&m.rules)
-	if m.rules.wait == 0 {
+	if m.rules.abstention == 0 {
 		m.abstainEnds = n.clock()
 	}
 	n.m, n.paused, n.stuck, n.backlog = m, false, nil, nil
@@ -327,7 +327,7 @@ func (n *node) receive(msg Message) {
 
 // deliver passes a message to a machine as a gateway does.
 func deliver(m *Machine, now time.Duration, msg Message) Ready {
-	if m.members.named && !m.isVoter(msg.From) && !m.Involves(msg.Change) {
+	if m.members.seatsFixed && !m.isVoter(msg.From) && !m.Involves(msg.Change) {
 		return m.StepNonVoter(now, msg)
 	}
 	return m.Step(now, msg)

@@ -106,7 +106,7 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) {
 				if st.Why != "" {
 					fmt.Fprintf(&s.out, " (%s)", st.Why)
 				}
-				if st.Unshared {
+				if st.LacksConfiguredQuorum {
 					fmt.Fprint(&s.out, ", which too few have")
 				}
 				fmt.Fprintln(&s.out)

@@ -23,7 +23,7 @@ func (m *Machine) ConntrackSynced(now time.Duration, vip string) Ready {
 // unsyncedDelay returns the extra delay of this member's candidacy while it lacks the VIP's conntrack entries. Call it only if
 // the VIP has had a holder, or an election that this member missed. Otherwise no member is known to have entries.
 func (c *vipState) unsyncedDelay() time.Duration {
-	if !c.m.cfg.Replicates || c.hasConntrack {
+	if !c.m.cfg.ReplicatesConntrack || c.hasConntrack {
 		return 0
 	}
 	// The standbys become candidates one after the other, Timing.Spread apart. 2*Replicas times Spread outlasts all their turns.

@@ -8,7 +8,7 @@ import (
 // restartEmpty restarts a standby that replicates connections, and has not received them yet.
 func (n *node) restartEmpty() {
 	n.kill(true)
-	n.cfg.Replicates = true
+	n.cfg.ReplicatesConntrack = true
 	n.start()
 	n.w.run(5 * n.w.timing.Lease)
 }

@@ -104,7 +104,7 @@ func TestVoterDoesNotStandWhileBound(t *testing.T) {
 	b := newBench(t)
 	b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 1})
 	b.pass(95 * time.Millisecond)
-	b.m.vipState(vip).ownPromiseEnds = b.now // its promise ends a moment before it misses the holder
+	b.m.vipState(vip).promiseEnds = b.now // its promise ends a moment before it misses the holder
 	b.want("vote for the next", b.say("n3", 1, Entry{Kind: Vote, Term: 4, Sent: 1}), "n3 grant 4")
 	b.say("n2", 1, Entry{Kind: Release, Term: 3})
 	for range 9 {
@@ -121,8 +121,8 @@ func TestOldHeartbeatDoesNotProlongPromise(t *testing.T) {
 	b.want("doubled", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 20}), "")
 	b.want("overtaken", b.say("n2", 1, Entry{Kind: Heartbeat, Term: 3, Sent: 19}), "")
 	b.pass(10 * time.Millisecond)
-	if c := b.m.vipState(vip); b.now < c.ownPromiseEnds {
-		t.Errorf("a lease after the heartbeat it is still bound for %v", c.ownPromiseEnds-b.now)
+	if c := b.m.vipState(vip); b.now < c.promiseEnds {
+		t.Errorf("a lease after the heartbeat it is still bound for %v", c.promiseEnds-b.now)
 	}
 }
 

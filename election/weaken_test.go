@@ -37,7 +37,7 @@ func TestSimulationFindsShortPromise(t *testing.T) {
 }
 
 func TestSimulationFindsMissingRestartWait(t *testing.T) {
-	finds(t, nil, func(r *rules) { r.wait = 0 })
+	finds(t, nil, func(r *rules) { r.abstention = 0 })
 }
 
 func TestSimulationFindsQuorumOneShort(t *testing.T) {

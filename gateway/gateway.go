@@ -192,9 +192,9 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	if r.owner, err = holder.New(holder.Config{
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
-		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), Slowest: election.SlowestLease(cfg.Timing),
+		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), SlowestLease: election.SlowestLease(cfg.Timing),
 		HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay, StateDir: cfg.StateDir,
-		PreviousMembers: cfg.PreviousMembers, Longest: election.LongestLease(cfg.Timing),
+		PreviousMembers: cfg.PreviousMembers, LongestLease: election.LongestLease(cfg.Timing),
 		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
 		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.recheckHealth, Reassess: r.assess.Kick, Reapply: r.loop.Kick,
 	}, log); err != nil {

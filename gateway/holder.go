@@ -55,7 +55,7 @@ func (r *Gateway) routedConfig() routed.Config {
 	// packets to the other gateways, until the cloud has moved the VIP.
 	cfg := routed.Config{
 		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
-		Routes: r.tunnel, HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
+		Routes: r.tunnel, HealthPort: r.cfg.SNAT.HealthPort, SendsCopies: len(r.cfg.Mover) > 0,
 	}
 	for _, v := range r.cfg.VIPs {
 		if v.Routed {

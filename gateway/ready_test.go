@@ -103,7 +103,7 @@ func TestOneVIPWithoutAHolderMakesAtMostOneGatewayUnready(t *testing.T) {
 	held := election.Status{VIP: "192.0.2.10", Holder: "b", Role: election.Standby}
 	barred := election.Status{VIP: "192.0.2.11", Role: election.Ineligible, Why: "eth1: no carrier"}
 	added := barred
-	added.Partial = true
+	added.SomeVoterLacks = true
 	elects := election.Status{VIP: "192.0.2.11", Role: election.Candidate}
 	for name, test := range map[string]struct {
 		states   []election.Status
@@ -145,12 +145,12 @@ func TestAMistypedNodeStopsOnlyItsOwnRollout(t *testing.T) {
 		stops  bool
 	}{
 		"a changed VIP":         {[]election.Status{held, {VIP: tenant, Holder: "b"}}, []string{tenant}, true},
-		"an added VIP":          {[]election.Status{held, {VIP: tenant, Partial: true}}, nil, true},
+		"an added VIP":          {[]election.Status{held, {VIP: tenant, SomeVoterLacks: true}}, nil, true},
 		"an install's only VIP": {[]election.Status{{VIP: tenant}}, nil, true},
 		"a label that was lost": {[]election.Status{held, {VIP: tenant}}, nil, false},
 		"another VIP's change":  {[]election.Status{held, {VIP: tenant}}, []string{shared}, false},
 	} {
-		if err := checkNodeSelectors(test.states, election.Comparison{Unlike: test.unlike}, mistyped); (err != nil) != test.stops {
+		if err := checkNodeSelectors(test.states, election.Comparison{OtherSettings: test.unlike}, mistyped); (err != nil) != test.stops {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -168,7 +168,7 @@ func TestAnExcludedGatewayOwesAVIPOnlyItsVote(t *testing.T) {
 		"without a vote":   {election.Abstaining, []string{"a", "b"}, false},
 	} {
 		states := []election.Status{{VIP: tenant, Role: test.role, Recent: test.recent, Quorum: 2}}
-		states, seniors := withoutExcludedVIPs(states, election.Comparison{Unlike: []string{tenant}}, func(netip.Addr) bool { return true })
+		states, seniors := withoutExcludedVIPs(states, election.Comparison{OtherSettings: []string{tenant}}, func(netip.Addr) bool { return true })
 		if err := errors.Join(canTakeOver(states, seniors, nil, false), missingHolderError(states, false)); (err == nil) != test.ready {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -16,14 +16,14 @@ import (
 const (
 	// holderWaitsFor is how long a holder waits before it reports the fault. It covers client-go's health check, which pings a
 	// silent server after 30 s.
-	noticedWithin    = 35 * time.Second
-	reconnectsWithin = time.Minute // how long a standby keeps reporting the fault after its end
+	holderWaitsFor    = 35 * time.Second
+	standbyReportsFor = time.Minute // how long a standby keeps reporting the fault after its end
 )
 
 // staleView tracks whether the gateway's problems include the fault StaleView.
 type staleView struct {
-	present     bool
-	first, last time.Time // of the latest period with the fault
+	present         bool
+	began, lastSeen time.Time // of the latest period with the fault
 }
 
 func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
@@ -31,8 +31,8 @@ func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
 	if s.present = slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault&cluster.StaleView != 0 }); !s.present {
 		return
 	}
-	if s.last = now; !was {
-		s.first = now
+	if s.lastSeen = now; !was {
+		s.began = now
 	}
 }
 
@@ -40,7 +40,7 @@ func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
 // for a standby.
 func (s *staleView) fault(now time.Time, holds bool) cluster.Faults {
 	// A holder reports the fault once it has lasted long enough. A standby reports it at once, and for a while after its end.
-	if holds && s.present && now.Sub(s.first) >= noticedWithin || !holds && now.Sub(s.last) < reconnectsWithin {
+	if holds && s.present && now.Sub(s.began) >= holderWaitsFor || !holds && now.Sub(s.lastSeen) < standbyReportsFor {
 		return cluster.StaleView
 	}
 	return 0

@@ -31,9 +31,9 @@ type callbacks struct {
 	counters    []string
 	chains      []nf.Chain
 
-	down       []nf.Rule // exempt the tunnel's packets for an endpoint pod from the rules for egress traffic
+	toPod      []nf.Rule // exempt the tunnel's packets for an endpoint pod from the rules for egress traffic
 	atVIP      []nf.Rule // for packets that arrive at a VIP
-	out        []nf.Rule // for packets that leave into the tunnel
+	intoTunnel []nf.Rule // for packets that leave into the tunnel
 	hairpin    []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
 	keepSource []nf.Rule // preserve the caller's source address
 }
@@ -50,7 +50,7 @@ type callbacks struct {
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
 	// toPod is that second fwmark. Every packet that arrives at a VIP from outside begins with it.
-	noMark, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
+	noMark, toPod := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
 		return c
@@ -85,22 +85,22 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 			c.hairpin = append(c.hairpin, nf.Rule{Match: nf.Match{SrcNet: r}, Action: nf.Return{}})
 		}
 	}
-	c.down = []nf.Rule{
+	c.toPod = []nf.Rule{
 		{Match: nf.Match{In: device, NotMark: &noMark, DstSet: endpointPods}, Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic"},
 		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(v6), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
 	}
 	c.atVIP = []nf.Rule{
 		// A new connection to a callback's port goes to callChain, which checks the caller.
-		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
+		{Match: nf.Match{Mark: &toPod, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
 		// Any other packet that would create a conntrack entry (Unconfirmed) belongs to no connection. The chain unmatched
 		// handles it.
-		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
+		{Match: nf.Match{Mark: &toPod, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
 		// Count and pass the packets of known connections.
-		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: countByRoute},
-		{Match: nf.Match{Mark: &down, NotConnMark: &noMark}, Action: nf.Return{}},
+		{Match: nf.Match{Mark: &toPod, NotConnMark: &noMark}, Action: countByRoute},
+		{Match: nf.Match{Mark: &toPod, NotConnMark: &noMark}, Action: nf.Return{}},
 	}
 	// Packets for an endpoint pod leave by the same chain as the partners' replies.
-	c.out = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
+	c.intoTunnel = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
 	c.keepSource = []nf.Rule{
 		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
 		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},

@@ -13,7 +13,7 @@ const unmatched = "unmatched"
 // unmatchedRules drop such packets before the host's DNAT rules see them. Otherwise they could reach published container ports
 // and NodePorts, which match every local address, including a VIP. After DNAT a packet is forwarded, so a rule in the input chain
 // could not drop it.
-type closedRules struct {
+type unmatchedRules struct {
 	// Partners' packets to a VIP get the fwmark cfg.ReplyMark before conntrack. These rules follow:
 	//   - restoreMark, at prerouting after conntrack, sets that fwmark again if the host has overwritten it.
 	//   - toUnmatched, in the same chain, sends the packets that have it to the chain unmatched.
@@ -23,7 +23,7 @@ type closedRules struct {
 }
 
 // unmatchedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
-func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c closedRules) {
+func unmatchedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c unmatchedRules) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	replyMark := cfg.ReplyMark()
 	rules := []nf.Rule{

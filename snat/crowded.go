@@ -28,26 +28,26 @@ type Crowded struct {
 // A lower fraction would do harm, because moving has a risk. Say a pod's port 40000 is SNATed to port 2000, and the connection
 // closes. When the pod reuses port 40000, conntrack replaces the old entry, and so frees port 2000 early. The next pod to get
 // port 2000 may then meet the partner's TIME_WAIT.
-const crowdedFrom = 0.5
+const crowdedFraction = 0.5
 
 // lowerAndUpper returns the indexes in ranges of the unprivileged port ranges below and above the NodePorts. hasBoth is false if
 // one is missing.
-func lowerAndUpper(ranges []nf.Ports) (lower, upper int, both bool) {
+func lowerAndUpper(ranges []nf.Ports) (lower, upper int, hasBoth bool) {
 	lower, upper = len(ranges)-2, len(ranges)-1
 	return lower, upper, lower >= 0 && ranges[lower].First >= 1024
 }
 
 // Crowded returns the crowded destinations, sorted. New connections are divided so that both ranges are equally full.
 func (c *PortCount) Crowded() []Crowded {
-	lower, upper, both := lowerAndUpper(c.portRanges)
+	lower, upper, hasBoth := lowerAndUpper(c.portRanges)
 	var all []Crowded
 	// The two tallies count the destination's used ports in the ranges above and below the NodePorts.
 	for key, above := range c.used {
-		if !both || key.rangeIndex != upper {
+		if !hasBoth || key.rangeIndex != upper {
 			continue
 		}
 		below := cmp.Or(c.used[rangeKey{key.vip, key.to, lower}], &tally{})
-		if float64(above.all+below.all) < crowdedFrom*float64(size(c.portRanges[upper])) {
+		if float64(above.all+below.all) < crowdedFraction*float64(size(c.portRanges[upper])) {
 			continue
 		}
 		toLower, toUpper := weight(usableLowerPorts(c.portRanges[lower], key.to, c.tunnelPort), *below), weight(c.portRanges[upper], *above)
@@ -79,10 +79,10 @@ func weight(portRange nf.Ports, t tally) float64 {
 // lowerRangeRules returns the SNAT rules that move some connections to a VIP's crowded destinations into the lower range.
 func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule) {
 	ranges := cfg.portRanges()
-	lower, upper, both := lowerAndUpper(ranges)
+	lower, upper, hasBoth := lowerAndUpper(ranges)
 	for _, c := range cfg.Crowded {
 		protocol := cluster.Protocol(c.To.Protocol)
-		if !both || c.VIP != vip || !mayUseLowerRange(vip, protocol, callbacks) {
+		if !hasBoth || c.VIP != vip || !mayUseLowerRange(vip, protocol, callbacks) {
 			continue
 		}
 		from := nf.Ports{First: ranges[lower].Last + 1, Last: ranges[upper].Last} // a pod's port among the NodePorts gets the upper range too

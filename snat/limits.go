@@ -26,24 +26,24 @@ func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 //
 // The caller must count again after untilRecount new connections, because another pod could then have reached its limit. With a
 // limit of 100, and 70 connections of the busiest unrestricted pod, that is after 30.
-func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
-	room = math.MaxInt
-	limited := map[uint16]Restriction{} // by route ID; Size is the limit
+func (u Usage) Limits(plan cluster.Plan) (all []Restriction, untilRecount int) {
+	untilRecount = math.MaxInt
+	limitOfRoute := map[uint16]Restriction{} // by route ID; Size is the limit
 	for _, r := range plan.Routes {
 		if limit := r.Limits.ConnectionsPerPod; limit > 0 && r.Pods > 0 {
-			limited[r.ID] = Restriction{Route: r.Name, Size: limit}
-			room = min(room, limit)
+			limitOfRoute[r.ID] = Restriction{Route: r.Name, Size: limit}
+			untilRecount = min(untilRecount, limit)
 		}
 	}
-	if len(limited) == 0 {
-		return nil, room
+	if len(limitOfRoute) == 0 {
+		return nil, untilRecount
 	}
 	// Count the conntrack entries by route and pod; a Restriction serves as the key. connecting counts those of them that are TCP
 	// connections without an answer yet.
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
 		// A Brief flow, such as a DNS lookup, does not count, because its conntrack entry outlives its socket.
-		if r, has := limited[c.Route]; has && !c.Closed && !c.Brief && !c.To.isICMP() && pod != (Pod{}) {
+		if r, has := limitOfRoute[c.Route]; has && !c.Closed && !c.Brief && !c.To.isICMP() && pod != (Pod{}) {
 			r.Pod = pod
 			entries[r] += n
 			if c.Connecting {
@@ -54,14 +54,14 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	for r, n := range entries {
 		open := n - connecting[r]
 		if open < r.Size {
-			room = min(room, max(0, r.Size-n)) // n, not open: a connecting entry opens as soon as it is answered
+			untilRecount = min(untilRecount, max(0, r.Size-n)) // n, not open: a connecting entry opens as soon as it is answered
 			continue
 		}
 		r.PodHolds = open
 		all = append(all, r)
 	}
 	slices.SortFunc(all, Restriction.compare)
-	return all, room
+	return all, untilRecount
 }
 
 func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 }

@@ -19,7 +19,7 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 	for _, v := range vips {
 		// cfg.Outward has the VIPs with a routing table of their own, each with the interface that its packets must leave by, or
 		// "" for any.
-		onlyInterface, has := cfg.Outward[v.VIP]
+		onlyInterface, has := cfg.OnlyInterfaces[v.VIP]
 		if !has {
 			continue
 		}

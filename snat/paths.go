@@ -32,12 +32,12 @@ func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
 // outerPacket sorts arriving packets before conntrack: tunnel packets, packets for a VIP, and decapsulated packets.
 func (b *builder) outerPacket() nf.Chain {
 	return nf.Chain{Name: "outer", Hook: nf.PreroutingRaw, Early: true, Rules: slices.Concat(
-		dhcpRules(b.vips), b.names.outer,
+		dhcpRules(b.vips), b.agentPortRules.outer,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
 		),
-		b.blocks.outer, b.callbackRules.down,
+		b.blocks.outer, b.callbackRules.toPod,
 		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}}, // marked by checkSender
 	)}
 }
@@ -55,12 +55,12 @@ func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 // innerPacket sorts marked packets after conntrack: those of pods go to admit, and replies are counted.
 func (b *builder) innerPacket() nf.Chain {
 	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
-		b.closed.restoreMark, // sets the replies' fwmark again if the host has overwritten it
+		b.closedPorts.restoreMark, // sets the replies' fwmark again if the host has overwritten it
 		[]nf.Rule{{Match: nf.Match{Mark: &b.noMark}, Action: nf.Return{}}},
-		b.callbackRules.down,
+		b.callbackRules.toPod,
 		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.noMark.Mask, To: b.toAdmit}}),
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark, Direction: nf.Reply, NotConnMark: &b.noMark}, Action: countRoute}},
-		b.blocks.unmatched, b.callbackRules.atVIP, b.closed.toUnmatched,
+		b.blocks.unmatched, b.callbackRules.atVIP, b.closedPorts.toUnmatched,
 		[]nf.Rule{
 			// What remains is neither a pod's packet to admit nor a reply on a known connection, so clear its fwmark.
 			{Match: nf.Match{Mark: &b.replyMark}, Action: nf.SetMark(b.noMark)},
@@ -72,7 +72,7 @@ func (b *builder) innerPacket() nf.Chain {
 // admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection. multiVIPRules
 // handle the routes that have several VIPs: if this VIP is one of them, they give the new connection its ct mark. The action
 // countRoute counts a packet for its route and accepts it.
-func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
+func (b *builder) admit(v tunnel.PolicyRoute, multiVIPRules []nf.Rule) nf.Chain {
 	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
 	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
 		{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
@@ -85,7 +85,7 @@ func (b *builder) admit(v tunnel.PolicyRoute, pooled []nf.Rule) nf.Chain {
 		// From here on the connection has no ct mark. Only a new one may get one, from the route that the classifier finds.
 		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Action: nf.Classify{By: classifier}},
-	}, pooled, []nf.Rule{
+	}, multiVIPRules, []nf.Rule{
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
@@ -98,7 +98,7 @@ func (b *builder) chooseSource() nf.Chain {
 	unmarkedCounter := RefusedUnmarked
 	// If a VIP is by mistake a machine's own address (Occupied), the table has no rules for it. Its packets then get no mark.
 	// Do not count them as RefusedUnmarked, which blames other software.
-	if b.cfg.Occupied {
+	if b.cfg.HasOccupiedVIP {
 		unmarkedCounter = RefusedVIP
 	}
 	byConnMark := nf.GotoByConnMark{Mask: b.noMark.Mask, To: b.toSNAT}
@@ -145,7 +145,7 @@ func (b *builder) replies() []nf.Chain {
 func (b *builder) forward() nf.Chain {
 	return nf.Chain{Name: "forward", Hook: nf.ForwardMangle, Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark}, Action: nf.Goto{Chain: "reply-out"}}},
-		b.callbackRules.out, b.closed.forward,
+		b.callbackRules.intoTunnel, b.closedPorts.forward,
 	)}
 }
 
@@ -154,7 +154,7 @@ func (b *builder) forward() nf.Chain {
 // which would otherwise blame its drops on the host's firewall.
 func (b *builder) input(health []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "input", Hook: nf.InputBefore, Early: true, Rules: slices.Concat(
-		dhcpRules(b.vips), health, b.names.input,
+		dhcpRules(b.vips), health, b.agentPortRules.input,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{DstSet: tunnelAddrSet, Protocol: b.udp, DstPort: b.port}, Count: Arrived, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(b.v6)}, Action: nf.Return{}},
@@ -170,6 +170,6 @@ func (b *builder) output(health, ownAddress []nf.Rule) nf.Chain {
 	return nf.Chain{Name: "outer-out", Hook: nf.OutputRaw, Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{Protocol: b.udp, DstPort: b.port, DstSet: peers}, Action: nf.NoTrack{}}},
 		b.withVIPs(nf.Rule{Match: nf.Match{SrcSet: vipSet, NotOut: "lo", Ping: nf.Reply}, Action: nf.NoTrack{}}),
-		b.names.out, health, ownAddress,
+		b.agentPortRules.out, health, ownAddress,
 	)}
 }

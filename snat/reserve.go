@@ -39,12 +39,12 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 		}
 		for _, portRange := range ranges {
 			// A pod that sends from a Service's port is SNATed to a port in the widest part of the range that has no Service.
-			inside, gap := widestGap(portRange, servicePorts[protocol])
-			if len(inside) == 0 {
+			reserved, gap := widestGap(portRange, servicePorts[protocol])
+			if len(reserved) == 0 {
 				continue
 			}
 			rule := nf.Rule{
-				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: endpoints.Name},
+				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: reserved, NotSrcSocket: endpoints.Name},
 				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
 			if gap == (nf.Ports{}) { // Services have every port of this range, so fall back to the last range
@@ -58,7 +58,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 
 // widestGap returns those of the sorted ports that lie in portRange, and its widest part without any of them. That part is zero
 // if there is none.
-func widestGap(portRange nf.Ports, sorted []uint16) (inside []uint16, gap nf.Ports) {
+func widestGap(portRange nf.Ports, sorted []uint16) (reserved []uint16, gap nf.Ports) {
 	first, widest := int(portRange.First), 0
 	endAt := func(end int) {
 		if end-first > widest {
@@ -68,10 +68,10 @@ func widestGap(portRange nf.Ports, sorted []uint16) (inside []uint16, gap nf.Por
 	}
 	for _, port := range sorted {
 		if portRange.First <= port && port <= portRange.Last {
-			inside = append(inside, port)
+			reserved = append(reserved, port)
 			endAt(int(port))
 		}
 	}
 	endAt(int(portRange.Last) + 1)
-	return inside, gap
+	return reserved, gap
 }

@@ -27,10 +27,10 @@ type Restriction struct {
 	// it could use up the rest before the gateway next counts the connections.
 	PerSecond int
 	// Pod is the restricted pod, or the one that holds the most in the restricted namespace.
-	Pod      Pod
-	PodHolds int // with a Route, Pod's open connections; otherwise its part of NamespaceHolds
-	Held     int // how many ports or conntrack entries the namespace holds
-	Size     int // how many ports or entries there are in all; with a Route, its connectionsPerPod
+	Pod            Pod
+	PodHolds       int // with a Route, Pod's open connections; otherwise its part of NamespaceHolds
+	NamespaceHolds int // how many ports or conntrack entries the namespace holds
+	Size           int // how many ports or entries there are in all; with a Route, its connectionsPerPod
 }
 
 // Scope returns the restriction without the fields that only describe it. Equal scopes give equal rules.
@@ -67,7 +67,7 @@ func (r Restriction) Problem() cluster.Problem {
 		consequence = fmt.Sprintf("it may open at most %d connections a second", r.PerSecond)
 	}
 	return cluster.Problem{Object: cluster.KindNamespace.Named(r.Pod.Namespace), Reason: cluster.OverShare, Effect: effect, Message: fmt.Sprintf(
-		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.Held, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
+		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.NamespaceHolds, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
 }
 
 // restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none.

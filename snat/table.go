@@ -22,7 +22,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	var vipChains []nf.Chain
 	var sockets []nf.SocketSet
 	for _, v := range vips {
-		poolRules, poolChains := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.routes)
+		poolRules, poolChains := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.countByRoute)
 		reserveRules, reserveSets := reservePorts(cfg, v.Source(), plan.Callbacks)
 		vipChains = append(append(vipChains, poolChains...), b.checkSender(v), b.admit(v, poolRules), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserveRules)})
 		sockets = append(sockets, reserveSets...)
@@ -46,9 +46,9 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
-			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.routes}}}},
+			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}}}},
 			b.replies(),
-			b.callbackRules.chains, b.names.chains, b.blocks.chains, vipChains, ownAddressChains, b.closed.chains,
+			b.callbackRules.chains, b.agentPortRules.chains, b.blocks.chains, vipChains, ownAddressChains, b.closedPorts.chains,
 			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
 		),
 	}
@@ -70,7 +70,7 @@ type builder struct {
 	tcp, udp           nf.Protocols
 	marks              map[netip.Addr]uint32 // each VIP's mark, by the VIP and by its anchor
 	addrs, tunnelAddrs []netip.Addr          // the VIPs with their anchors, and the addresses that nodes tunnel to
-	routes             nf.CountConnMark      // counts a packet for the route in its ct mark
+	countByRoute       nf.CountConnMark      // counts a packet for the route in its ct mark
 
 	// Each VIP has three chains: one checks a tunnel packet's sender, one admits the pod's connection, and one SNATs it. These
 	// maps lead to them: the first by the tunnel packet's outer destination, and the others by the VIP's mark.
@@ -78,21 +78,21 @@ type builder struct {
 	toAdmit, toSNAT map[uint32]string
 
 	// These features have rules in several chains.
-	callbackRules callbacks   // inbound connections to a VIP
-	names         nameRules   // the holder's TCP port for agents
-	blocks        blockRules  // the CIDRs of further egress IPs that move with a VIP
-	closed        closedRules // keep a VIP's other ports from the host's DNAT rules
+	callbackRules  callbacks      // inbound connections to a VIP
+	agentPortRules nameRules      // the holder's TCP port for agents
+	blocks         blockRules     // the CIDRs of further egress IPs that move with a VIP
+	closedPorts    unmatchedRules // keep a VIP's other ports from the host's DNAT rules
 }
 
 func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) *builder {
 	b := &builder{
 		cfg: cfg, v6: v6, plan: plan, vips: vips, device: cfg.Tunnel.Device, port: cfg.Tunnel.Port,
 		noMark: nf.Masked{Mask: cfg.Tunnel.Marks.Mask}, replyMark: cfg.ReplyMark(), tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"},
-		marks: map[netip.Addr]uint32{}, routes: nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}},
+		marks: map[netip.Addr]uint32{}, countByRoute: nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}},
 		toCheckSender: nf.GotoByDestination{}, toAdmit: map[uint32]string{}, toSNAT: map[uint32]string{},
 	}
 	for _, r := range plan.Routes {
-		b.routes.Names[uint32(r.ID)<<16] = RouteCounter(r.ID)
+		b.countByRoute.Names[uint32(r.ID)<<16] = RouteCounter(r.ID)
 	}
 	for _, v := range vips {
 		vip := v.VIP.String()
@@ -100,8 +100,8 @@ func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRout
 		b.addrs, b.tunnelAddrs = append(b.addrs, v.VIP, v.Source()), append(b.tunnelAddrs, v.Inside)
 		b.toCheckSender[v.Inside], b.toAdmit[v.Mark], b.toSNAT[v.Mark] = outerOf+vip, "from-"+vip, "as-"+vip
 	}
-	b.callbackRules, b.names = callbacksOf(cfg, v6, plan, b.marks, b.routes), nameRulesOf(cfg, plan)
-	b.blocks, b.closed = blockRulesOf(cfg, v6, plan, vips, b.replyMark), closedRulesOf(cfg, v6, plan.Blocks, vips)
+	b.callbackRules, b.agentPortRules = callbacksOf(cfg, v6, plan, b.marks, b.countByRoute), nameRulesOf(cfg, plan)
+	b.blocks, b.closedPorts = blockRulesOf(cfg, v6, plan, vips, b.replyMark), unmatchedRulesOf(cfg, v6, plan.Blocks, vips)
 	return b
 }
 

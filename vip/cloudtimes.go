@@ -8,7 +8,7 @@ type CloudTimes struct {
 	// These are pauses between two checks. A holder begins with FirstPause, and doubles the pause after each check. On a new
 	// holder, the pause grows up to MaxPauseUnsettled. Once the VIP has settled (see Settle), it grows up to MaxPauseSettled
 	// multiplied by the number of VIPs. StandbyPause is the pause on the other gateways.
-	FirstPause, Unsettled, Settled, Standby time.Duration
+	FirstPause, MaxPauseUnsettled, MaxPauseSettled, StandbyPause time.Duration
 	// Settle is how long the cloud must deliver a VIP to its holder before the VIP counts as settled. It outlasts a former
 	// holder's last API call, which could still move the VIP away. It also outlasts the time by which a cloud's packets lag
 	// behind its API.
@@ -21,19 +21,19 @@ type CloudTimes struct {
 	// CallInterval is the least average time between two runs of the mover on one gateway, for all VIPs together. With 15 s,
 	// three gateways and four requests in a run, that makes 2,880 requests an hour. The lowest limit of a cloud is Hetzner's,
 	// 3,600.
-	CallCost time.Duration
+	CallInterval time.Duration
 }
 
 // DefaultCloudTimes suit clouds that move an address within seconds.
 var DefaultCloudTimes = CloudTimes{
-	FirstPause: time.Second, Unsettled: 4 * time.Second, Settled: 30 * time.Second, Standby: 5 * time.Minute,
-	Settle: 10 * time.Second, GiveUpAfter: 30 * time.Second, ReportFor: 10 * time.Minute, CallCost: 15 * time.Second,
+	FirstPause: time.Second, MaxPauseUnsettled: 4 * time.Second, MaxPauseSettled: 30 * time.Second, StandbyPause: 5 * time.Minute,
+	Settle: 10 * time.Second, GiveUpAfter: 30 * time.Second, ReportFor: 10 * time.Minute, CallInterval: 15 * time.Second,
 }
 
 // LabCloudTimes are for this project's tests, whose cloud is faster and has no rate limit.
 var LabCloudTimes = CloudTimes{
-	FirstPause: 200 * time.Millisecond, Unsettled: 800 * time.Millisecond, Settled: 6 * time.Second, Standby: 10 * time.Second,
-	Settle: 2 * time.Second, GiveUpAfter: 10 * time.Second, ReportFor: 2 * time.Minute, CallCost: 200 * time.Millisecond,
+	FirstPause: 200 * time.Millisecond, MaxPauseUnsettled: 800 * time.Millisecond, MaxPauseSettled: 6 * time.Second, StandbyPause: 10 * time.Second,
+	Settle: 2 * time.Second, GiveUpAfter: 10 * time.Second, ReportFor: 2 * time.Minute, CallInterval: 200 * time.Millisecond,
 }
 
 // A gateway's movers may make a burst of totalBurst calls beyond their average rate, which for three gateways also fits into
@@ -43,24 +43,24 @@ const totalBurst, minBurst, maxBurst = 280, 20, 40
 // budget limits the rate of one VIP's calls, like a token bucket that is measured in time. Each call runs up a debt of cost,
 // which the passing time pays off. A call is allowed while the debt is at most burst.
 type budget struct {
-	cost  time.Duration // of one call
-	burst time.Duration // the largest debt at which a call is allowed
-	spent time.Duration // when the debt will be zero
+	cost      time.Duration // of one call
+	burst     time.Duration // the largest debt at which a call is allowed
+	paidOffAt time.Duration // when the debt will be zero
 }
 
 // newBudget returns one VIP's budget. All vips share the gateway's rate, so with 3 VIPs each call costs 3 times cost. The first
 // call of a burst runs without any debt, hence the -1.
 func newBudget(now, cost time.Duration, vips int) budget {
 	cost *= time.Duration(vips)
-	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), spent: now}
+	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), paidOffAt: now}
 }
 
 // earliestCall returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.
 func (b budget) earliestCall(verb Verb) time.Duration {
 	if verb == Move {
-		return b.spent - b.burst
+		return b.paidOffAt - b.burst
 	}
-	return b.spent - b.burst/4*3
+	return b.paidOffAt - b.burst/4*3
 }
 
-func (b *budget) spend(now time.Duration) { b.spent = max(b.spent, now) + b.cost }
+func (b *budget) spend(now time.Duration) { b.paidOffAt = max(b.paidOffAt, now) + b.cost }

@@ -45,7 +45,7 @@ type Delivery struct {
 	budget budget // limits the rate of calls
 
 	next    Verb          // the verb of the next call
-	due     time.Duration // the time of the next call, if the budget allows it
+	nextDue time.Duration // the time of the next call, if the budget allows it
 	pause   time.Duration // the wait that will follow the next call; it doubles each time
 	running Verb          // the verb of the running call; "": none
 
@@ -57,22 +57,22 @@ type Delivery struct {
 	stopping bool        // Stop was called
 	// drainedAt is the time from which this gateway may stop without losing packets. It is unset while the cloud may still
 	// deliver here.
-	drained   optionalTime
-	movedAway []time.Duration // the recent times at which somebody moved the VIP away from this holder
+	drainedAt   optionalTime
+	movedAwayAt []time.Duration // the recent times at which somebody moved the VIP away from this holder
 }
 
 // leaseState is what a holder has learnt about the cloud's delivery during one lease.
 type leaseState struct {
 	began             time.Duration
 	checked           time.Duration // when the last check ended
-	confirmed         bool          // a check has answered Yes
+	everConfirmed     bool          // a check has answered Yes
 	settled           bool          // the cloud has delivered here for at least CloudTimes.Settle
-	relayed           bool          // another gateway has relayed a packet since the last check
+	relayedSinceCheck bool          // another gateway has relayed a packet since the last check
 	lastRelay         optionalTime  // when another gateway last relayed a packet
 	hereSince         optionalTime  // the start of a run of Yes answers without a relayed packet
 	undeliveredSince  optionalTime  // set by a new lease or a sign of delivery elsewhere; a Yes without relays clears it
 	contradictedSince optionalTime  // the first packet that was relayed although the checks answer Yes
-	retry             optionalTime  // when to repeat a handover that has failed
+	retryHandoverAt   optionalTime  // when to repeat a handover that has failed
 }
 
 // failure is the latest of one verb's consecutive failed runs.
@@ -100,11 +100,11 @@ func (m optionalTime) olderThan(now, age time.Duration) bool { return m.set && n
 // NewDelivery returns the Delivery of a standby, whose first check is due now. vips is the number of the gateway's VIPs, which
 // share one budget of calls. eligible is true if a check succeeded before the gateway's restart.
 func NewDelivery(now time.Duration, times CloudTimes, vips int, eligible bool) *Delivery {
-	times.Settled *= time.Duration(vips)
-	times.Standby = max(times.Standby, times.Settled)
+	times.MaxPauseSettled *= time.Duration(vips)
+	times.StandbyPause = max(times.StandbyPause, times.MaxPauseSettled)
 	return &Delivery{
-		times: times, budget: newBudget(now, times.CallCost, vips),
-		next: Check, due: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drained: optionalTime{now, true},
+		times: times, budget: newBudget(now, times.CallInterval, vips),
+		next: Check, nextDue: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drainedAt: optionalTime{now, true},
 	}
 }
 
@@ -121,23 +121,23 @@ func (d *Delivery) Release(now time.Duration) {
 	d.restart(Check, now+d.times.FirstPause)
 }
 
-func (d *Delivery) restart(verb Verb, due time.Duration) {
-	d.next, d.due, d.pause, d.running = verb, due, d.times.FirstPause, ""
-	d.answer, d.drained = "", optionalTime{}
+func (d *Delivery) restart(verb Verb, nextDue time.Duration) {
+	d.next, d.nextDue, d.pause, d.running = verb, nextDue, d.times.FirstPause, ""
+	d.answer, d.drainedAt = "", optionalTime{}
 }
 
 // Stop records that the gateway is stopping. It makes the checks more frequent, because the caller now waits until Drained
 // reports a time.
 func (d *Delivery) Stop(now time.Duration) {
 	d.stopping = true
-	if !d.drained.set {
+	if !d.drainedAt.set {
 		d.runNoLaterThan(now + d.times.FirstPause)
 	}
 }
 
 // runNoLaterThan brings the next call forward to due, and restarts the backoff between checks.
-func (d *Delivery) runNoLaterThan(due time.Duration) {
-	d.due, d.pause = min(d.due, due), d.times.FirstPause
+func (d *Delivery) runNoLaterThan(nextDue time.Duration) {
+	d.nextDue, d.pause = min(d.nextDue, nextDue), d.times.FirstPause
 }
 
 // Relayed records that another gateway has received the VIP's packets and forwarded ("relayed") them to this holder. That proves
@@ -156,13 +156,13 @@ func (d *Delivery) Relayed(now time.Duration) {
 	if d.answer == Yes {
 		l.contradictedSince.setOnce(now)
 	}
-	l.settled, l.relayed, l.lastRelay, l.hereSince = false, true, optionalTime{now, true}, optionalTime{}
+	l.settled, l.relayedSinceCheck, l.lastRelay, l.hereSince = false, true, optionalTime{now, true}, optionalTime{}
 	l.undeliveredSince.setOnce(now)
 }
 
 // Next returns when the next call is due. While a call runs, ok is false.
 func (d *Delivery) Next() (at time.Duration, ok bool) {
-	return max(d.due, d.budget.earliestCall(d.next)), d.running == ""
+	return max(d.nextDue, d.budget.earliestCall(d.next)), d.running == ""
 }
 
 // Start returns the verb to run now, or "". The caller reports the answer with Done.
@@ -190,13 +190,13 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	// Unsafe ends eligibility. A check that answers Yes or Elsewhere grants it. Any other result leaves it as it is.
 	d.eligible = answer != Unsafe && (d.eligible || verb == Check && answer != Failed)
 	if verb == Check && d.checked(now, answer) {
-		d.next, d.due = Move, now
+		d.next, d.nextDue = Move, now
 		return
 	}
 	d.pause = min(d.pause, d.longestPause())
-	d.due, d.pause = now+d.pause, 2*d.pause
+	d.nextDue, d.pause = now+d.pause, 2*d.pause
 	if d.lease == nil && d.answer == Elsewhere {
-		d.due = now + d.times.Standby
+		d.nextDue = now + d.times.StandbyPause
 	}
 }
 
@@ -207,11 +207,11 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 		d.pause = d.times.FirstPause
 	}
 	if answer == Yes {
-		d.drained = optionalTime{}
+		d.drainedAt = optionalTime{}
 	}
 	if l == nil {
 		if answer == Elsewhere {
-			d.drained.setOnce(now + d.times.Settle)
+			d.drainedAt.setOnce(now + d.times.Settle)
 		}
 		return false
 	}
@@ -219,19 +219,19 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 	case Yes:
 		delete(d.failures, Move)
 		l.hereSince.setOnce(now)
-		l.confirmed, l.settled = true, l.hereSince.olderThan(now, d.times.Settle)
-		if !l.relayed {
+		l.everConfirmed, l.settled = true, l.hereSince.olderThan(now, d.times.Settle)
+		if !l.relayedSinceCheck {
 			l.undeliveredSince = optionalTime{}
 		}
 	case Elsewhere, Unsafe:
 		// If the cloud had confirmed this holder, a change to Elsewhere means that somebody has moved the VIP away.
-		if l.confirmed && before != Elsewhere && answer == Elsewhere {
+		if l.everConfirmed && before != Elsewhere && answer == Elsewhere {
 			d.noteMovedAway(now)
 		}
 		l.settled, l.hereSince, l.contradictedSince = false, optionalTime{}, optionalTime{}
 		l.undeliveredSince.setOnce(now)
 	}
-	l.relayed, l.checked = false, now
+	l.relayedSinceCheck, l.checked = false, now
 	// If the API does not answer, the address stays where it is. So a failed check leads to a move only if the cloud is not
 	// known to deliver here.
 	return answer == Elsewhere || answer == Failed && l.undeliveredSince.set
@@ -240,13 +240,13 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 // noteMovedAway records that the address was moved away from this holder. It ignores a report within CloudTimes.Settle of the
 // lease's start or of the last such record, because the API's reads may be stale for that long.
 func (d *Delivery) noteMovedAway(now time.Duration) {
-	d.movedAway = slices.DeleteFunc(d.movedAway, func(at time.Duration) bool { return now-at > d.times.ReportFor })
+	d.movedAwayAt = slices.DeleteFunc(d.movedAwayAt, func(at time.Duration) bool { return now-at > d.times.ReportFor })
 	last := d.lease.began
-	if n := len(d.movedAway); n > 0 {
-		last = max(last, d.movedAway[n-1])
+	if n := len(d.movedAwayAt); n > 0 {
+		last = max(last, d.movedAwayAt[n-1])
 	}
 	if now-last >= d.times.Settle {
-		d.movedAway = append(d.movedAway, now)
+		d.movedAwayAt = append(d.movedAwayAt, now)
 	}
 }
 
@@ -254,11 +254,11 @@ func (d *Delivery) noteMovedAway(now time.Duration) {
 func (d *Delivery) longestPause() time.Duration {
 	switch {
 	case d.lease != nil && !d.lease.settled, d.stopping:
-		return d.times.Unsettled
+		return d.times.MaxPauseUnsettled
 	case d.lease == nil && d.answer == Yes:
-		return d.times.Standby
+		return d.times.StandbyPause
 	}
-	return d.times.Settled
+	return d.times.MaxPauseSettled
 }
 
 // Settled reports whether this gateway holds the VIP, and the cloud has delivered it here for a while.
@@ -276,20 +276,20 @@ func (d *Delivery) Eligible() bool { return d.eligible }
 // After a true result, GiveUp returns false for another GiveUpAfter.
 func (d *Delivery) GiveUp(now time.Duration) bool {
 	l := d.lease
-	if l == nil || l.retry.set && now < l.retry.at {
+	if l == nil || l.retryHandoverAt.set && now < l.retryHandoverAt.at {
 		return false
 	}
 	// The ages are measured up to the last check, and not up to now. Otherwise a holder that merely waits for its budget of
 	// calls would hand over, and use up the next gateway's budget too.
-	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.undeliveredSince.olderThan(l.checked, d.times.GiveUpAfter)
+	unconfirmed := (!l.everConfirmed || d.answer == Elsewhere) && l.undeliveredSince.olderThan(l.checked, d.times.GiveUpAfter)
 	contradicted := d.answer == Yes && l.undeliveredSince.set && l.contradictedSince.olderThan(min(l.lastRelay.at, l.checked), d.times.GiveUpAfter)
 	if !unconfirmed && !contradicted {
 		return false
 	}
-	l.retry = optionalTime{now + d.times.GiveUpAfter, true}
+	l.retryHandoverAt = optionalTime{now + d.times.GiveUpAfter, true}
 	return true
 }
 
 // Drained returns the time from which this gateway's node may be shut down without losing packets. While the cloud may still
 // deliver here, ok is false.
-func (d *Delivery) Drained() (at time.Duration, ok bool) { return d.drained.at, d.drained.set }
+func (d *Delivery) Drained() (at time.Duration, ok bool) { return d.drainedAt.at, d.drainedAt.set }

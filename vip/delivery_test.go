@@ -90,7 +90,7 @@ func TestWhenAHolderHandsOver(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
-		if r := d.Report(d.now); (r.Undelivered > 0) != (c.want != "" || c.relaying) || r.Failing != (c.check == Failed || c.move == Failed) {
+		if r := d.Report(d.now); (r.WaitedForCloud > 0) != (c.want != "" || c.relaying) || r.Failing != (c.check == Failed || c.move == Failed) {
 			t.Errorf("%s: reports %+v", name, r)
 		}
 	}
@@ -119,11 +119,11 @@ func TestAnAddressThatIsMovedAwayThreeTimesIsContested(t *testing.T) {
 		d.Relayed(d.now)
 		d.check = Elsewhere
 		d.until(100*i + 55)
-		if d.check = Yes; d.Report(d.now).Contested != want {
+		if d.check = Yes; d.Report(d.now).TimesFoundElsewhere != want {
 			t.Errorf("after %d times: %+v", i+1, d.Report(d.now))
 		}
 	}
-	if d.until(700); d.Report(d.now).Contested != 0 {
+	if d.until(700); d.Report(d.now).TimesFoundElsewhere != 0 {
 		t.Error("it stays contested")
 	}
 }

@@ -34,12 +34,12 @@ type DeliveryReport struct {
 	Failing bool
 	// WaitedForCloud is how long the holder has waited for the cloud to deliver here. It is 0 during the first half of
 	// CloudTimes.GiveUpAfter, the time after which the holder gives the VIP up, because a normal move takes time too.
-	Undelivered time.Duration
+	WaitedForCloud time.Duration
 	// Contradicted is true if packets arrive at another gateway although the API says that they arrive here.
 	Contradicted bool
 	// TimesFoundElsewhere is how often the holder has lately (within CloudTimes.ReportFor) found the address assigned to another
 	// host. It is 0 below contestedAfter.
-	Contested int
+	TimesFoundElsewhere int
 }
 
 // Report returns the state at the given time.
@@ -53,15 +53,15 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 		}
 	}
 	if l := d.lease; l != nil && l.undeliveredSince.olderThan(now, d.times.GiveUpAfter/2) {
-		r.Undelivered, r.Contradicted = now-l.undeliveredSince.at, d.answer == Yes
+		r.WaitedForCloud, r.Contradicted = now-l.undeliveredSince.at, d.answer == Yes
 	}
-	for _, at := range d.movedAway {
+	for _, at := range d.movedAwayAt {
 		if now-at <= d.times.ReportFor {
-			r.Contested++
+			r.TimesFoundElsewhere++
 		}
 	}
-	if r.Contested < contestedAfter {
-		r.Contested = 0
+	if r.TimesFoundElsewhere < contestedAfter {
+		r.TimesFoundElsewhere = 0
 	}
 	return r
 }

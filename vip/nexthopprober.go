@@ -55,41 +55,41 @@ const (
 
 // NextHopProber decides which request to send on one interface, and what missing answers mean.
 type NextHopProber struct {
-	holds   func(netip.Addr) bool
-	now     int // the current tick
-	hops    []*hop
-	pending *probe          // sent at the last tick, and not answered yet
-	refused map[Request]int // the tick until which each request counts as Refused
+	holds        func(netip.Addr) bool
+	now          int // the current tick
+	hops         []*hop
+	pending      *probe          // sent at the last tick, and not answered yet
+	refusedUntil map[Request]int // the tick until which each request counts as Refused
 }
 
 // hop is the state of one next hop, over all source addresses.
 type hop struct {
-	addr            netip.Addr
-	probes          []*probe // the host's own address first
-	needed          bool     // a holder needs an answer, to the host's own address or to a VIP
-	heard           bool     // to any address
-	asked           int      // the tick of the last request
-	misses          int      // since the last answer to any address
-	missedAt        int      // the tick of the last miss
-	recoveringUntil int      // until this tick, a standby still reports the last silence
-	lossyUntil      int      // until this tick, misses count as packet loss and not as strikes
+	addr             netip.Addr
+	probes           []*probe // the host's own address first
+	mustAnswerHolder bool     // a holder needs an answer, to the host's own address or to a VIP
+	everAnswered     bool     // to any address
+	askedAt          int      // the tick of the last request
+	misses           int      // since the last answer to any address
+	missedAt         int      // the tick of the last miss
+	recoveringUntil  int      // until this tick, a standby still reports the last silence
+	lossyUntil       int      // until this tick, misses count as packet loss and not as strikes
 }
 
 // probe is the state of one Request: one next hop, asked from one source address.
 type probe struct {
 	Request
-	hop      *hop
-	expected bool // if false, a missing answer is no fault
-	checked  int  // the tick at which it was last asked or answered
-	answered bool // answered since this host added the VIP; for the host's own address, ever
-	missed   bool // unanswered since the next hop's last reply to any address
-	strikes  int  // misses while the next hop answered other addresses
+	hop            *hop
+	mustBeAnswered bool // if false, a missing answer is no fault
+	checked        int  // the tick at which it was last asked or answered
+	answered       bool // answered since this host added the VIP; for the host's own address, ever
+	missed         bool // unanswered since the next hop's last reply to any address
+	strikes        int  // misses while the next hop answered other addresses
 }
 
 // NewNextHopProber returns a NextHopProber without next hops. The function holds reports whether this host may now send from a
 // VIP's address.
 func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
-	return &NextHopProber{holds: holds, now: steadyTicks, refused: map[Request]int{}}
+	return &NextHopProber{holds: holds, now: steadyTicks, refusedUntil: map[Request]int{}}
 }
 
 // Set replaces the requests, and keeps the state of those that stay.
@@ -99,7 +99,7 @@ func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 //
 // mustAnswerHolder lists the next hops that the VIPs' traffic needs. Such a next hop may ignore the host's own address, or a VIP,
 // but not all of them. If it has never answered while this host holds a VIP, every missing answer counts.
-func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
+func (h *NextHopProber) Set(requests map[Request]bool, mustAnswerHolder ...netip.Addr) {
 	for _, nextHop := range h.hops {
 		nextHop.probes = slices.DeleteFunc(nextHop.probes, func(p *probe) bool { _, stays := requests[p.Request]; return !stays })
 	}
@@ -110,9 +110,9 @@ func (h *NextHopProber) Set(requests map[Request]bool, needed ...netip.Addr) {
 			nextHop = &hop{addr: r.Hop}
 			h.hops = append(h.hops, nextHop)
 		}
-		nextHop.needed = slices.Contains(needed, r.Hop)
+		nextHop.mustAnswerHolder = slices.Contains(mustAnswerHolder, r.Hop)
 		if h.probe(r) == nil {
-			nextHop.probes = append(nextHop.probes, &probe{Request: r, hop: nextHop, expected: requests[r]})
+			nextHop.probes = append(nextHop.probes, &probe{Request: r, hop: nextHop, mustBeAnswered: requests[r]})
 		}
 	}
 }
@@ -144,14 +144,14 @@ func (h *NextHopProber) probe(r Request) *probe {
 // first.
 func (h *NextHopProber) Claimed(r Request) {
 	if p := h.probe(r); p != nil {
-		*p = probe{Request: r, hop: p.hop, expected: p.expected}
+		*p = probe{Request: r, hop: p.hop, mustBeAnswered: p.mustBeAnswered}
 	}
 }
 
 // Answered notes the answer to a request, however late it is.
 func (h *NextHopProber) Answered(r Request) {
 	p := h.probe(r)
-	if p == nil || !h.usable(p) {
+	if p == nil || !h.canSend(p) {
 		return
 	}
 	nextHop := p.hop
@@ -160,16 +160,16 @@ func (h *NextHopProber) Answered(r Request) {
 	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
 		nextHop.lossyUntil = h.now + lossyTicks
 	}
-	*p = probe{Request: r, hop: nextHop, expected: true, checked: h.now, answered: true}
-	nextHop.heard = true
-	delete(h.refused, r)
+	*p = probe{Request: r, hop: nextHop, mustBeAnswered: true, checked: h.now, answered: true}
+	nextHop.everAnswered = true
+	delete(h.refusedUntil, r)
 	if h.pending == p {
 		h.pending = nil
 	}
 	// This answer shows that the next hop works. So each VIP that it has left unanswered gets a strike, unless the next hop was
 	// silent altogether or the path is lossy.
 	for _, other := range nextHop.probes {
-		if other.missed && other.expected && other.From.IsValid() && nextHop.misses < standbyMisses && h.now >= nextHop.lossyUntil {
+		if other.missed && other.mustBeAnswered && other.From.IsValid() && nextHop.misses < standbyMisses && h.now >= nextHop.lossyUntil {
 			h.strike(other)
 		}
 		other.missed = false
@@ -194,8 +194,8 @@ func (h *NextHopProber) strike(p *probe) {
 	// Also count as refused every other held VIP that this next hop should answer and has not answered yet. A switch port that
 	// drops one VIP may drop all 30, and collecting strikes for each would take too long.
 	for _, other := range p.hop.probes {
-		if other == p || (other.From.IsValid() && other.expected && !other.answered && h.usable(other)) {
-			h.refused[other.Request] = h.now + refusalTicks
+		if other == p || (other.From.IsValid() && other.mustBeAnswered && !other.answered && h.canSend(other)) {
+			h.refusedUntil[other.Request] = h.now + refusalTicks
 		}
 	}
 }
@@ -203,8 +203,8 @@ func (h *NextHopProber) strike(p *probe) {
 // Tick returns the request to send now, if one is due. Pass all answers that have arrived to Answered first.
 func (h *NextHopProber) Tick() (r Request, due bool) {
 	h.now++
-	maps.DeleteFunc(h.refused, func(_ Request, until int) bool { return until <= h.now })
-	if p := h.pending; p != nil && h.missCounts(p) && h.usable(p) {
+	maps.DeleteFunc(h.refusedUntil, func(_ Request, until int) bool { return until <= h.now })
+	if p := h.pending; p != nil && h.missCounts(p) && h.canSend(p) {
 		p.missed = true
 		p.hop.misses++
 		p.hop.missedAt = h.now
@@ -214,7 +214,7 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 		return r, false
 	}
 	h.pending.checked = h.now
-	h.pending.hop.asked = h.now
+	h.pending.hop.askedAt = h.now
 	return h.pending.Request, true
 }
 
@@ -239,7 +239,7 @@ func (h *NextHopProber) next() *probe {
 		var best *probe
 		for _, nextHop := range h.hops {
 			for _, p := range nextHop.probes {
-				if wanted(p) && h.usable(p) && (best == nil || nextHop.asked < best.hop.asked || (nextHop == best.hop && p.checked < best.checked)) {
+				if wanted(p) && h.canSend(p) && (best == nil || nextHop.askedAt < best.hop.askedAt || (nextHop == best.hop && p.checked < best.checked)) {
 					best = p
 				}
 			}
@@ -254,11 +254,11 @@ func (h *NextHopProber) next() *probe {
 // missCounts reports whether a missing reply to the request counts against its next hop. Set describes the two cases.
 func (h *NextHopProber) missCounts(p *probe) bool {
 	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
-	return p.expected || (p.hop.needed && !p.hop.heard && slices.ContainsFunc(p.hop.probes, isHeld))
+	return p.mustBeAnswered || (p.hop.mustAnswerHolder && !p.hop.everAnswered && slices.ContainsFunc(p.hop.probes, isHeld))
 }
 
 // canSend reports whether this host may send from the request's source address now.
-func (h *NextHopProber) usable(p *probe) bool { return !p.From.IsValid() || h.holds(p.From) }
+func (h *NextHopProber) canSend(p *probe) bool { return !p.From.IsValid() || h.holds(p.From) }
 
 // silent reports whether the next hop has missed at least that many replies in a row. Misses expire after RefusalLasts. Some
 // next hops answer only VIPs, so a host that has lost its VIPs could never get the answer that clears the misses.
@@ -273,7 +273,7 @@ func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 		return Answering
 	case h.silent(nextHop, holderMisses), !holder && (h.silent(nextHop, standbyMisses) || h.now < nextHop.recoveringUntil):
 		return Silent
-	case h.refused[r] > h.now:
+	case h.refusedUntil[r] > h.now:
 		return Refused
 	}
 	return Answering
@@ -282,12 +282,12 @@ func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 // InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Answering.
 func (h *NextHopProber) InDoubt(r Request) bool {
 	nextHop := h.hop(r.Hop)
-	return nextHop != nil && (nextHop.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(nextHop.probes, func(p *probe) bool { return p.strikes > 0 && h.usable(p) }))
+	return nextHop != nil && (nextHop.misses > 0 || h.refusedUntil[r] > h.now || slices.ContainsFunc(nextHop.probes, func(p *probe) bool { return p.strikes > 0 && h.canSend(p) }))
 }
 
 // Undecided reports whether a next hop must answer this host's own address, but has neither answered yet nor missed
 // holderMisses replies.
 func (h *NextHopProber) Undecided(addr netip.Addr) bool {
 	own := h.probe(Request{Hop: addr})
-	return own != nil && own.expected && !own.answered && own.hop.misses < holderMisses
+	return own != nil && own.mustBeAnswered && !own.answered && own.hop.misses < holderMisses
 }

@@ -162,7 +162,7 @@ func TestLostFramesAreNoFault(t *testing.T) {
 		l.drops = func(Request) bool { return random.IntN(100) == 0 }
 		for range time.Hour / ProbeTick {
 			l.run(ProbeTick)
-			if len(l.refused) > 0 || l.worst(0) != Answering {
+			if len(l.refusedUntil) > 0 || l.worst(0) != Answering {
 				t.Fatalf("a loss of 1%% is a fault at tick %d", l.now)
 			}
 		}
@@ -179,7 +179,7 @@ func TestHeavyLossIsRarelyTakenForARefusal(t *testing.T) {
 	l.drops = func(Request) bool { return random.IntN(100) < 40 }
 	var refused time.Duration
 	for range time.Hour / ProbeTick {
-		if l.run(ProbeTick); len(l.refused) > 0 {
+		if l.run(ProbeTick); len(l.refusedUntil) > 0 {
 			refused += ProbeTick
 		}
 	}

@@ -56,7 +56,7 @@ func TestWhoHasToWaitForAnAgentThatDoesNotCome(t *testing.T) {
 		{"a new pod of a namespace with a wrong annotation", typo, StartingPod{"kube-system", "dns", "u1"}, true},
 		{"no route", cluster.Snapshot{}, StartingPod{"shop", "a", "u1"}, false},
 	} {
-		if got := maybeSteered(c.view, c.pod); got != c.want {
+		if got := mayHaveFailClosedRoute(c.view, c.pod); got != c.want {
 			t.Errorf("%s: waits is %t", c.name, got)
 		}
 	}
@@ -92,7 +92,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 	c := host(t)
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
 	before, _ := pluginConfIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
-	if err := before.checkCurrent(); err != nil {
+	if err := before.checkCopyIsCurrent(); err != nil {
 		t.Errorf("the same list: %v", err)
 	}
 	source := filepath.Join(c.ConfDir, before.Source)
@@ -106,7 +106,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 		"a list that is half there": func() { write(t, source, theirs[:50]) },
 	} {
 		change()
-		if before.checkCurrent() == nil {
+		if before.checkCopyIsCurrent() == nil {
 			t.Errorf("%s is taken for the same", name)
 		}
 		os.Remove(filepath.Join(c.ConfDir, "05-other.conflist"))
@@ -117,7 +117,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 	if err := os.Remove(before.File); err != nil {
 		t.Fatal(err)
 	}
-	if err := before.checkCurrent(); err != nil {
+	if err := before.checkCopyIsCurrent(); err != nil {
 		t.Errorf("without ours: %v", err)
 	}
 }

@@ -23,8 +23,8 @@ func TestAChainedCiliumCopiesTheGate(t *testing.T) {
 		if !strings.Contains(ours, "1500") || strings.Count(ours, `"cilium-cni"`) != 1 || strings.Count(ours, `"`+Plugin+`"`) != 1 {
 			t.Errorf("after a change of the original:\n%s", ours)
 		}
-		if link, _ := pluginConfIn([]byte(ours)); link.checkCurrent() != nil {
-			t.Errorf("the plugin says: %v", link.checkCurrent())
+		if link, _ := pluginConfIn([]byte(ours)); link.checkCopyIsCurrent() != nil {
+			t.Errorf("the plugin says: %v", link.checkCopyIsCurrent())
 		}
 	})
 	if err := Remove(c.ConfDir, c.BinDir, c.RunDir); err != nil {

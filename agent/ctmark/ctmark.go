@@ -45,13 +45,13 @@ func (c *Marks) Of(e *conntrack.Entry) uint32 {
 		return 0
 	}
 	m := c.Get()
-	known := slices.Contains(m.Values, mark)
+	knownValue := slices.Contains(m.Values, mark)
 	// A selected pod's connection counts if its value is known. With an overwritten value, it counts only if this node has not
 	// masqueraded it: a connection through a VIP keeps the pod's address as its source.
-	steered := m.IsSender(e.Original.Src) && (known || e.Reply.Dst == e.Original.Src)
+	outbound := m.IsSender(e.Original.Src) && (knownValue || e.Reply.Dst == e.Original.Src)
 	// A connection to a pod counts as a callback unless this node has DNATed it. A callback is DNATed by the gateway.
-	called := known && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
-	if steered || called {
+	called := knownValue && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
+	if outbound || called {
 		return mark
 	}
 	return 0
@@ -96,7 +96,7 @@ type View struct {
 }
 
 // AddView adds the pods and the ct mark values that the view's rules will use. policyRoutes has the mark of each VIP.
-func (c *Marks) Follow(v View, policyRoutes []tunnel.PolicyRoute) {
+func (c *Marks) AddView(v View, policyRoutes []tunnel.PolicyRoute) {
 	m := c.Get().With(c.Layout, v.Plan, policyRoutes)
 	c.called = c.called || hasCallbacks(v.Routes)
 	if c.called {
@@ -119,10 +119,10 @@ func (c *Marks) Initialized() bool { return c.marked.Load() != nil }
 // A pod that is no longer selected may still have marked connections, and no view lists such pods. Inherit finds them by their
 // conntrack entries, which have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump fails, it trusts the
 // ct marks of all pods.
-func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inherited tunnel.Marks) error {
+func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, previousMarks tunnel.Marks) error {
 	var m steer.Marked
-	for _, slot := range inherited.Given {
-		m.Values = append(m.Values, inherited.Value(slot))
+	for _, slot := range previousMarks.Given {
+		m.Values = append(m.Values, previousMarks.Value(slot))
 	}
 	m = m.With(c.Layout, v.Plan, policyRoutes).With(c.Layout, saved.Plan, nil)
 	pods := cluster.SortedAddrs(cluster.AddrsOf(slices.Concat(saved.Pods, v.Pods)))
@@ -147,11 +147,11 @@ func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, inheri
 		}
 		return false
 	})
-	earlier := slices.Collect(maps.Keys(formerSenders))
+	addedSenders := slices.Collect(maps.Keys(formerSenders))
 	if err != nil {
-		earlier = pods
+		addedSenders = pods
 	}
-	m.Senders = cluster.SortedAddrs(slices.Concat(m.Senders, earlier))
+	m.Senders = cluster.SortedAddrs(slices.Concat(m.Senders, addedSenders))
 	c.marked.Store(&m)
 	return err
 }

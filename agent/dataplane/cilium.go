@@ -28,7 +28,7 @@ func (d *Plane) Problems() (problems []cluster.Problem) {
 	}
 	// Catch has Sallyport's BPF programs for Cilium, and is nil without --bpf-dir. The device steer.Inlet belongs to those
 	// programs, so here an earlier agent has left them behind.
-	if d.Catch == nil && HasDevice(steer.Inlet) {
+	if d.Catcher == nil && HasDevice(steer.Inlet) {
 		add("--bpf-dir", "an earlier agent's BPF programs are still attached, and can cut pods off from the routes' destinations: give the flag again, or reboot the node")
 	}
 	return problems

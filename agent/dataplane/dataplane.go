@@ -40,8 +40,8 @@ type Config struct {
 
 // Plane tracks whether one node's CNI bypasses netfilter, and manages the BPF programs or blocking routes that deal with that.
 type Plane struct {
-	cfg   Config
-	Catch *cilium.Catcher // the BPF programs for Cilium; nil without --bpf-dir
+	cfg     Config
+	Catcher *cilium.Catcher // the BPF programs for Cilium; nil without --bpf-dir
 
 	// An apply is one pass in which the agent updates the kernel: it calls Begin, Adapt and Apply. Only that pass uses these
 	// fields.
@@ -53,7 +53,7 @@ type Plane struct {
 	routes    []cluster.PlannedRoute
 	hasCilium bool
 	ovnShared bool  // OVN-Kubernetes runs in shared gateway mode
-	failed    error // why the BPF programs could not be applied
+	bpfErr    error // why the BPF programs could not be applied
 	blocking  bool  // prohibit routes block the packets that bypass netfilter
 }
 
@@ -61,7 +61,7 @@ type Plane struct {
 func New(cfg Config, log *slog.Logger) *Plane {
 	d := &Plane{cfg: cfg}
 	if cfg.BPFDir != "" {
-		d.Catch = cilium.New(cfg.BPFDir, cfg.Tunnel, cfg.SegmentPort, log)
+		d.Catcher = cilium.New(cfg.BPFDir, cfg.Tunnel, cfg.SegmentPort, log)
 	}
 	return d
 }
@@ -78,10 +78,10 @@ func HasDevice(name string) bool {
 // It reports whether one of those interfaces is gone. It still adds such an interface, for the last time. cluster.OwnerTracker
 // takes a pod's address away when its interface disappears, and so must have seen that interface at least once.
 func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
-	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
+	if d.Catcher == nil || n.Interfaces == nil || d.Catcher.Load() != nil {
 		return false
 	}
-	for addr, index := range d.Catch.PodInterfaces() {
+	for addr, index := range d.Catcher.PodInterfaces() {
 		if _, shown := n.LinkOf[addr]; !shown {
 			n.LinkOf[addr] = cluster.PodLink{Interface: index, Learned: true}
 		}
@@ -90,7 +90,7 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 		}
 		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // created after n was read
 			n.Interfaces[index] = true
-		} else if d.Catch.ForgetPodInterface(addr) == nil {
+		} else if d.Catcher.ForgetPodInterface(addr) == nil {
 			gone = true
 		}
 	}
@@ -100,7 +100,7 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 // Begin starts an apply. It returns the policy routes that the node can use: none if Cilium's fwmarks could match their ip
 // rules.
 func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
-	d.caught, d.loaded = steer.NewCaught(), d.Catch != nil && d.Catch.Load() == nil // apply reports the error
+	d.caught, d.loaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
@@ -145,22 +145,22 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 // Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs prohibit
 // routes, which block the packets that would bypass the rules. It returns an error only if packets can still bypass them.
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
-	var failed error
-	if d.Catch != nil {
-		failed = d.Catch.Apply(d.caught, cluster.OwnersOf(pods))
+	var bpfErr error
+	if d.Catcher != nil {
+		bpfErr = d.Catcher.Apply(d.caught, cluster.OwnersOf(pods))
 	}
-	blocking := d.hasCilium && (d.Catch == nil || failed != nil)
+	blocking := d.hasCilium && (d.Catcher == nil || bpfErr != nil)
 	if !blocking {
 		families = apply.Families{}
 	}
-	err := d.block(ctx, routes, families)
+	err := d.setBlockingRoutes(ctx, routes, families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed, d.blocking = failed, blocking && err == nil
+	d.bpfErr, d.blocking = bpfErr, blocking && err == nil
 	if d.blocking {
 		return nil
 	}
-	return errors.Join(failed, err)
+	return errors.Join(bpfErr, err)
 }
 
 // FailsOpen reports whether selected pods use the node's IP even after an apply without an error.
@@ -181,7 +181,7 @@ func (d *Plane) linksNeedApply() bool {
 
 // setBlockingRoutes installs prohibit routes for the traffic that the tables in families would steer. If families is empty, it
 // removes those routes.
-func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
+func (d *Plane) setBlockingRoutes(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
 	none := families == apply.Families{}
 	if none && d.noBlockingRoutes {
 		return nil
@@ -190,9 +190,9 @@ func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply
 	for v6, w := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		var sources, destinations []netip.Prefix
 		if w != nil {
-			sources, destinations = steer.Blocked(w.Table)
+			sources, destinations = steer.BlockedCIDRs(w.Table)
 		}
-		plan, err := prohibit.Bypassing(d.cfg.Tunnel, v6, sources, destinations)
+		plan, err := prohibit.CiliumBypassPlan(d.cfg.Tunnel, v6, sources, destinations)
 		if err == nil {
 			err = routes.ApplyRoutes(ctx, plan)
 		}
@@ -204,7 +204,7 @@ func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families apply
 }
 
 // bypassConsequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
-func (d *Plane) consequence() string {
+func (d *Plane) bypassConsequence() string {
 	if !d.blocking {
 		return "selected pods may use the node's IP"
 	}
@@ -219,11 +219,11 @@ func (d *Plane) SteeringError() error {
 	if d.ovnShared {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
-	if d.hasCilium && d.Catch == nil {
-		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+	if d.hasCilium && d.Catcher == nil {
+		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.bypassConsequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
 	}
-	if d.failed != nil {
-		causes = append(causes, fmt.Sprintf("%s: %v", d.consequence(), d.failed))
+	if d.bpfErr != nil {
+		causes = append(causes, fmt.Sprintf("%s: %v", d.bypassConsequence(), d.bpfErr))
 	}
 	if d.marksClash() {
 		causes = append(causes, fmt.Sprintf("Cilium's fwmarks overlap --mark-mask %#x, so no pod is steered: give all gateways and agents the settings of platforms/cilium.yaml", d.cfg.Tunnel.Marks.Mask))
@@ -278,9 +278,9 @@ func (d *Plane) VIPsWithProblems() (vips []netip.Addr) {
 func (d *Plane) Run(ctx context.Context, h *layer2.Host, reapply func()) error {
 	var programs sync.WaitGroup
 	defer programs.Wait()
-	if d.Catch != nil {
+	if d.Catcher != nil {
 		programs.Go(func() {
-			d.Catch.Run(ctx, h.Changes(ctx, layer2.Links|layer2.Addresses|layer2.VIPAddresses|layer2.Settings), reapply)
+			d.Catcher.Run(ctx, h.Changes(ctx, layer2.Links|layer2.Addresses|layer2.VIPAddresses|layer2.Settings), reapply)
 		})
 	}
 	for range h.Changes(ctx, layer2.Links) {

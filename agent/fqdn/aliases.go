@@ -18,7 +18,7 @@ import (
 // remove the aliases' nftables rules when it first writes its own.
 func (s *Service) restoreAliases() {
 	// The file has the same size limit as the saved cluster state.
-	text, err := safefile.Read(s.cfg.AliasFile, savedview.Most)
+	text, err := safefile.Read(s.cfg.AliasFile, savedview.MaxSize)
 	if err == nil {
 		err = json.Unmarshal(text, &s.savedAliases)
 	}

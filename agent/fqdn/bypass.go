@@ -14,7 +14,7 @@ import (
 )
 
 // The pause between two scans of conntrack starts at minScanPause, and doubles up to maxScanPause.
-const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
+const minScanPause, maxScanPause = 5 * time.Second, time.Minute
 
 // dnsBypass finds out whether the pods' DNS traffic bypasses netfilter, as it does with some CNIs. The agent then cannot inspect
 // the responses, and misses the addresses of FQDN destinations.
@@ -28,7 +28,7 @@ type dnsBypass struct {
 	mu         sync.Mutex
 	isInternal func() func(netip.Addr) bool // returns the test for the cluster's own addresses
 	pods       []netip.Addr                 // the pods whose DNS responses are inspected, sorted
-	sender     netip.Addr                   // one of them that has opened an unsteered external connection
+	suspectPod netip.Addr                   // one of them that has opened an unsteered external connection
 	rescanDue  bool                         // observe has seen an unsteered external connection since the last scan
 }
 
@@ -72,13 +72,13 @@ func (b *dnsBypass) observe(e *conntrack.Entry) {
 func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if responseSeen || len(b.pods) == 0 || !b.sender.IsValid() {
+	if responseSeen || len(b.pods) == 0 || !b.suspectPod.IsValid() {
 		return nil
 	}
 	return []cluster.Problem{{
 		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Bypass,
 		Message: "connections to FQDN destinations may use the node's IP: " +
-			"pod " + b.sender.String() + " connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; " +
+			"pod " + b.suspectPod.String() + " connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; " +
 			"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, " +
 			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; if the pod only uses literal or cached addresses, one DNS lookup from it ends this problem",
 	}}
@@ -89,19 +89,19 @@ func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 	var unsteeredBefore map[conntrack.Tuple]bool
 	var podsBefore []netip.Addr
-	for pause := firstBypassScan; !responseSeen(); {
+	for pause := minScanPause; !responseSeen(); {
 		b.mu.Lock()
 		isInternal := b.isInternal
 		pods := b.pods
 		// Scan if the list of pods has changed. Also scan after a new unsteered connection, unless one of the pods is a suspect
 		// already.
-		due := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.sender))
+		needsScan := !slices.Equal(pods, podsBefore) || (b.rescanDue && !slices.Contains(pods, b.suspectPod))
 		b.rescanDue = false
 		b.mu.Unlock()
 		var next <-chan time.Time
 		if len(pods) > 0 {
 			unsteeredNow := unsteeredBefore
-			if due {
+			if needsScan {
 				unsteeredNow = b.unsteeredConnections(isInternal(), pods)
 			}
 			for connection := range unsteeredNow {
@@ -109,11 +109,11 @@ func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 				// it has begun since the last round, in which the pod was already inspected.
 				if !unsteeredBefore[connection] && slices.Contains(podsBefore, connection.Src) {
 					b.mu.Lock()
-					b.sender = connection.Src
+					b.suspectPod = connection.Src
 					b.mu.Unlock()
 				}
 			}
-			unsteeredBefore, next, pause = unsteeredNow, time.After(pause), min(2*pause, lastBypassScan)
+			unsteeredBefore, next, pause = unsteeredNow, time.After(pause), min(2*pause, maxScanPause)
 		}
 		podsBefore = pods
 		select {

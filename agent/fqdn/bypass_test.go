@@ -27,8 +27,8 @@ func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
 
 func TestADNSBypassIsAProblemUntilAResponseIsSeen(t *testing.T) {
 	s := New(Config{Node: "n1", Unsteered: func() []cluster.Problem { return nil }, Store: store.Config{File: filepath.Join(t.TempDir(), "names"), Log: slog.New(slog.DiscardHandler)}})
-	s.bypass.sender = netip.MustParseAddr("10.244.1.10")
-	s.bypass.setPods(cluster.Snapshot{}, []netip.Addr{s.bypass.sender})
+	s.bypass.suspectPod = netip.MustParseAddr("10.244.1.10")
+	s.bypass.setPods(cluster.Snapshot{}, []netip.Addr{s.bypass.suspectPod})
 	var status status.Status
 	if s.Describe(&status, cluster.Plan{}); len(status.Problems) != 1 || status.Problems[0].Effect != cluster.Bypass {
 		t.Errorf("the problems are %v", status.Problems)

@@ -58,20 +58,20 @@ type Service struct {
 	listening *reconcile.Loop // restarts the listener after an error
 	bypass    dnsBypass       // detects a CNI whose DNS traffic bypasses netfilter
 
-	needed       chan struct{} // closed once a route has a hostname
-	hadLive      bool          // AddToView has been called with live set
-	savedAliases []string      // the content of AliasFile
+	firstHostname chan struct{} // closed once a route has a hostname
+	hadLiveState  bool          // AddToView has been called with live set
+	savedAliases  []string      // the content of AliasFile
 
-	mu       sync.Mutex
-	routes   []cluster.PlannedRoute
-	clients  map[netip.Addr]*holderapi.Client
-	queued   map[bool]bool // by family (true: IPv6), for the table with the NFQUEUE rule; no key: unknown
-	tableErr error
+	mu                 sync.Mutex
+	routes             []cluster.PlannedRoute
+	clients            map[netip.Addr]*holderapi.Client
+	queueTableMayExist map[bool]bool // by family (true: IPv6), for the table with the NFQUEUE rule; no key: unknown
+	tableErr           error
 }
 
 // New returns a Service with the names that an earlier agent has saved.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, Store: store.New(cfg.Store), needed: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queued: map[bool]bool{}}
+	s := &Service{cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[bool]bool{}}
 	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = inspector.New(s, s.Changed)
@@ -92,9 +92,9 @@ func New(cfg Config) *Service {
 // It also changes local.Routes: if an edit has replaced a route's destinations with hostnames, the old destinations stay for a
 // while.
 func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
-	if !s.hadLive {
+	if !s.hadLiveState {
 		s.Await(local.Routes) // marks the hostnames that have no lookup result yet
-		s.hadLive = live
+		s.hadLiveState = live
 	}
 	local.Routes = s.SetRoutes(local.Routes)
 	local.Names = s.BeginApply()
@@ -120,21 +120,21 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	defer s.mu.Unlock()
 	s.routes = plan.Routes
 	select {
-	case <-s.needed:
+	case <-s.firstHostname:
 	default:
 		// Closing firstHostname starts the listener. Give the inspector its routes first, or it would pass every response.
 		if hasHostnames {
 			s.inspector.SetRoutes(local.Routes, plan, cluster.AddrsOf(local.Pods))
-			close(s.needed)
+			close(s.firstHostname)
 		}
 	}
 	s.tableErr = nil
 	for v6, family := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		if hasHostnames && family != nil {
-			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
-		} else if mayExist, known := s.queued[v6]; mayExist || !known {
+			s.tableErr, s.queueTableMayExist[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
+		} else if mayExist, known := s.queueTableMayExist[v6]; mayExist || !known {
 			// A nil queue removes the table. If that fails, the table may still exist, and the next apply tries again.
-			s.queued[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
+			s.queueTableMayExist[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 	g.Go(func() error { return s.Run(ctx, s.follow) })
 	select {
 	case <-ctx.Done():
-	case <-s.needed:
+	case <-s.firstHostname:
 		g.Go(func() error { return s.listening.RunNow(ctx) })
 		g.Go(func() error { return s.cfg.Tables.Watch(ctx, s.Log, repair) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.listener.Seen) })

@@ -23,10 +23,10 @@ const helloHeadStart = 100 * time.Millisecond
 //   - the faults for which the node drops its own pods' traffic (Hello.Stopped). No holder can see those.
 func (r *Reporter) SendHellos(ctx context.Context) {
 	var mu sync.Mutex                         // guards nextHelloAt
-	due := map[netip.Addr]time.Time{}         // by VIP, when its holder wants the next hello
+	nextHelloAt := map[netip.Addr]time.Time{} // by VIP, when its holder wants the next hello
 	var stopped map[netip.Addr]cluster.Faults // Hello.Stopped of the previous round
-	var greetings sync.WaitGroup
-	defer greetings.Wait()
+	var requests sync.WaitGroup
+	defer requests.Wait()
 	reconcile.Every(ctx, holderapi.HelloEvery, func(ctx context.Context) {
 		plan := r.Plan()
 		now := time.Now()
@@ -39,19 +39,19 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 		// A change of the faults is reported at once.
 		if !maps.Equal(stopped, hello.Stopped) {
 			mu.Lock()
-			clear(due)
+			clear(nextHelloAt)
 			mu.Unlock()
 		}
 		stopped = hello.Stopped
 		for _, vip := range vips {
 			mu.Lock()
-			early := now.Before(due[vip])
+			notDueYet := now.Before(nextHelloAt[vip])
 			mu.Unlock()
-			if early {
+			if notDueYet {
 				continue
 			}
 			headStart, answered := context.WithTimeout(ctx, helloHeadStart)
-			greetings.Go(func() {
+			requests.Go(func() {
 				defer answered()
 				welcome, err := r.sendHello(ctx, vip, hello)
 				if err != nil {
@@ -63,7 +63,7 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 				for _, held := range welcome.Held {
 					// Again is the interval that the holder asks for. Half a tick is taken off, so that a tick that comes
 					// slightly early does not delay the hello by a whole tick.
-					due[held] = now.Add(welcome.Again() - holderapi.HelloEvery/2)
+					nextHelloAt[held] = now.Add(welcome.Again() - holderapi.HelloEvery/2)
 				}
 			})
 			<-headStart.Done()

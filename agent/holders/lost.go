@@ -36,8 +36,8 @@ const (
 
 // comparison is the state of the search for one VIP's lost connections.
 type comparison struct {
-	next, until time.Time              // when the next round is due, and when to give up
-	suspects    []holderapi.Connection // the connections that the first round found lost; nil before it
+	next, giveUpAt time.Time              // when the next round is due, and when to give up
+	suspects       []holderapi.Connection // the connections that the first round found lost; nil before it
 }
 
 // FailedOver asks for a comparison with a VIP's new holder. It does not block.
@@ -49,26 +49,26 @@ func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
 // prompt must make the pods send a packet on the given connections. The holder then recreates any entry that it has deleted by
 // mistake.
 func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
-	due := map[netip.Addr]*comparison{}
+	pending := map[netip.Addr]*comparison{}
 	began := time.Now()
-	compared := map[netip.Addr]bool{} // the VIPs that have had a complete comparison
+	completed := map[netip.Addr]bool{} // the VIPs that have had a complete comparison
 	reconcile.Every(ctx, time.Second, func(ctx context.Context) {
-		until := time.Now().Add(compareTimeout)
+		giveUpAt := time.Now().Add(compareTimeout)
 		for vip := range r.failedOver.Range {
 			r.failedOver.Delete(vip)
-			due[vip.(netip.Addr)] = &comparison{until: until}
+			pending[vip.(netip.Addr)] = &comparison{giveUpAt: giveUpAt}
 		}
-		maps.DeleteFunc(due, func(_ netip.Addr, c *comparison) bool { return time.Now().After(c.until) })
+		maps.DeleteFunc(pending, func(_ netip.Addr, c *comparison) bool { return time.Now().After(c.giveUpAt) })
 		booted = booted && time.Since(began) < compareTimeout
-		if !booted && len(due) == 0 {
+		if !booted && len(pending) == 0 {
 			return
 		}
 		plan := r.Plan()
 		for _, vip := range cluster.SortedAddrs(usedVIPs(plan)) {
-			if booted && !compared[vip] && due[vip] == nil {
-				due[vip] = &comparison{until: began.Add(compareTimeout)}
+			if booted && !completed[vip] && pending[vip] == nil {
+				pending[vip] = &comparison{giveUpAt: began.Add(compareTimeout)}
 			}
-			c := due[vip]
+			c := pending[vip]
 			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
@@ -84,13 +84,13 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			c.next = time.Now().Add(roundInterval)
 			// The round has covered all VIPs of that holder, so its result applies to each of them.
 			for _, held := range append(welcome.Held, vip) {
-				switch other := due[held]; {
-				case other != nil && other.until.After(c.until): // this VIP has failed over later, and needs its own rounds
+				switch other := pending[held]; {
+				case other != nil && other.giveUpAt.After(c.giveUpAt): // this VIP has failed over later, and needs its own rounds
 				case c.suspects == nil: // no further round is needed
-					compared[held] = true
-					delete(due, held)
+					completed[held] = true
+					delete(pending, held)
 				default:
-					due[held] = c
+					pending[held] = c
 				}
 			}
 		}

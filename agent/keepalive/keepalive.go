@@ -34,7 +34,7 @@ const promptPause = 2 * time.Second
 // Prompter makes the pods of one node send an ACK on their TCP connections after a failover.
 type Prompter struct {
 	// AppliedPlan returns the plan that the agent last applied to the kernel, and each VIP's fwmark and addresses.
-	Wanted func() (cluster.Plan, []tunnel.PolicyRoute)
+	AppliedPlan func() (cluster.Plan, []tunnel.PolicyRoute)
 	// OnFailover is told of each VIP whose holder has failed. It must not block.
 	OnFailover func(vip netip.Addr)
 	// OnTicket gets the tickets with which holders authenticate this node. They arrive on the same ICMP socket as the failover
@@ -46,7 +46,7 @@ type Prompter struct {
 	StateDir         string
 	Log              *slog.Logger
 
-	stale sync.Map // the addresses that a dead gateway had left on this host; see FoundStaleVIP
+	staleVIPAddrs sync.Map // the addresses that a dead gateway had left on this host; see FoundStaleVIP
 }
 
 // Run listens for the holders' failover notices until ctx ends. After each, it prompts the connections that the new holder may
@@ -68,7 +68,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 	rounds.Failure = "cannot recover young connections after a failover"
 	// inside is the notice's source: the address to which nodes send a VIP's tunnel packets. The zero Addr stands for all VIPs.
 	onNotice := func(inside netip.Addr) {
-		_, policyRoutes := p.Wanted()
+		_, policyRoutes := p.AppliedPlan()
 		for _, policyRoute := range policyRoutes {
 			if policyRoute.Inside == inside || !inside.IsValid() {
 				failedOver.Store(policyRoute.Mark, true)
@@ -77,8 +77,8 @@ func (p *Prompter) Run(ctx context.Context) error {
 			}
 		}
 	}
-	ticketed := func(inside netip.Addr, ticket []byte) {
-		_, policyRoutes := p.Wanted()
+	onTicket := func(inside netip.Addr, ticket []byte) {
+		_, policyRoutes := p.AppliedPlan()
 		if i := slices.IndexFunc(policyRoutes, func(policyRoute tunnel.PolicyRoute) bool { return policyRoute.Inside == inside }); i >= 0 {
 			p.OnTicket(policyRoutes[i].VIP, ticket)
 		}
@@ -86,7 +86,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	for _, v6 := range []bool{false, true} {
-		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, onNotice, ticketed) })
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, onNotice, onTicket) })
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}
@@ -107,7 +107,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 			return
 		}
 		// Such a VIP's notice was lost too: the kernel drops a packet whose source is one of its own addresses.
-		for inside := range p.stale.Range {
+		for inside := range p.staleVIPAddrs.Range {
 			missed = append(missed, inside.(netip.Addr))
 		}
 		for _, inside := range missed {
@@ -125,7 +125,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 // connection may be young, and only those that are not Promptable are skipped. Those are the closed ones, and those that were
 // prompted twice since the partner last sent: conntrack would take a third ACK for a retransmission.
 func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
-	plan, _ := p.Wanted()
+	plan, _ := p.AppliedPlan()
 	pods := leaks.Selected(plan)
 	if len(pods) == 0 {
 		return nil

@@ -27,7 +27,7 @@ const staleVIPRemovedWithin = 500 * time.Millisecond
 
 // FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as a
 // missed notice. The new holder sends its notice from addr, and the kernel has dropped it as long as addr was a local address.
-func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.stale.Store(addr, true) }
+func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.staleVIPAddrs.Store(addr, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
 

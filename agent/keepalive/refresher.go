@@ -31,20 +31,20 @@ const maxRefreshed = 32_768
 //   - Package leaks/search samples conntrack entries, and passes them to Observe too. That finds the timeouts that other repeated
 //     ACKs have shortened.
 type TimeoutRefresher struct {
-	mask   uint32        // of the VIPs' marks
-	markOf ctmark.Reader // returns 0 for a connection that does not go through a VIP
-	log    *slog.Logger
-	swept  chan struct{} // closed after the first sweep
+	mask           uint32        // of the VIPs' marks
+	markOf         ctmark.Reader // returns 0 for a connection that does not go through a VIP
+	log            *slog.Logger
+	firstSweepDone chan struct{} // closed after the first sweep
 
-	mu         sync.Mutex
-	marks      []uint32                 // the VIPs' ct marks; nil before the first sweep
-	tuples     map[conntrack.Tuple]bool // the connections that the next pass refreshes
-	incomplete bool                     // tuples may lack connections, so the next pass dumps the table
+	mu       sync.Mutex
+	marks    []uint32                 // the VIPs' ct marks; nil before the first sweep
+	tuples   map[conntrack.Tuple]bool // the connections that the next pass refreshes
+	mustDump bool                     // tuples may lack connections, so the next pass dumps the table
 }
 
 // NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.
 func NewTimeoutRefresher(mask uint32, markOf ctmark.Reader, log *slog.Logger) *TimeoutRefresher {
-	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, firstSweepDone: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 
 // Follow records the marks of the VIPs. Call it after each sweep. The first call lets Run begin.
@@ -52,7 +52,7 @@ func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.marks == nil {
-		close(t.swept)
+		close(t.firstSweepDone)
 	}
 	t.marks = make([]uint32, len(policyRoutes))
 	for i, w := range policyRoutes {
@@ -67,7 +67,7 @@ func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) {
 	if len(t.tuples) < maxRefreshed {
 		t.tuples[tuple] = true
 	} else {
-		t.incomplete = true
+		t.mustDump = true
 	}
 }
 
@@ -82,7 +82,7 @@ func (t *TimeoutRefresher) Observe(e *conntrack.Entry) {
 func (t *TimeoutRefresher) Run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-t.swept:
+	case <-t.firstSweepDone:
 	}
 	for ctx.Err() == nil {
 		reconcile.Pause(ctx, t.RefreshOnce(false))
@@ -102,7 +102,7 @@ func (t *TimeoutRefresher) RefreshOnce(beforeExit bool) time.Duration {
 		t.log.Warn("idle connections may expire early", "error", err)
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.incomplete = true
+		t.mustDump = true
 	}
 	return next
 }
@@ -111,11 +111,11 @@ func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, beforeExit bool)
 	t.mu.Lock()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: beforeExit}
 	tuples := t.tuples
-	incomplete := t.incomplete
+	mustDump := t.mustDump
 	t.tuples = map[conntrack.Tuple]bool{}
-	t.incomplete = false
+	t.mustDump = false
 	t.mu.Unlock()
-	if incomplete {
+	if mustDump {
 		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			if t.markOf(e) != 0 {
 				refresh.See(e)

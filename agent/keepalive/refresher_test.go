@@ -33,7 +33,7 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 		switch pass {
 		case 2: // too many to remember
 			clear(timeoutRefresher.tuples)
-			timeoutRefresher.incomplete = true
+			timeoutRefresher.mustDump = true
 		case 4: // only the leak search's sample shows it
 			clear(timeoutRefresher.tuples)
 			must(conntrack.LookUp([]conntrack.Tuple{o}, timeoutRefresher.Observe))

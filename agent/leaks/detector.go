@@ -20,7 +20,7 @@ type Config struct {
 	Saved cluster.Snapshot
 	// OlderConnectionsLeft means that the previous agent has left work unfinished: a route had gained a hostname, and
 	// connections to it from before may still be open (see MayHaveOlderConnections).
-	Interrupted bool
+	OlderConnectionsLeft bool
 }
 
 // View is a node's part of the cluster state, with its plan: the routes and the pods that they select.
@@ -41,28 +41,28 @@ type View struct {
 type Detector struct {
 	cfg Config
 
-	mu   sync.Mutex
-	view View
-	next cluster.Plan // the plan that is being applied, and may be in the kernel already; see Expect
+	mu         sync.Mutex
+	view       View
+	newestPlan cluster.Plan // the plan that is being applied, and may be in the kernel already; see Expect
 	// pods has every pod of the view, selected or not. RecordView replaces the map, and never changes it.
 	pods map[netip.Addr]*podHistory
 	// lastUsed has the time at which each address was last seen with a pod. An entry is dropped after closedFor.
 	lastUsed map[netip.Addr]time.Time
-	// resolvedBy is the time by which a node that started without rules should have the addresses of the routes' hostnames.
+	// initialUntil is the time by which a node that started without rules should have the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnameHistory
 	// needFullScan has the pods whose destinations have changed since the last search, which must then read all their
 	// connections. The value is the sequence number (hostnameHistory.planNumber) of the plan with the change.
 	needFullScan map[netip.Addr]int
 
-	destinations map[string][]cluster.Destination // by route: the destinations that it has had during any search
-	wasInside    func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
-	hadNetworks  []netip.Prefix                   // View.Networks at the last search
-	searchedPlan int                              // the sequence number of the plan at the last search
-	known        map[uint64]verdict               // earlier searches' verdicts, by Connection.ID
-	graceEnds    time.Time                        // when the next grace period (see Grace) ends; zero if none is running
-	reports      map[podID]*Report
-	total        uint64 // connections that were ever reported
+	destinations     map[string][]cluster.Destination // by route: the destinations that it has had during any search
+	wasInternal      func(netip.Addr) bool            // tests for the cluster's own addresses, as of the last search
+	searchedNetworks []netip.Prefix                   // View.Networks at the last search
+	searchedPlan     int                              // the sequence number of the plan at the last search
+	verdicts         map[uint64]verdict               // earlier searches' verdicts, by Connection.ID
+	graceEnds        time.Time                        // when the next grace period (see Grace) ends; zero if none is running
+	reports          map[podID]*Report
+	total            uint64 // connections that were ever reported
 }
 
 type podID struct{ namespace, name, uid string }
@@ -92,12 +92,12 @@ const closedFor = 2 * time.Minute
 
 // New returns a Detector without a view.
 func New(cfg Config) *Detector {
-	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, known: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInside: cfg.Saved.IsInternalFunc()}
+	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, verdicts: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInternal: cfg.Saved.IsInternalFunc()}
 	d.needFullScan = map[netip.Addr]int{}
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
 	}
-	if !cfg.StartedWithoutRules && !cfg.Interrupted {
+	if !cfg.StartedWithoutRules && !cfg.OlderConnectionsLeft {
 		d.hostnames = inheritedHostnames(cfg.Saved.Routes)
 	}
 	return d
@@ -107,17 +107,17 @@ func New(cfg Config) *Detector {
 func (d *Detector) Expect(plan cluster.Plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.next = plan
+	d.newestPlan = plan
 }
 
 // RecordView records a view, after the attempt to apply it.
-func (d *Detector) Follow(v View, now time.Time) {
+func (d *Detector) RecordView(v View, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// If the node started without rules, any pod may have sent unsteered packets until the first live view.
-	startsBare := d.cfg.StartedWithoutRules && !d.view.Live
+	hadNoRules := d.cfg.StartedWithoutRules && !d.view.Live
 	switch {
-	case startsBare:
+	case hadNoRules:
 		d.pods = nil
 		d.resolvedBy = now.Add(resolveWithin)
 	case d.pods == nil: // the previous agent may have known any of these pods
@@ -133,7 +133,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 	}
 	// startedAfterRoute has the pods that began after one of their routes. The agent has seen all their DNS responses, so they
 	// need no newHosts.
-	young := map[netip.Addr]bool{}
+	startedAfterRoute := map[netip.Addr]bool{}
 	d.pods = histories(v.Pods, d.pods, func(h *podHistory, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
@@ -142,31 +142,31 @@ func (d *Detector) Follow(v View, now time.Time) {
 			//   - The pod replaces another at this address.
 			//   - The route is older than the pod.
 			//   - The node started without rules, and the route is older than that.
-			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (startsBare && d.precedesRules(route, created[route])) {
+			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (hadNoRules && d.precedesRules(route, created[route])) {
 				h.routesAppliedLate = append(h.routesAppliedLate, route)
 			}
 		}
-		young[addr] = !startsBare && len(h.routesAppliedLate) > 0
+		startedAfterRoute[addr] = !hadNoRules && len(h.routesAppliedLate) > 0
 	})
 	before := d.view.Plan
-	if startsBare {
+	if hadNoRules {
 		before = cluster.Plan{}
 	}
 	// The hostnames that the previous agent already had do not count as new.
 	inherited := d.hostnames.inheritedHosts()
-	d.hostnames = d.hostnames.follow(v.Plan, now)
+	d.hostnames = d.hostnames.afterPlan(v.Plan, now)
 	for _, addr := range podsWithNewDestinations(before, v.Plan) {
-		d.needFullScan[addr] = d.hostnames.plans
-		if h := d.pods[addr]; h != nil && !young[addr] {
+		d.needFullScan[addr] = d.hostnames.planNumber
+		if h := d.pods[addr]; h != nil && !startedAfterRoute[addr] {
 			h.newHosts = append(h.newHosts, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
 		}
 	}
 	d.view = v
-	d.next = v.Plan
+	d.newestPlan = v.Plan
 }
 
 // SearchDue reports whether a search must run now: a grace period is over, or a pod's routes have gained a hostname.
-func (d *Detector) Due(now time.Time) bool {
+func (d *Detector) SearchDue(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for addr := range d.needFullScan {

@@ -61,7 +61,7 @@ func (n *node) search(conns ...Connection) bool {
 	}
 	n.now = n.now.Add(20 * time.Second)
 	plan, _ := cluster.Build(n.snapshot(), nil)
-	n.Follow(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
+	n.RecordView(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
 	s := n.Begin()
 	for _, c := range conns {
 		if slices.Contains(s.PodsToScan(), c.Pod) {
@@ -171,7 +171,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a hostname's first address", []step{hostname, steered, resolved}, afterGrace, ended},
 		{"a partner without SNAT after a restart", []step{everything, withRules, saved, withoutSNAT}, afterGrace, ended},
 		{"a private partner after a restart", []step{everything, withRules, saved, toAPod}, afterGrace, ended},
-		{"a hostname that the previous agent had just got", []step{hostname, withRules, saved, func(n *node) { n.Interrupted = true }, resolved}, afterGrace, ended},
+		{"a hostname that the previous agent had just got", []step{hostname, withRules, saved, func(n *node) { n.OlderConnectionsLeft = true }, resolved}, afterGrace, ended},
 		{"a first installation", nil, afterGrace, ended},
 		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, afterGrace, ended},
 		{"an upgrade without a saved view", []step{oldRoute, youngPod, withRules}, afterGrace, ended},
@@ -246,11 +246,11 @@ func TestARouteThatGoesDuringASearchCausesNoAlarm(t *testing.T) {
 func TestASearchIsDueWhenAGraceEnds(t *testing.T) {
 	n := newNode()
 	n.search(n.conn)
-	if n.Due(n.now.Add(Grace-time.Second)) || !n.Due(n.now.Add(Grace)) {
+	if n.SearchDue(n.now.Add(Grace-time.Second)) || !n.SearchDue(n.now.Add(Grace)) {
 		t.Error("no search is due at the end of the grace, or one is due before it")
 	}
 	n.search(n.conn)
-	if n.Due(n.now.Add(time.Hour)) {
+	if n.SearchDue(n.now.Add(time.Hour)) {
 		t.Error("a search is due after the connection has been ended")
 	}
 }
@@ -279,7 +279,7 @@ func TestHowLongAReportLasts(t *testing.T) {
 	}
 	n.search()
 	expect("the gaps are over", 1, 0)
-	n.now = n.now.Add(reportLasts)
+	n.now = n.now.Add(reportKeptFor)
 	n.search()
 	expect("much later", 0, 0)
 }

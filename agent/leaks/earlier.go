@@ -40,7 +40,7 @@ func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
 // RecordExisting records a connection if its pod has just gained a hostname. Call it for every unsteered connection of the pods
 // that PodsToScan returns, even if no route matches the connection yet.
 func (s *Search) RecordExisting(c Connection) {
-	if g, gains := s.gains[c.Pod]; gains {
+	if g, gains := s.addedHostsByPod[c.Pod]; gains {
 		g.had[c.ID] = true
 	}
 }
@@ -64,7 +64,7 @@ func addedHostsOf(pods map[netip.Addr]*podHistory, podsToScan []netip.Addr) map[
 
 // recordAddedHosts stores the connections that RecordExisting has collected in each pod's history, under each new hostname.
 func (s *Search) recordAddedHosts() {
-	for addr, g := range s.gains {
+	for addr, g := range s.addedHostsByPod {
 		h := s.podsAtStart[addr]
 		if h.openBeforeHost == nil {
 			h.openBeforeHost = map[string]connections{}
@@ -85,5 +85,5 @@ func (d *Detector) MayHaveOlderConnections(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// initialUntil has each hostname's deadline for its first addresses.
-	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.resolvedBy)), now.Before)
+	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.initialUntil)), now.Before)
 }

@@ -20,10 +20,10 @@ const answersWithin = 5 * time.Second
 //     and is not a leak.
 type hostnameHistory struct {
 	// initialUntil is, for each hostname, the deadline up to which a new address counts as an initial one.
-	resolvedBy map[routeHost]time.Time
+	initialUntil map[routeHost]time.Time
 	// addedInPlan has, for each current address, the number of the plan that added it, or 0 for an initial address.
-	learned map[hostAddr]int
-	plans   int // of the latest plan; 0 before the first
+	addedInPlan map[hostAddr]int
+	planNumber  int // of the latest plan; 0 before the first
 }
 
 type routeHost struct{ route, host string }
@@ -36,10 +36,10 @@ type hostAddr struct {
 // inheritedHostnames returns the state for the previous agent's routes. All their addresses count as later ones, because this
 // agent cannot know which of them were initial.
 func inheritedHostnames(routes []cluster.Route) hostnameHistory {
-	h := hostnameHistory{resolvedBy: map[routeHost]time.Time{}}
+	h := hostnameHistory{initialUntil: map[routeHost]time.Time{}}
 	for _, r := range routes {
 		for _, d := range r.Destinations {
-			h.resolvedBy[routeHost{r.Name, d.Host}] = time.Time{}
+			h.initialUntil[routeHost{r.Name, d.Host}] = time.Time{}
 		}
 	}
 	return h
@@ -47,40 +47,40 @@ func inheritedHostnames(routes []cluster.Route) hostnameHistory {
 
 // inheritedHosts returns the hostnames of the previous agent. After the first plan it returns nil.
 func (h hostnameHistory) inheritedHosts() map[string]bool {
-	if h.plans > 0 {
+	if h.planNumber > 0 {
 		return nil
 	}
 	hosts := map[string]bool{}
-	for key := range h.resolvedBy {
+	for key := range h.initialUntil {
 		hosts[key.host] = true
 	}
 	return hosts
 }
 
 // afterPlan returns the history that includes the next plan. A plan has the routes, with their hostnames' current addresses.
-func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistory {
-	next := hostnameHistory{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
+func (h hostnameHistory) afterPlan(plan cluster.Plan, now time.Time) hostnameHistory {
+	next := hostnameHistory{initialUntil: map[routeHost]time.Time{}, addedInPlan: make(map[hostAddr]int, len(h.addedInPlan)), planNumber: h.planNumber + 1}
 	for _, r := range plan.Routes {
 		for _, host := range r.Hosts {
-			by, had := h.resolvedBy[routeHost{r.Name, host}]
+			deadline, had := h.initialUntil[routeHost{r.Name, host}]
 			if !had {
-				by = now.Add(resolveWithin)
+				deadline = now.Add(resolveWithin)
 			}
-			next.resolvedBy[routeHost{r.Name, host}] = by
+			next.initialUntil[routeHost{r.Name, host}] = deadline
 		}
 		for _, d := range r.Destinations {
 			if d.Host == "" {
 				continue
 			}
 			key := hostAddr{routeHost{r.Name, d.Host}, d.CIDR.Addr()}
-			number, had := h.learned[key]
-			switch by := next.resolvedBy[key.routeHost]; {
-			case by.Sub(now) > answersWithin: // the first address has come, so shorten the deadline for the other initial ones
-				next.resolvedBy[key.routeHost] = now.Add(answersWithin)
-			case !had && now.After(by): // a later address
-				number = next.plans
+			number, had := h.addedInPlan[key]
+			switch deadline := next.initialUntil[key.routeHost]; {
+			case deadline.Sub(now) > answersWithin: // the first address has come, so shorten the deadline for the other initial ones
+				next.initialUntil[key.routeHost] = now.Add(answersWithin)
+			case !had && now.After(deadline): // a later address
+				number = next.planNumber
 			}
-			next.learned[key] = number
+			next.addedInPlan[key] = number
 		}
 	}
 	return next
@@ -88,5 +88,5 @@ func (h hostnameHistory) follow(plan cluster.Plan, now time.Time) hostnameHistor
 
 // newSince reports whether a route's destination is a later address that was added after the plan with that number.
 func (h hostnameHistory) newSince(plan int, route string, d *cluster.Destination) bool {
-	return h.learned[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
+	return h.addedInPlan[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
 }

@@ -12,9 +12,9 @@ import (
 
 const (
 	// reportKeptFor is how long a leak is reported after its last connection, so that an alert's reader still finds it.
-	reportLasts = 10 * time.Minute
+	reportKeptFor = 10 * time.Minute
 	// maxReports is the maximum number of pods in the status and the metrics.
-	mostReports = 256
+	maxReports = 256
 )
 
 // Report names a pod whose connections have bypassed the VIP (leaked). Destination and Source are those of one such connection,
@@ -26,11 +26,11 @@ type Report struct {
 	Source               netip.Addr
 	Message              string
 
-	connection uint64    // the example's Connection.ID
-	advice     string    // the last part of Message: the cause and the fix
-	seen       time.Time // when a search of conntrack last found the example
-	until      time.Time
-	announced  bool // NewReports has returned it
+	exampleID uint64    // the example's Connection.ID
+	advice    string    // the last part of Message: the cause and the fix
+	lastSeen  time.Time // when a search of conntrack last found the example
+	expires   time.Time
+	announced bool // NewReports has returned it
 }
 
 // Problem returns the report as a problem of its pod.
@@ -40,46 +40,46 @@ func (r Report) Problem() cluster.Problem {
 
 // report counts a leaked connection, and creates or extends its pod's Report. v has the leak's cause, and in v.last the time when
 // the connection was last seen.
-func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, ends bool) {
+func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, agentEndsIt bool) {
 	if !v.counted {
 		d.total++
 	}
-	advice := describeCause(v.cause, ends, route.FailOpen)
+	advice := describeCause(v.cause, agentEndsIt, route.FailOpen)
 	r := d.reports[pod]
-	if r == nil && len(d.reports) >= mostReports {
+	if r == nil && len(d.reports) >= maxReports {
 		return
 	}
 	// A report keeps its example, so that a pod with many connections gets one Event and one metric series. It is replaced in
 	// only two cases: the advice for the example has changed, or the example has not been seen for a minute (verdictLasts).
-	if r == nil || (r.connection == c.ID && r.advice != advice) || v.last.Sub(r.seen) > verdictLasts {
+	if r == nil || (r.exampleID == c.ID && r.advice != advice) || v.last.Sub(r.lastSeen) > verdictLasts {
 		r = &Report{
-			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, connection: c.ID, advice: advice,
+			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, exampleID: c.ID, advice: advice,
 			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s", c.To, c.Protocol, c.Source, route.Name, advice),
 		}
 		d.reports[pod] = r
 	}
 	if r.Destination == c.To && r.advice == advice {
-		r.seen = v.last
+		r.lastSeen = v.last
 	}
-	until := v.last.Add(reportLasts)
-	if v.cause == predatesRoute && !ends {
-		until = v.last // the report ends with the connection
+	expires := v.last.Add(reportKeptFor)
+	if v.cause == predatesRoute && !agentEndsIt {
+		expires = v.last // the report ends with the connection
 	}
-	if until.After(r.until) {
-		r.until = until
+	if expires.After(r.expires) {
+		r.expires = expires
 	}
 }
 
 // describeCause returns the advice of a Report. A connection is "steered" if the node's rules send it through the VIP.
-func describeCause(c cause, ends, failOpen bool) string {
+func describeCause(c cause, agentEndsIt, failOpen bool) string {
 	switch {
-	case ends:
+	case agentEndsIt:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
 	case c == beganInGap || (c == predatesRoute && !failOpen):
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:
 		return "connections through an IPVS Service are not steered: connect to the partner's own address"
-	case c == block:
+	case c == toVIPBlock:
 		return "no route matches a host inside a block of egress IPs: narrow the block, or add the host to the route's except"
 	case c == clusterIP:
 		return "routes match after Service DNAT: list the addresses of the Service's endpoints in the route"
@@ -95,7 +95,7 @@ func (d *Detector) Reports() (all []Report, total uint64) {
 		all = append(all, *r)
 	}
 	slices.SortFunc(all, func(a, b Report) int {
-		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), b.seen.Compare(a.seen))
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), b.lastSeen.Compare(a.lastSeen))
 	})
 	// Keep only the newest report of each name, because a StatefulSet's next pod has the same name.
 	return slices.CompactFunc(all, func(a, b Report) bool { return a.Namespace == b.Namespace && a.Name == b.Name }), d.total

@@ -28,7 +28,7 @@ type Watch struct {
 	mu       sync.Mutex
 	tables   *tables                        // the node's interfaces, routes and neighbours; nil until first read
 	round    uint64                         // counts the calls of Follow, from 1
-	follow   map[netip.Addr]uint64          // the watched addresses, each with the last round that named it
+	watched  map[netip.Addr]uint64          // the watched addresses, each with the last round that named it
 	links    map[netip.Addr]cluster.PodLink // the interface of each watched address that has one
 	newLinks map[netip.Addr]cluster.PodLink // the first interface that each address gained since Follow last ran
 	sparse   []netip.Prefix                 // subnets whose addresses are not probed; see Follow
@@ -38,7 +38,7 @@ type Watch struct {
 func New(changed func(), log *slog.Logger) *Watch {
 	return &Watch{
 		log: log, changed: changed,
-		follow: map[netip.Addr]uint64{}, links: map[netip.Addr]cluster.PodLink{}, newLinks: map[netip.Addr]cluster.PodLink{},
+		watched: map[netip.Addr]uint64{}, links: map[netip.Addr]cluster.PodLink{}, newLinks: map[netip.Addr]cluster.PodLink{},
 	}
 }
 
@@ -59,12 +59,12 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 	// wanted.
 	now := 0
 	for _, a := range addrs {
-		before, followed := w.follow[a]
+		before, isWatched := w.watched[a]
 		if before != w.round {
 			now++
-			w.follow[a] = w.round
+			w.watched[a] = w.round
 		}
-		if followed || w.tables == nil {
+		if isWatched || w.tables == nil {
 			continue
 		}
 		if link, known := w.tables.linkOf(a); known {
@@ -73,8 +73,8 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 			unresolved = append(unresolved, a)
 		}
 	}
-	if now < len(w.follow) {
-		maps.DeleteFunc(w.follow, func(a netip.Addr, round uint64) bool {
+	if now < len(w.watched) {
+		maps.DeleteFunc(w.watched, func(a netip.Addr, round uint64) bool {
 			if round != w.round {
 				delete(w.links, a)
 			}
@@ -88,7 +88,7 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 	links := maps.Clone(w.links)
 	// If an address has gained an interface and lost it again since the last call, still return that interface.
 	for a, link := range w.newLinks {
-		if _, followed := w.follow[a]; followed && links[a] != link {
+		if _, isWatched := w.watched[a]; isWatched && links[a] != link {
 			links[a] = link
 			w.changed()
 		}
@@ -111,8 +111,8 @@ func (w *Watch) probe(unresolved []netip.Addr) {
 }
 
 // addrsWithoutLink returns the watched addresses for which no interface is known.
-func (w *Watch) unlocated() (addrs []netip.Addr) {
-	for a := range w.follow {
+func (w *Watch) addrsWithoutLink() (addrs []netip.Addr) {
+	for a := range w.watched {
 		if _, known := w.links[a]; !known {
 			addrs = append(addrs, a)
 		}
@@ -121,10 +121,10 @@ func (w *Watch) unlocated() (addrs []netip.Addr) {
 }
 
 // refreshLinks brings w.links up to date and reports whether it changed.
-func (w *Watch) refresh() bool {
-	now := make(map[netip.Addr]cluster.PodLink, len(w.follow))
+func (w *Watch) refreshLinks() bool {
+	now := make(map[netip.Addr]cluster.PodLink, len(w.watched))
 	if w.tables != nil {
-		for a := range w.follow {
+		for a := range w.watched {
 			if link, known := w.tables.linkOf(a); known {
 				now[a] = link
 			}
@@ -178,8 +178,8 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 		w.tables = fresh
 		// Until now Follow had no tables, so it could not tell which addresses to probe.
 		if first {
-			w.refresh()
-			w.probe(w.unlocated())
+			w.refreshLinks()
+			w.probe(w.addrsWithoutLink())
 		}
 		return true
 	})
@@ -194,7 +194,7 @@ func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
 			deleted = w.tables.link(u)
 			// Probes that were sent while the interface had no carrier could not reach the pods behind it.
 			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) {
-				w.probe(w.unlocated())
+				w.probe(w.addrsWithoutLink())
 			}
 		}
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
@@ -213,7 +213,7 @@ func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
 func (w *Watch) apply(change func() bool) {
 	w.mu.Lock()
 	matters := change()
-	matters = w.refresh() || matters
+	matters = w.refreshLinks() || matters
 	w.mu.Unlock()
 	if matters {
 		w.changed()

@@ -19,7 +19,7 @@ type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
-	latest   map[sampleKey][]conntrack.Tuple // the most recent TCP connections
+	samples  map[sampleKey][]conntrack.Tuple // the most recent TCP connections
 	answered map[uint32]conntrack.Tuple      // for each VIP's ct mark, a connection that the last check found answered
 	// mustDump forces the next Check to dump. It is set if the last dump has found unanswered flows. It is also set when a flow
 	// of a protocol without ports begins, such as ESP, because the sample has only TCP and would miss that flow.
@@ -33,11 +33,11 @@ type sampleKey struct {
 }
 
 // sampleSize is how many connections are kept for each sampleKey.
-const latestKept = 16
+const sampleSize = 16
 
 // New returns a Watch that has observed nothing.
 func New(markOf ctmark.Reader) *Watch {
-	return &Watch{markOf: markOf, latest: map[sampleKey][]conntrack.Tuple{}}
+	return &Watch{markOf: markOf, samples: map[sampleKey][]conntrack.Tuple{}}
 }
 
 // Observe adds a selected pod's conntrack entry to the sample.
@@ -48,11 +48,11 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if kept := w.latest[seen]; e.Original.Protocol == unix.IPPROTO_TCP && !slices.Contains(kept, e.Original) {
-		if len(kept) == latestKept {
+	if kept := w.samples[seen]; e.Original.Protocol == unix.IPPROTO_TCP && !slices.Contains(kept, e.Original) {
+		if len(kept) == sampleSize {
 			kept = slices.Delete(kept, 0, 1)
 		}
-		w.latest[seen] = append(kept, e.Original)
+		w.samples[seen] = append(kept, e.Original)
 	}
 	w.mustDump = w.mustDump || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
@@ -61,7 +61,7 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 func (w *Watch) Check() *Flows {
 	w.mu.Lock()
 	tuples := slices.Collect(maps.Values(w.answered))
-	for _, kept := range w.latest {
+	for _, kept := range w.samples {
 		tuples = append(tuples, kept...)
 	}
 	mustDump := w.mustDump

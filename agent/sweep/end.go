@@ -15,22 +15,22 @@ import (
 // End terminates connections of this node's pods. An entry for which needsReset is true gets a special ct mark, which makes the
 // node's rules answer its next packet with a TCP reset. The other entries are deleted. The node sends the reset itself, because a
 // partner's firewall may silently drop a packet of an unknown connection.
-func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.Entry) bool, log *slog.Logger) error {
+func End(marks tunnel.Marks, entries []conntrack.Entry, needsReset func(*conntrack.Entry) bool, log *slog.Logger) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	var marked, replaced, deleted, attempts, open []conntrack.Entry // open: established TCP connections
+	var toMark, toReplace, toDelete, unansweredSYNs, open []conntrack.Entry // open: established TCP connections
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
 		}
 		switch withMark := withResetMark(marks, &e); {
-		case !resets(&e) && isConnect(&e): // a TCP connection attempt without a reply
-			attempts = append(attempts, e)
-		case !resets(&e):
-			deleted = append(deleted, e)
+		case !needsReset(&e) && isConnect(&e): // a TCP connection attempt without a reply
+			unansweredSYNs = append(unansweredSYNs, e)
+		case !needsReset(&e):
+			toDelete = append(toDelete, e)
 		case e.Status&conntrack.DstNAT == 0:
-			marked = append(marked, withMark)
+			toMark = append(toMark, withMark)
 		default:
 			// On a bridge, a reset after DNAT would come from the address of the Service's endpoint (nf_send_reset), and the pod
 			// would ignore it. So an entry without DNAT takes the place of this one. Its state is established, in which conntrack
@@ -39,7 +39,7 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 			withMark.Status = conntrack.SeenReply
 			withMark.TCPState = conntrack.TCPEstablished
 			withMark.Timeout = max(e.Timeout, time.Minute)
-			replaced = append(replaced, withMark)
+			toReplace = append(toReplace, withMark)
 		}
 	}
 	w, err := conntrack.NewWriter()
@@ -48,8 +48,8 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	}
 	defer w.Close()
 	// An attempt that was answered in the meantime is a connection now, so the recursive call resets it.
-	answered, err := deleteConnects(marks, attempts)
-	err = errors.Join(err, w.Update(marked), w.Put(replaced), w.Delete(deleted), End(marks, answered, always, log))
+	answered, err := deleteConnects(marks, unansweredSYNs)
+	err = errors.Join(err, w.Update(toMark), w.Put(toReplace), w.Delete(toDelete), End(marks, answered, always, log))
 	if err != nil || len(open) == 0 {
 		return err
 	}
@@ -72,10 +72,10 @@ func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
 // handshake completed just before the deletion, a live connection would be left without an entry. So deleteConnects first sets
 // the reset mark, which stops the pod's packets, and then reads the entries again. It deletes only those that are still
 // unanswered, and returns the others.
-func deleteConnects(marks tunnel.Marks, attempts []conntrack.Entry) (answered []conntrack.Entry, err error) {
+func deleteConnects(marks tunnel.Marks, unansweredSYNs []conntrack.Entry) (answered []conntrack.Entry, err error) {
 	var stopped, unanswered []conntrack.Entry
 	var tuples []conntrack.Tuple
-	for _, e := range attempts {
+	for _, e := range unansweredSYNs {
 		stopped = append(stopped, withResetMark(marks, &e))
 		tuples = append(tuples, e.Original)
 	}

@@ -27,7 +27,7 @@ const unknownRoute = ""
 
 // recordPlan records the VIPs that the plan's routes have lost. It forgets a former VIP that is in use again, or whose routes are
 // gone.
-func (f *FormerVIPs) follow(plan cluster.Plan) {
+func (f *FormerVIPs) recordPlan(plan cluster.Plan) {
 	now := make(map[string][]netip.Addr, len(plan.Routes))
 	for _, r := range plan.Routes {
 		now[r.Name] = r.VIPs
@@ -69,22 +69,22 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 		tuples = append(tuples, e.Original)
 	}
 	f.longestLived = map[uint32]conntrack.Entry{}
-	see := func(e *conntrack.Entry) {
+	keepIfLongestLived := func(e *conntrack.Entry) {
 		if mark := e.Mark & marks.Mask; e.Zone == 0 && mark != 0 && e.Timeout >= f.longestLived[mark].Timeout {
 			f.longestLived[mark] = *e
 		}
 	}
 	unused := func(vip netip.Addr) bool {
 		// A slot is the number of a VIP's fwmark. A VIP for which the mask had no room has no slot, and so no connection.
-		slot, marked := marks.Given[vip]
+		slot, hasSlot := marks.Given[vip]
 		_, alive := f.longestLived[marks.Value(slot)]
-		return !marked || !alive
+		return !hasSlot || !alive
 	}
-	if conntrack.LookUp(tuples, see) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.formerRoutes)), unused) {
+	if conntrack.LookUp(tuples, keepIfLongestLived) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.formerRoutes)), unused) {
 		return nil
 	}
 	if _, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		see(e)
+		keepIfLongestLived(e)
 		return false
 	}); err != nil {
 		return err
@@ -96,7 +96,7 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 // NewFormerVIPs recovers the previous agent's state from its plan, and from the VIPs whose fwmarks are reserved in the kernel.
 func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
 	f := &FormerVIPs{}
-	f.follow(saved)
+	f.recordPlan(saved)
 	for _, vip := range reserved {
 		if !slices.Contains(saved.VIPs, vip) {
 			f.add(vip, unknownRoute)
@@ -107,8 +107,8 @@ func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
 
 // UpdateNeeded takes in a new plan, and returns the VIPs that need a policy route on this node: the current and the former VIPs
 // of routes.
-func (f *FormerVIPs) Needed(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr, error) {
-	f.follow(plan)
+func (f *FormerVIPs) UpdateNeeded(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr, error) {
+	f.recordPlan(plan)
 	if err := f.prune(marks, time.Now()); err != nil {
 		return nil, err
 	}

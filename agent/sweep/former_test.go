@@ -15,7 +15,7 @@ import (
 
 func TestAVIPOfThePreviousAgentKeepsItsWay(t *testing.T) {
 	f := NewFormerVIPs(cluster.Plan{}, []netip.Addr{oldVIP})
-	if f.follow(cluster.Plan{}); f.formerRoutes[oldVIP] == nil {
+	if f.recordPlan(cluster.Plan{}); f.formerRoutes[oldVIP] == nil {
 		t.Error("the VIP is forgotten before its connections are counted")
 	}
 }
@@ -40,7 +40,7 @@ func TestFormerVIPs(t *testing.T) {
 					addr := netip.MustParseAddr("192.0.2." + vip)
 					plan.Routes, plan.VIPs = append(plan.Routes, cluster.PlannedRoute{Name: name, VIPs: []netip.Addr{addr}}), append(plan.VIPs, addr)
 				}
-				f.follow(plan)
+				f.recordPlan(plan)
 			}
 			var got []string
 			for _, vip := range slices.SortedFunc(maps.Keys(f.formerRoutes), netip.Addr.Compare) {

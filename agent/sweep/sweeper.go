@@ -82,10 +82,10 @@ type Sweeper struct {
 	change          verdict.Change                // the state at the last sweep and now
 	pods            []cluster.Pod                 // the pods from which change.Owners was built
 	policyRoutes    map[uint32]tunnel.PolicyRoute // of the last sweep, by the VIP's mark
-	connects        []batch                       // connects to judge again after answerWithin, the oldest first
+	staleConnects   []batch                       // connects to judge again after answerWithin, the oldest first
 	toRecover       []batch                       // connections to prompt, or to look up at the holder, the oldest first
 	watched         watched                       // connections that would hang if the holder lost them; see pollHolders
-	mayRevoke       bool                          // a route may have stopped allowing a namespace since the last sweep
+	mayHaveRevoked  bool                          // a route may have stopped allowing a namespace since the last sweep
 	missingAtHolder sync.Map                      // the tuples of connections that a holder lacks
 }
 
@@ -108,13 +108,13 @@ func New(cfg Config, saved cluster.Plan) *Sweeper {
 
 // Sweep ends the connections that the view has made stale. The view's rules must be in the kernel.
 func (s *Sweeper) Sweep(v View) error {
-	s.follow(v)
+	s.recordView(v)
 	c := &s.change
 	endedAddrs := c.Owners.EndedAddrs(c.FormerOwners)
 	// All entries are read in the first sweep (FormerOwners is nil), if a route may have stopped allowing a namespace, if the
 	// VIPs' policy routes have changed, and when the 5 s wait after a route's deletion is over.
 	scope := Scope{
-		Everything: c.FormerOwners == nil || s.mayRevoke || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
+		Everything: c.FormerOwners == nil || s.mayHaveRevoked || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
 		Pods:       append(c.AffectedPods(), endedAddrs...),
 		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}
@@ -122,7 +122,7 @@ func (s *Sweeper) Sweep(v View) error {
 		scope.Pods = append(scope.Pods, leaks.Selected(v.Plan)...)
 	}
 	var resets []conntrack.Entry
-	var waiting, toRecover []conntrack.Tuple
+	var unansweredConnects, toRecover []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
 		if verdict.DependsOnHolderEntry(c, e) {
 			s.watched.add(e.Original)
@@ -130,7 +130,7 @@ func (s *Sweeper) Sweep(v View) error {
 		switch f := verdict.Of(c, e); {
 		case f == verdict.Keep:
 		case isConnect(e) && !c.PodGone(e): // its SYN-ACK may be on the way, so it is judged after answerWithin
-			waiting = append(waiting, e.Original)
+			unansweredConnects = append(unansweredConnects, e.Original)
 		case f == verdict.Delete:
 			return true
 		case f == verdict.Prompt, f == verdict.Ask:
@@ -148,7 +148,7 @@ func (s *Sweeper) Sweep(v View) error {
 	if err := errors.Join(s.reset(resets, v), s.endStaleConnects(v), s.recoverConnections(), s.pollHolders(), s.handleMissingAtHolder(v)); err != nil {
 		return err
 	}
-	s.postpone(&s.connects, waiting, answerWithin)
+	s.postpone(&s.staleConnects, unansweredConnects, answerWithin)
 	s.postpone(&s.toRecover, toRecover, holderLag)
 	c.Routes.ForgetExpired()
 	if c.FormerOwners == nil || len(endedAddrs) > 0 {
@@ -156,7 +156,7 @@ func (s *Sweeper) Sweep(v View) error {
 	}
 	c.Before = v.Plan
 	c.FormerOwners = cluster.Owners{}
-	s.policyRoutes, s.mayRevoke = c.PolicyRoutes, false
+	s.policyRoutes, s.mayHaveRevoked = c.PolicyRoutes, false
 	return nil
 }
 
@@ -168,7 +168,7 @@ func (s *Sweeper) postpone(queue *[]batch, tuples []conntrack.Tuple, wait time.D
 }
 
 // recordView updates s.change with the view that has just been applied.
-func (s *Sweeper) follow(v View) {
+func (s *Sweeper) recordView(v View) {
 	c := &s.change
 	if c.Owners == nil {
 		c.Owners = cluster.OwnersOf(v.Pods)
@@ -181,8 +181,8 @@ func (s *Sweeper) follow(v View) {
 	}
 	s.pods = v.Pods
 	c.After = v.Plan
-	permissions, mayRevoke := c.Permissions.Next(v.Snapshot)
-	c.Permissions, s.mayRevoke = permissions, s.mayRevoke || mayRevoke
+	permissions, mayHaveRevoked := c.Permissions.Next(v.Snapshot)
+	c.Permissions, s.mayHaveRevoked = permissions, s.mayHaveRevoked || mayHaveRevoked
 	c.PolicyRoutes = make(map[uint32]tunnel.PolicyRoute, len(v.PolicyRoutes))
 	for _, w := range v.PolicyRoutes {
 		c.PolicyRoutes[w.Mark] = w
@@ -202,9 +202,9 @@ func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
 	// An earlier change has made these connects stale. With an empty Before, every route that matches them counts as new.
 	c.Before = cluster.Plan{}
-	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
+	for ; len(s.staleConnects) > 0 && !time.Now().Before(s.staleConnects[0].due); s.staleConnects = s.staleConnects[1:] {
 		judged := map[verdict.Verdict][]conntrack.Entry{}
-		if err := conntrack.LookUp(s.connects[0].tuples, func(e *conntrack.Entry) {
+		if err := conntrack.LookUp(s.staleConnects[0].tuples, func(e *conntrack.Entry) {
 			f := verdict.Of(&c, e)
 			judged[f] = append(judged[f], *e)
 		}); err != nil {

@@ -96,7 +96,7 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: "a", Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		marks.AddView(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
 		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}))
 	}
 	apply(oldVIP, "203.0.113.0/25")
@@ -122,7 +122,7 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 			answer(t, c.entry)
 		}
 	}
-	s.connects[0].due = time.Now()
+	s.staleConnects[0].due = time.Now()
 	apply(newVIP, "203.0.113.0/24")
 	for _, c := range connects {
 		if got := stateOf(t, c.entry); got != c.want {
@@ -156,7 +156,7 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		marks.AddView(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
 		return View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}
 	}
 	before, after := view("a", "203.0.113.0/24", "1"), view("b", "203.0.113.0/25", "1")
@@ -218,7 +218,7 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		marks.AddView(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
 		return View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}
 	}
 	before, after := view("a"), view("b")
@@ -288,7 +288,7 @@ func TestAConnectionEndsWithItsNamespacesPermission(t *testing.T) {
 			Pods:       []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: annotation, Annotated: true}},
 		}
 		plan, _ := cluster.Build(snap, nil)
-		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
+		marks.AddView(ctmark.View{Snapshot: snap, Plan: plan}, policyRoutes)
 		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, PolicyRoutes: policyRoutes}))
 	}
 	apply("a", paying)

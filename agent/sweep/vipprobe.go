@@ -22,9 +22,9 @@ import (
 // neither. It also misses it if the connection is refused, which means that another machine has got the address. The current VIPs
 // are probed too, to show whether these tests work on this network.
 type VIPProbe struct {
-	answers func(ctx context.Context, addr netip.Addr) bool
-	dial    func(ctx context.Context, addr netip.Addr) error // connects to the port on which holders serve agents
-	changed func()
+	answersPing func(ctx context.Context, addr netip.Addr) bool
+	dial        func(ctx context.Context, addr netip.Addr) error // connects to the port on which holders serve agents
+	changed     func()
 
 	mu              sync.Mutex
 	former, current []netip.Addr       // the VIPs, each as the address to which the node tunnels (Inside)
@@ -40,7 +40,7 @@ const (
 
 // NewVIPProbe returns a probe that calls changed when a VIP has gone or returned.
 func NewVIPProbe(changed func(), dial func(context.Context, netip.Addr) error) *VIPProbe {
-	return &VIPProbe{changed: changed, dial: dial, misses: map[netip.Addr]int{}, answers: AnswersPings}
+	return &VIPProbe{changed: changed, dial: dial, misses: map[netip.Addr]int{}, answersPing: AnswersPings}
 }
 
 // AnswersPings reports whether addr answers a ping. If the ping cannot be sent, the result is true, so that the VIP does not
@@ -86,27 +86,27 @@ func (p *VIPProbe) probe(ctx context.Context) {
 	if len(former) == 0 {
 		return
 	}
-	found := make([]probeResult, len(former)+len(current))
+	results := make([]probeResult, len(former)+len(current))
 	var probes sync.WaitGroup
 	for i, addr := range slices.Concat(former, current) {
-		probes.Go(func() { found[i].pings = p.answers(ctx, addr) })
-		probes.Go(func() { found[i].dial = p.dial(ctx, addr) })
+		probes.Go(func() { results[i].pings = p.answersPing(ctx, addr) })
+		probes.Go(func() { results[i].dial = p.dial(ctx, addr) })
 	}
 	probes.Wait()
 	// A former VIP's failure counts only if the same test works for some current VIP. Otherwise a firewall may be dropping pings,
 	// or rejecting the port.
-	pingsPass := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.pings })
-	portPasses := slices.ContainsFunc(found[len(former):], func(f probeResult) bool { return f.dial == nil })
+	pingsWork := slices.ContainsFunc(results[len(former):], func(f probeResult) bool { return f.pings })
+	portWorks := slices.ContainsFunc(results[len(former):], func(f probeResult) bool { return f.dial == nil })
 	changed := false
 	for i, addr := range former {
 		p.mu.Lock()
 		before := p.misses[addr]
-		switch f := found[i]; {
-		case portPasses && errors.Is(f.dial, syscall.ECONNREFUSED):
+		switch f := results[i]; {
+		case portWorks && errors.Is(f.dial, syscall.ECONNREFUSED):
 			p.misses[addr]++
 		case f.pings || f.dial == nil:
 			p.misses[addr] = 0
-		case pingsPass:
+		case pingsWork:
 			p.misses[addr]++
 		}
 		changed = changed || (before >= goneAfterMisses) != (p.misses[addr] >= goneAfterMisses)

@@ -48,7 +48,7 @@ func TestVIPProbe(t *testing.T) {
 					}
 					return os.ErrDeadlineExceeded
 				})
-				u.answers = func(_ context.Context, a netip.Addr) bool {
+				u.answersPing = func(_ context.Context, a netip.Addr) bool {
 					now := looks[time.Since(begun)/pingEvery-1]
 					return a == former && strings.Contains(now, "f") || a == current && strings.Contains(now, "r")
 				}
@@ -79,7 +79,7 @@ func TestSilentVIPsDelayNoOther(t *testing.T) {
 			p.former = append(p.former, netip.AddrFrom4([4]byte{192, 0, 2, i}))
 			p.current = append(p.current, netip.AddrFrom4([4]byte{198, 51, 100, i}))
 		}
-		p.answers = func(_ context.Context, a netip.Addr) bool {
+		p.answersPing = func(_ context.Context, a netip.Addr) bool {
 			if a == p.current[15] {
 				return true
 			}

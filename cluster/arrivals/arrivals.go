@@ -120,7 +120,7 @@ func (l *List) AddToPods(pods []cluster.Pod) []cluster.Pod {
 
 // AddToPartialView is AddToPods for a view that lacks some pods. podsWith gets the arrivals' addresses, and returns the view's
 // pods. It must add any other pod that has one of those addresses, because such a pod contradicts an arrival.
-func (l *List) AddToPartialView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
+func (l *List) AddToPartialView(podsWith func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]cluster.Arrival, len(l.entries))
@@ -129,7 +129,7 @@ func (l *List) AddToPartialView(view func(claimed []netip.Addr) []cluster.Pod) [
 		all[i] = e.Arrival
 		claimed = append(claimed, e.Addrs...)
 	}
-	pods, states := cluster.WithArrivals(view(claimed), all)
+	pods, states := cluster.WithArrivals(podsWith(claimed), all)
 	for i, e := range l.entries {
 		e.state = states[i]
 	}

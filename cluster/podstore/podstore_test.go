@@ -47,7 +47,7 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) shows(when, want string, further ...netip.Addr) {
 	f.t.Helper()
 	var names []string
-	for _, p := range f.View(f.view, further) {
+	for _, p := range f.UpdateView(f.view, further) {
 		names = append(names, p.Name)
 	}
 	if slices.Sort(names); fmt.Sprint(names) != want {
@@ -144,7 +144,7 @@ func TestFindReturnsAllOfAPod(t *testing.T) {
 
 func TestAddressesWithoutPodsCostLaterViewsNothing(t *testing.T) {
 	f := newFixture(t)
-	allocations := func() float64 { return testing.AllocsPerRun(3, func() { f.View(f.view, nil) }) }
+	allocations := func() float64 { return testing.AllocsPerRun(3, func() { f.UpdateView(f.view, nil) }) }
 	before := allocations()
 	for a, n := addr(20), 0; n < 10000; a, n = a.Next(), n+1 {
 		f.Keep(a)

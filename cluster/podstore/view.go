@@ -14,7 +14,7 @@ import (
 //   - the pods that have connections through the gateway (Store.Keep).
 //
 // A pod that has entered the view stays in it until it is deleted.
-func (r *Store) View(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod {
+func (r *Store) UpdateView(s cluster.Snapshot, extraAddrs []netip.Addr) []cluster.Pod {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.wantedAddrs = map[address]bool{}
@@ -58,9 +58,9 @@ type examplePod struct {
 // isBetterThan reports whether w is a better example of the fact than other. If a Problem's message names the example, the lowest
 // address always wins. Otherwise the choice keeps the view small: an example that is already in the view stays, and a pod that
 // the view needs anyway comes next. The lowest address breaks a tie.
-func (w examplePod) beats(other examplePod, f cluster.Fact) bool {
+func (w examplePod) isBetterThan(other examplePod, f cluster.Fact) bool {
 	switch {
-	case f.Named():
+	case f.NamedInProblem():
 	case other.added:
 		return false
 	case w.onlyAsExample != other.onlyAsExample:
@@ -80,7 +80,7 @@ func (r *Store) applyFilter(e *Entry, buffer []netip.Addr) {
 	}
 	r.filter.Facts(&p, func(f cluster.Fact, addr netip.Addr) {
 		w := examplePod{pod: e, addr: addr, onlyAsExample: onlyAsExample}
-		if other, known := r.examples[f]; !known || w.beats(other, f) {
+		if other, known := r.examples[f]; !known || w.isBetterThan(other, f) {
 			r.examples[f] = w
 		}
 	})

@@ -20,7 +20,7 @@ import (
 const version = 1
 
 // MaxSize is the largest size of a saved view, in bytes.
-const Most = 1 << 30
+const MaxSize = 1 << 30
 
 const header = "sallyport-view %d crc32c %08x\n"
 
@@ -42,7 +42,7 @@ func Save(file string, s cluster.Snapshot) error {
 // Restore reads a view that Save wrote. The error says why it cannot be used; it
 // is fs.ErrNotExist when none was saved.
 func Restore(file string) (cluster.Snapshot, error) {
-	raw, err := safefile.Read(file, Most)
+	raw, err := safefile.Read(file, MaxSize)
 	if err != nil {
 		return cluster.Snapshot{}, fmt.Errorf("read the saved cluster state: %w", err)
 	}

@@ -36,7 +36,7 @@ func movedLogs(t *testing.T) (a, b string) {
 	}
 	write := func(gateway string, records ...audit.Record) string {
 		path := filepath.Join(t.TempDir(), "c.jsonl")
-		j := journal.New(journal.Config{Path: path, Keep: journal.MinKeep})
+		j := journal.New(journal.Config{Path: path, KeepBytes: journal.MinKeep})
 		for _, r := range append(records, audit.Record{Time: auditHour(0), Event: audit.HolderEvent, VIP: vip, Holder: "a"},
 			audit.Record{Time: auditHour(12), Event: audit.HolderEvent, VIP: vip, Holder: "b"}) {
 			r.Gateway = gateway

@@ -38,7 +38,7 @@ func exampleLog(t *testing.T) (path string) {
 		},
 	}, nil)
 	b := audit.Tracker{Gateway: name}
-	records := b.Holder(nil, vip, name, at("00:00:00.120"), d)
+	records := b.SetHolder(nil, vip, name, at("00:00:00.120"), d)
 	for _, x := range []struct {
 		kind  audit.Kind
 		pod   netip.Addr
@@ -53,7 +53,7 @@ func exampleLog(t *testing.T) (path string) {
 		}, at(x.clock), d)
 	}
 	path = filepath.Join(t.TempDir(), "connections.jsonl")
-	j := journal.New(journal.Config{Path: path, Keep: journal.MinKeep, Gateway: name})
+	j := journal.New(journal.Config{Path: path, KeepBytes: journal.MinKeep, Gateway: name})
 	for i := range records {
 		j.Add(&records[i], at("15:10:45"))
 	}

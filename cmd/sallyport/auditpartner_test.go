@@ -15,7 +15,7 @@ import (
 func TestAuditFindsWhoCalled(t *testing.T) {
 	at := time.Date(2026, 11, 21, 14, 3, 7, 0, time.UTC)
 	log := filepath.Join(t.TempDir(), "c.jsonl")
-	j := journal.New(journal.Config{Path: log, Keep: journal.MinKeep, Gateway: "a"})
+	j := journal.New(journal.Config{Path: log, KeepBytes: journal.MinKeep, Gateway: "a"})
 	for _, caller := range []string{"198.51.100.7:50001", "198.51.100.7:50002", "198.51.100.8:50001"} {
 		from := netip.MustParseAddrPort(caller)
 		j.Add(&audit.Record{

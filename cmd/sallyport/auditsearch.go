@@ -24,10 +24,10 @@ type auditSearch struct {
 	now    time.Time
 	config survey.Config
 
-	mu      sync.Mutex
-	search  audit.Search    // filters the records, and passes the matches on
-	reading journal.Reading // the files read so far, and their history of holders and of lost records
-	read    []string        // the hosts that have sent a record, or finished without an error
+	mu            sync.Mutex
+	search        audit.Search    // filters the records, and passes the matches on
+	reading       journal.Reading // the files read so far, and their history of holders and of lost records
+	answeredHosts []string        // the hosts that have sent a record, or finished without an error
 }
 
 // auditCoverage describes how complete a search was. It is printed after the connections.
@@ -105,7 +105,7 @@ func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs [
 	var errs []error
 	for _, program := range []string{"gateway", "agent"} {
 		errs = append(errs, s.askAll(ctx, slices.DeleteFunc(slices.Clone(shells), func(h survey.Shell) bool {
-			return h.Program != program || slices.Contains(s.read, h.Host)
+			return h.Program != program || slices.Contains(s.answeredHosts, h.Host)
 		}), logs))
 		// A gap without a Cause is a period whose holder's log has not been read.
 		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), func(g audit.Gap) bool { return g.Cause == "" }) {
@@ -181,7 +181,7 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if sent || err == nil {
-		s.read = append(s.read, shell.Host)
+		s.answeredHosts = append(s.answeredHosts, shell.Host)
 	}
 	if err != nil {
 		return err

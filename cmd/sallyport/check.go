@@ -51,7 +51,7 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 				safePrintf(cmd.OutOrStdout(), "note: SALLYPORT_VIP and SALLYPORT_MARK_MASK are ignored: %v\n", err)
 				gatewayConfig = manifest.Gateways{}
 			}
-			gatewayConfig.Assumed = assumed
+			gatewayConfig.Guessed = assumed
 			gatewayConfig.TunnelPort = tunnel.DefaultConfig().Port
 			gatewayConfig.NamesPort = defaultNamesPort
 			var resolveName func(string) ([]netip.Addr, error)

@@ -46,8 +46,8 @@ func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
 		known.VIPs = append(known.VIPs, v.Addr)
 	}
 	known.Blocks = vip.Blocks(vips) // the CIDRs of further egress IPs that move with a VIP
-	known.Fit = marks.Fit           // fails if there are more VIPs than fwmark values
-	return known, known.Fit(known.VIPs)
+	known.CheckVIPCount = marks.Fit // fails if there are more VIPs than fwmark values
+	return known, known.CheckVIPCount(known.VIPs)
 }
 
 // parseMarks parses --mark-mask.

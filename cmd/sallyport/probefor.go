@@ -103,11 +103,11 @@ func printContinuousResult(w io.Writer, r continuous.Result) {
 	for _, source := range slices.SortedFunc(maps.Keys(r.Sources), netip.Addr.Compare) {
 		safePrintf(w, "Source %s: %d connections\n", source, r.Sources[source])
 	}
-	if r.New != nil {
-		safePrintf(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.New.LongestGapSeconds, r.New.Lost, r.New.Attempts)
+	if r.NewConnections != nil {
+		safePrintf(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.NewConnections.LongestGapSeconds, r.NewConnections.Lost, r.NewConnections.Attempts)
 	}
-	if r.Kept != nil {
-		safePrintf(w, "Kept connection: longest gap %.1f s\n", r.Kept.LongestGapSeconds)
+	if r.LongLived != nil {
+		safePrintf(w, "Kept connection: longest gap %.1f s\n", r.LongLived.LongestGapSeconds)
 	}
 	if r.UDP != nil {
 		safePrintf(w, "UDP flow: longest gap %.1f s\n", r.UDP.LongestGapSeconds)

@@ -31,12 +31,12 @@ import (
 type proxyFlags struct {
 	route, namespace             string
 	source, kubeconfig, stateDir string
-	internal, pod                []string
+	internalCIDRs, podIPs        []string
 	listen, http                 string
 	users, certificate           string
 	anyone                       bool
 	forwards                     []string
-	tunnels                      int
+	maxTunnels                   int
 	idle, linger, drain          time.Duration
 }
 
@@ -46,15 +46,15 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&p.source, "source", "", "where to read routes, nodes and namespaces: kube (the API server), or dir:PATH (a directory of YAML files)")
 	f.StringVar(&p.kubeconfig, "kubeconfig", "", "kubeconfig file; default: the pod's service account")
 	f.StringVar(&p.stateDir, "state-dir", "/var/lib/sallyport", "directory for the saved cluster state, which is used at startup while --source is unavailable")
-	f.StringSliceVar(&p.internal, "internal-cidr", nil, "CIDRs that clients must not reach in addition to nodes, pods and VIPs, such as the Service CIDR")
-	f.StringSliceVar(&p.pod, "pod-ip", nil, "addresses of this proxy's pod; the proxy rejects all clients unless they are in a known cluster CIDR; default: none")
+	f.StringSliceVar(&p.internalCIDRs, "internal-cidr", nil, "CIDRs that clients must not reach in addition to nodes, pods and VIPs, such as the Service CIDR")
+	f.StringSliceVar(&p.podIPs, "pod-ip", nil, "addresses of this proxy's pod; the proxy rejects all clients unless they are in a known cluster CIDR; default: none")
 	f.StringVar(&p.listen, "listen", ":3128", "address and port for HTTP CONNECT and SOCKS5")
 	f.StringVar(&p.http, "http", "127.0.0.1:9874", "listen address for /healthz, /readyz, /metrics and /status")
 	f.StringVar(&p.users, "users", "", "directory with one file per user, named after the user and containing the password, such as a mounted Secret; reloaded on change")
 	f.BoolVar(&p.anyone, "anyone", false, "allow every client that reaches the port, without a password")
 	f.StringVar(&p.certificate, "certificate", "", "directory with tls.crt and tls.key, for clients that connect to the proxy over TLS; reloaded on change")
 	f.StringSliceVar(&p.forwards, "forward", nil, "forward a port to one fixed destination, without a password, except for the pods of namespaces that the route does not permit: PORT=HOST:PORT")
-	f.IntVar(&p.tunnels, "tunnels", 2000, "maximum number of open tunnels")
+	f.IntVar(&p.maxTunnels, "tunnels", 2000, "maximum number of open tunnels")
 	f.DurationVar(&p.idle, "idle", time.Hour, "close a tunnel that has been idle for this long")
 	f.DurationVar(&p.linger, "linger", 0, "how long to accept new clients after SIGTERM, while the Service's endpoints are updated")
 	f.DurationVar(&p.drain, "drain", 5*time.Minute, "how long open tunnels may continue after --linger")
@@ -72,36 +72,36 @@ type resolvedProxy struct {
 
 // resolve validates the flags and builds the proxy. The proxy writes its connection records to records.
 func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProxy, error) {
-	cfg := server.Config{Tunnels: p.tunnels, Idle: p.idle, Linger: p.linger, Drain: p.drain, Records: records, Log: log}
+	cfg := server.Config{MaxTunnels: p.maxTunnels, Idle: p.idle, Linger: p.linger, Drain: p.drain, Records: records, Log: log}
 	var errs []error
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if p.route == "" {
 		fail("--route is missing: name the EgressRoute whose destinations clients may reach")
 	}
-	if p.tunnels < 1 || p.idle < time.Second || p.linger < 0 || p.drain < 0 {
+	if p.maxTunnels < 1 || p.idle < time.Second || p.linger < 0 || p.drain < 0 {
 		fail("--tunnels, --idle, --linger and --drain: give at least 1, 1s, 0s and 0s")
 	}
 	errs = append(errs, p.readSecrets(&cfg, log))
 	listeners, err := p.listeners()
 	errs = append(errs, err)
-	internal, err := parsePrefixes("--internal-cidr", p.internal)
+	internalCIDRs, err := parsePrefixes("--internal-cidr", p.internalCIDRs)
 	errs = append(errs, err)
-	var pod []netip.Addr
-	for _, text := range p.pod {
+	var podIPs []netip.Addr
+	for _, text := range p.podIPs {
 		addr, err := netip.ParseAddr(text)
 		if err != nil {
 			fail("--pod-ip %s: give an address such as 10.244.1.7", text)
 		}
-		pod = append(pod, addr)
+		podIPs = append(podIPs, addr)
 	}
-	source, err := p.cluster(internal, log)
+	source, err := p.clusterSource(internalCIDRs, log)
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(p.stateDir, 0o755); err != nil {
 		return nil, fmt.Errorf("--state-dir: %w", err)
 	}
-	routeView := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
+	routeView := &proxyView{route: p.route, namespace: p.namespace, internal: internalCIDRs, pod: podIPs, log: log}
 	routeView.view = view.NewView(source, p.stateDir, "proxy", routeView.changed, log)
 	cfg.Allowed = routeView.get
 	routeView.server = server.New(cfg)
@@ -120,7 +120,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 			errs = append(errs, fmt.Errorf("--users: %w", err))
 			break
 		}
-		cfg.Admits = users.Verify
+		cfg.CheckPassword = users.Verify
 		files, _ := filepath.Glob(filepath.Join(p.users, "*"))
 		check.WarnExposed(log, files...)
 	case !p.anyone && len(p.forwards) == 0:
@@ -166,7 +166,7 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 }
 
 // clusterSource returns the source of the cluster state that --source names.
-func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.Source, error) {
+func (p *proxyFlags) clusterSource(internalCIDRs []netip.Prefix, log *slog.Logger) (view.Source, error) {
 	path, isDir := strings.CutPrefix(p.source, "dir:")
 	switch {
 	case isDir && path != "":
@@ -178,7 +178,7 @@ func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (view.So
 	// CIDR: otherwise clients could reach the cluster's Services through the proxy, and such a connection would not use the
 	// VIP.
 	api, err := netip.ParseAddr(os.Getenv("KUBERNETES_SERVICE_HOST"))
-	if err == nil && !slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Contains(api) }) {
+	if err == nil && !slices.ContainsFunc(internalCIDRs, func(r netip.Prefix) bool { return r.Contains(api) }) {
 		return nil, fmt.Errorf("--internal-cidr does not contain %s, the API server's ClusterIP: give the cluster's Service CIDR, such as 10.96.0.0/12, or clients could reach into the cluster", api)
 	}
 	client, err := kube.Connect(p.kubeconfig, "sallyport-proxy/"+version(), log)

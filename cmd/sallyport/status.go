@@ -175,7 +175,7 @@ func printTables(t io.Writer, s status.Status, now time.Time) {
 		if s.Program == "agent" { // only gateways count a route's traffic
 			safePrintf(t, "%s\t%s\t%d\t-\t-\t-\n", r.Name, r.Addresses(), r.Pods)
 		} else {
-			safePrintf(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes, cmp.Or(r.Partner, "-"))
+			safePrintf(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes, cmp.Or(r.Partner, "-"))
 		}
 	}
 	printNames(t, s.Names, now)

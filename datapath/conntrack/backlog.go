@@ -17,9 +17,9 @@ import (
 const (
 	// A burst waits for a listener that has more than minBacklogToWait bytes queued, because it would leave little room for other
 	// events.
-	shortBacklog = 64 << 10
+	minBacklogToWait = 64 << 10
 	// It does not wait for one with more than maxBacklogToWait. Such a listener has a larger buffer, or has lost events already.
-	longBacklog = 200 << 10
+	maxBacklogToWait = 200 << 10
 )
 
 // maxListenerWait is how long one walk waits for listeners in total.
@@ -43,7 +43,7 @@ func listenerLags() bool {
 		var protocol, port, groups, queued uint32
 		_, err := fmt.Sscanf(line, "%s %d %d %x %d", &address, &protocol, &port, &groups, &queued)
 		listens := err == nil && protocol == unix.NETLINK_NETFILTER && groups&Everything.groups() != 0
-		if listens && !isSallyport(port, groups) && shortBacklog < queued && queued <= longBacklog {
+		if listens && !isSallyport(port, groups) && minBacklogToWait < queued && queued <= maxBacklogToWait {
 			return true
 		}
 	}

@@ -61,7 +61,7 @@ func (x *Index) confirm() {
 		}
 	}
 	// A pod with too many entries has no list that could be checked.
-	maps.DeleteFunc(found, func(_ Tuple, pod netip.Addr) bool { return x.unlisted[pod] })
+	maps.DeleteFunc(found, func(_ Tuple, pod netip.Addr) bool { return x.needsWalk[pod] })
 	// Look each remaining entry up again, because Forget may have deleted it meanwhile. One that still exists was missed.
 	var missed bool
 	var deletable []Entry

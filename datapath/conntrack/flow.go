@@ -180,11 +180,11 @@ func (s Scope) Flows() ([]flows.Flow, error) { return collect(s.Filter(), s.Flow
 
 // PossibleFlows is like Flows, but also returns the entries that need no replicating at present, such as unanswered or closed
 // ones. A standby compares these with the holder's snapshot, and deletes those that the holder does not have.
-func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.toFlow) }
+func (s Scope) PossibleFlows() ([]flows.Flow, error) { return collect(s.Filter(), s.toFlow) }
 
 // RestoreForHolder prepares the scope's entries for a host that forwards their packets from now on (see
 // Timeouts.UpdateForHolder), and returns how many it had to change.
-func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
+func (s Scope) RestoreForHolder(w *Writer, t Timeouts) (int, error) {
 	return s.updateEach(w, func(e *Entry) (Entry, bool) {
 		changed, needsUpdate := t.UpdateForHolder(*e)
 		return changed, needsUpdate && s.Has(e)

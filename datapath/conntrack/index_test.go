@@ -91,7 +91,7 @@ func TestASmallTableIsIndexedOnlyUnderChurn(t *testing.T) {
 	x.wantedUntil, x.restUntil = time.Time{}, time.Time{}
 	x.confirm()
 	x.refresh()
-	for range oftenAsked {
+	for range frequentCalls {
 		x.finds("a quiet node", indexedPod, false, 2, true)
 	}
 	x.refresh()
@@ -157,7 +157,7 @@ func TestAnIndexThatMayLackEventsWalks(t *testing.T) {
 
 func TestOldPodsMakeRoomInAnIndex(t *testing.T) {
 	x := newIndexed(t)
-	for pod := netip.MustParseAddr("10.1.0.0"); len(x.unlisted) == 0; pod = pod.Next() {
+	for pod := netip.MustParseAddr("10.1.0.0"); len(x.needsWalk) == 0; pod = pod.Next() {
 		for range 100 {
 			x.add(new(x.entry(pod)))
 		}

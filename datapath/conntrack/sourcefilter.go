@@ -50,7 +50,7 @@ func acceptSources(sources []netip.Addr) []bpf.Instruction {
 
 // mostDroppedSources is how many sources dropSources may drop. That many fit a socket filter with the smallest default of
 // net.core.optmem_max.
-const mostMuted = 24
+const mostDroppedSources = 24
 
 // dropSources returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.
 func dropSources(sources []netip.Addr) []bpf.Instruction {

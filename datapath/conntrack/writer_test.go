@@ -155,14 +155,14 @@ func TestScopeIsOfOneVIP(t *testing.T) {
 	if len(got) != 3 || got[icmp.Key] != icmp || got[udp.Key] != udp || got[tcpFlow(1).Key] != tcpFlow(1) {
 		t.Errorf("told of %+v, want the connections of TCP, UDP and ICMP that were answered", got)
 	}
-	if all, err := scope.Table(); err != nil || len(all) != 5 {
+	if all, err := scope.PossibleFlows(); err != nil || len(all) != 5 {
 		t.Errorf("compared are %+v, %v; want those not answered, too", all, err)
 	}
 	timeouts, err := conntrack.ReadTimeouts()
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := scope.Restore(w, timeouts)
+	n, err := scope.RestoreForHolder(w, timeouts)
 	if err != nil || n != 4 {
 		t.Errorf("restored %d, %v; want the 4 that are not established and liberal already", n, err)
 	}
@@ -265,7 +265,7 @@ func TestRestoreMakesLiberal(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = scope.Restore(w, timeouts)
+		_, err = scope.RestoreForHolder(w, timeouts)
 		return err
 	})
 	l.route(l.a)

@@ -73,16 +73,16 @@ func (l *Log) touch(now time.Duration, k Key) {
 // happens when the holder did not follow an earlier holder to the end, or never heard of it. l.Have is the position that the
 // holder's table has reached under earlier holders, and l.ownTerms are the earlier terms in which this gateway was the holder.
 func (l *Log) IsBehind(standby Position, now time.Duration) bool {
-	late := l.touched == nil || now-l.termBegan > adoptWindow
+	tooLate := l.touched == nil || now-l.termBegan > adoptWindow
 	switch {
 	case standby == (Position{}):
 		// If the holder has no position either, as after a restart of all gateways, either table may have more. The holder then
 		// counts as behind, but only at the beginning of its first term.
-		return l.Have == standby && len(l.ownTerms) == 0 && !late
+		return l.Have == standby && len(l.ownTerms) == 0 && !tooLate
 	case standby.Term == l.Have.Term:
 		// Both have followed the same holder, and the standby may have got further. Long after the election, most of the missed
 		// flows have ended. The standby still lists them, so its table is then of no use.
-		return standby.Seq > l.Have.Seq && !late
+		return standby.Seq > l.Have.Seq && !tooLate
 	}
 	// The terms differ. The holder is behind if the standby's is the later one, and another gateway was the holder in it.
 	return standby.Term > l.Have.Term && standby.Term != l.Term && !slices.Contains(l.ownTerms, standby.Term)
@@ -91,9 +91,9 @@ func (l *Log) IsBehind(standby Position, now time.Duration) bool {
 // Adoption merges a standby's newer table into the holder's. It leaves alone the flows for which the holder's kernel
 // has reported an event since the election.
 type Adoption struct {
-	log       *Log
-	from      Position
-	unmatched map[Key]Flow // the holder's flows that the standby has not listed so far
+	log          *Log
+	from         Position
+	notYetListed map[Key]Flow // the holder's flows that the standby has not listed so far
 }
 
 // Adopt begins an Adoption from a standby whose table is at the position from. table is the holder's, and all its events must
@@ -101,9 +101,9 @@ type Adoption struct {
 func (l *Log) Adopt(from Position, table []Flow) *Adoption {
 	l.forbidResume()
 	l.ownDeletes = map[Key]bool{}
-	a := &Adoption{log: l, from: from, unmatched: make(map[Key]Flow, len(table))}
+	a := &Adoption{log: l, from: from, notYetListed: make(map[Key]Flow, len(table))}
 	for _, f := range table {
-		a.unmatched[f.Key] = f
+		a.notYetListed[f.Key] = f
 	}
 	return a
 }
@@ -114,21 +114,21 @@ func (a *Adoption) Step(now time.Duration, m Message) (changes []Change, done bo
 	switch m.Kind {
 	case Snapshot:
 		for _, c := range m.Changes {
-			own, there := a.unmatched[c.Flow.Key]
-			delete(a.unmatched, c.Flow.Key)
+			own, holderHasIt := a.notYetListed[c.Flow.Key]
+			delete(a.notYetListed, c.Flow.Key)
 			switch {
-			case a.log.touched.has(c.Flow.Key) || there && own.translatedAs(c.Flow): // the holder's is newer, or the same
-			case there && a.log.touched != nil: // the NAT differs, and the flow had no event here: the standby's is newer
+			case a.log.touched.has(c.Flow.Key) || holderHasIt && own.translatedAs(c.Flow): // the holder's is newer, or the same
+			case holderHasIt && a.log.touched != nil: // the NAT differs, and the flow had no event here: the standby's is newer
 				changes = append(changes, Change{Op: Replace, Flow: c.Flow})
 				a.log.ownDeletes[c.Flow.Key] = true
-			case !there:
+			case !holderHasIt:
 				changes = append(changes, Change{Op: Put, Flow: c.Flow})
 			}
 		}
 		return changes, false, nil
 	case End: // the standby's table is complete, so the flows that it lacks have ended
 		if a.log.touched != nil && now-a.log.termBegan <= adoptWindow {
-			for k, f := range a.unmatched {
+			for k, f := range a.notYetListed {
 				if !a.log.touched.has(k) {
 					changes = append(changes, Change{Op: Delete, Flow: f})
 					a.log.ownDeletes[k] = true

@@ -158,7 +158,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 		d.changes = d.changes[:0]
 		for len(body) > 0 && len(d.changes) < MaxChanges {
 			var c Change
-			if c, body, err = cutChange(body); err != nil {
+			if c, body, err = decodeChange(body); err != nil {
 				return Message{}, err
 			}
 			d.changes = append(d.changes, c)
@@ -242,7 +242,7 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 }
 
 // decodeChange decodes the first change in b, as appendChange wrote it, and returns the rest of b.
-func cutChange(b []byte) (Change, []byte, error) {
+func decodeChange(b []byte) (Change, []byte, error) {
 	op, callback, addrLen := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
 	if b[0]&flagIPv6 != 0 {
 		addrLen = 16

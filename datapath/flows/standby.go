@@ -12,21 +12,21 @@ import (
 // A stream normally opens with a snapshot of the holder's table: Begin, any number of Snapshot messages, and End. If the local
 // table is already up to date, it opens with Resume instead. Numbered batches (Changes) follow, and a Beat is a keepalive.
 type Standby struct {
-	term      uint64   // the highest known election term
-	have      Position // the last term and batch that the local table had before this stream
-	exact     bool     // the table had nothing beyond that position
-	phase     phase
-	next      uint64       // the number of the next batch
-	end       uint64       // the first batch of which the snapshot contains nothing yet
-	unmatched map[Key]Flow // local flows that the snapshot has not listed so far
+	term                    uint64   // the highest known election term
+	startPosition           Position // the last term and batch that the local table had before this stream
+	startedExact            bool     // the table had nothing beyond that position
+	phase                   phase
+	nextBatch               uint64       // the number of the next batch
+	firstBatchAfterSnapshot uint64       // the first batch of which the snapshot contains nothing yet
+	unmatched               map[Key]Flow // local flows that the snapshot has not listed so far
 }
 
 type phase uint8
 
 const (
-	fresh     phase = iota // nothing received yet
-	reading                // receiving a snapshot
-	streaming              // receiving batches
+	awaitingStart phase = iota // nothing received yet
+	inSnapshot                 // receiving a snapshot
+	inBatches                  // receiving batches
 )
 
 // ErrStale means that the stream's term is over: another member has held the VIP since.
@@ -34,29 +34,29 @@ var ErrStale = errors.New("the stream is of an earlier holder")
 
 // NewStandby returns a Standby that accepts the holder of term or of a later one. startPosition and startedExact are the last
 // Position and Exact of the previous Standby.
-func NewStandby(term uint64, have Position, exact bool) *Standby {
-	return &Standby{term: term, have: have, exact: exact}
+func NewStandby(term uint64, startPosition Position, startedExact bool) *Standby {
+	return &Standby{term: term, startPosition: startPosition, startedExact: startedExact}
 }
 
 // Observe records a term that was learned outside the stream. Messages of older terms are then refused.
 func (s *Standby) Observe(term uint64) { s.term = max(s.term, term) }
 
 // Synced reports whether the local table has everything up to the last batch received.
-func (s *Standby) Synced() bool { return s.phase == streaming }
+func (s *Standby) Synced() bool { return s.phase == inBatches }
 
 // Position returns the position up to which the local table has everything.
 func (s *Standby) Position() Position {
-	if s.phase != streaming {
-		return s.have
+	if s.phase != inBatches {
+		return s.startPosition
 	}
-	return Position{Term: s.term, Seq: s.next - 1}
+	return Position{Term: s.term, Seq: s.nextBatch - 1}
 }
 
 // Exact reports whether the local table has nothing beyond its Position. Only then may a later stream resume without a snapshot.
 // Right after a snapshot that is not so: the holder has taken time to read its table, so the snapshot may already contain changes
 // of the batches before firstBatchAfterSnapshot.
 func (s *Standby) Exact() bool {
-	return s.phase == fresh && s.exact || s.phase == streaming && s.next >= s.end
+	return s.phase == awaitingStart && s.startedExact || s.phase == inBatches && s.nextBatch >= s.firstBatchAfterSnapshot
 }
 
 // Answer returns the reply to m. Send it only after the changes of m are in the local table.
@@ -67,7 +67,7 @@ func (s *Standby) Answer(m Message) Message {
 	case Resume:
 		return Message{Kind: End, Term: m.Term, Seq: m.Seq}
 	case Changes:
-		return Message{Kind: Ack, Term: s.term, Seq: s.next - 1}
+		return Message{Kind: Ack, Term: s.term, Seq: s.nextBatch - 1}
 	}
 	return Message{Kind: Beat, Term: s.term} // a sign of life
 }
@@ -85,26 +85,26 @@ func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error
 		if err != nil {
 			return nil, err
 		}
-		s.phase, s.next, s.unmatched = reading, m.Seq, make(map[Key]Flow, len(own))
+		s.phase, s.nextBatch, s.unmatched = inSnapshot, m.Seq, make(map[Key]Flow, len(own))
 		for _, f := range own {
 			s.unmatched[f.Key] = f
 		}
 		return nil, nil
-	case m.Kind == Snapshot && s.phase == reading:
+	case m.Kind == Snapshot && s.phase == inSnapshot:
 		return s.compare(m.Changes), nil
-	case m.Kind == End && s.phase == reading:
-		s.phase, s.end = streaming, m.Seq
-		return s.sweep(), nil
-	case m.Kind == Resume && s.phase == fresh:
-		s.phase, s.next = streaming, m.Seq
+	case m.Kind == End && s.phase == inSnapshot:
+		s.phase, s.firstBatchAfterSnapshot = inBatches, m.Seq
+		return s.deleteUnmatched(), nil
+	case m.Kind == Resume && s.phase == awaitingStart:
+		s.phase, s.nextBatch = inBatches, m.Seq
 		return nil, nil
-	case m.Kind == Changes && s.phase == streaming && m.Seq == s.next:
-		s.next++
+	case m.Kind == Changes && s.phase == inBatches && m.Seq == s.nextBatch:
+		s.nextBatch++
 		return m.Changes, nil
 	case m.Kind == Beat:
 		return nil, nil
-	case m.Kind == Changes && s.phase == streaming:
-		return nil, fmt.Errorf("received batch %d, expected %d", m.Seq, s.next)
+	case m.Kind == Changes && s.phase == inBatches:
+		return nil, fmt.Errorf("received batch %d, expected %d", m.Seq, s.nextBatch)
 	}
 	return nil, fmt.Errorf("received a message of kind %d out of order", m.Kind)
 }
@@ -124,7 +124,7 @@ func (s *Standby) compare(flows []Change) []Change {
 }
 
 // deleteUnmatched returns a Delete for each local flow that the snapshot did not list.
-func (s *Standby) sweep() []Change {
+func (s *Standby) deleteUnmatched() []Change {
 	ended := make([]Change, 0, len(s.unmatched))
 	for _, f := range s.unmatched {
 		ended = append(ended, Change{Op: Delete, Flow: f})

@@ -57,59 +57,59 @@ func NewCaught() *Caught {
 //   - the DNS responses to the pods in responses
 func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRanges, hairpin cluster.Hairpin, responses Responses) {
 	// A classifier's targets need a value other than 0. Only a match counts here, so all get the same value.
-	const found = 1
+	const matchValue = 1
 	// plan.Excluded has the cluster's own CIDRs, which no route matches, so they normally go into c.Except. But Except overrides
 	// everything, and some packets to VIPs must be caught: those of hairpin connections, and those of pods without a usable
 	// route. So an excluded CIDR that contains a VIP is subtracted only from the routes' own destinations.
-	var ofVIPs []netip.Prefix
+	var excludedWithVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
-			ofVIPs = append(ofVIPs, p)
+			excludedWithVIPs = append(excludedWithVIPs, p)
 		} else {
 			c.Except = append(c.Except, p)
 		}
 	}
 	// everyPod has the destinations that are caught for all pods, selected or not: those of exclusive routes, which other pods
 	// must not reach, and the hairpin ports.
-	everyPod := without(cluster.Exclusive(exclusiveClassifier, plan, found).DefaultTargets, ofVIPs)
+	everyPod := withExceptions(cluster.ExclusiveClassifier(exclusiveClassifier, plan, matchValue).DefaultTargets, excludedWithVIPs)
 	for _, call := range hairpin.Callbacks {
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
-		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
+		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: matchValue})
 	}
 	// addClass adds a class with the destinations in own and in everyPod. It returns the name of the class, or "" if it would be
 	// empty.
-	class := func(name string, own []nf.Target) string {
+	addClass := func(name string, own []nf.Target) string {
 		if len(own)+len(everyPod) == 0 {
 			return ""
 		}
 		name = fmt.Sprint(name, " IPv6:", v6)
 		if c.Classes[name] == nil {
-			c.Classes[name] = slices.Concat(without(own, ofVIPs), everyPod)
+			c.Classes[name] = slices.Concat(withExceptions(own, excludedWithVIPs), everyPod)
 		}
 		return name
 	}
 	// A pod that the agent does not know yet may turn out to be selected, so it gets the destinations of all fail-closed
 	// routes.
 	for _, pods := range podRanges.Ranges {
-		c.Ranges[pods] = Sender{Class: class("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, found).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
+		c.Ranges[pods] = Sender{Class: addClass("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, matchValue).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
 	}
-	unselected := class("unselected", nil)
+	unselected := addClass("unselected", nil)
 	for _, pod := range podRanges.Known {
 		c.Pods[pod] = Sender{Class: unselected}
 	}
-	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return found })
+	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return matchValue })
 	for i, pod := range plan.Pods {
 		var names strings.Builder
 		for _, route := range pod.Routes {
 			names.WriteString(plan.Routes[route].Name + ",")
 		}
-		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(responses.Pods, pod.Addr)}
+		c.Pods[pod.Addr] = Sender{Class: addClass(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(responses.Pods, pod.Addr)}
 	}
 	c.NonPodAddrs = append(c.NonPodAddrs, plan.VIPs...)
 }
 
 // withExceptions returns a copy of the targets, with the ranges added to their exceptions.
-func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
+func withExceptions(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 	targets = slices.Clone(targets)
 	for i := range targets {
 		for _, p := range ranges {

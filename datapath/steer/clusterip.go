@@ -17,13 +17,13 @@ const ByClusterIP = "held_cluster_ip"
 // RejectClusterIPs adds those rules to t. They come after the route lookups, so they see only packets that no route has matched.
 // A packet is rejected if its destination was in clusterIPs.Listed before DNAT, and is outside the cluster (clusterIPs.Outside)
 // after DNAT. DNS and exemptions.APIServers stay reachable. The other fields of exemptions are not used.
-func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
-	if len(c.Listed.Sources) == 0 {
+func RejectClusterIPs(t *nf.Table, clusterIPs cluster.ClusterIPs, exemptions cluster.Routeless) {
+	if len(clusterIPs.Listed.Sources) == 0 {
 		return
 	}
 	const listed, endpoints = "cluster-ips", "endpoints"
-	c.Listed.Name, c.Listed.BeforeDNAT = listed, true
-	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}} // a match in Listed always has the value 1
+	clusterIPs.Listed.Name, clusterIPs.Listed.BeforeDNAT = listed, true
+	lookUpListed := nf.Classify{By: listed, To: map[uint32]string{1: listed}} // a match in Listed always has the value 1
 	for i := range t.Chains {
 		switch chain := &t.Chains[i]; {
 		case chain.Hook == nf.PreroutingTranslated:
@@ -31,16 +31,16 @@ func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
 				a, is := r.Action.(nf.Classify)
 				return is && a.By == routeClassifier
 			})
-			chain.Rules = slices.Insert(chain.Rules, routeLookupIndex+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
+			chain.Rules = slices.Insert(chain.Rules, routeLookupIndex+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: lookUpListed})
 		case chain.Name == fromIPVS: // no match on DNATed here: IPVS does not use netfilter's NAT
-			chain.Rules = append(chain.Rules, nf.Rule{Action: find})
+			chain.Rules = append(chain.Rules, nf.Rule{Action: lookUpListed})
 		}
 	}
-	t.Classifiers = append(t.Classifiers, c.Listed,
-		nf.Classifier{Name: endpoints, DefaultTargets: []nf.Target{{CIDR: c.Outside.CIDR, Value: c.Outside.Value}}, Except: c.Outside.Except})
+	t.Classifiers = append(t.Classifiers, clusterIPs.Listed,
+		nf.Classifier{Name: endpoints, DefaultTargets: []nf.Target{{CIDR: clusterIPs.Outside.CIDR, Value: clusterIPs.Outside.Value}}, Except: clusterIPs.Outside.Except})
 	t.Counters = append(t.Counters, ByClusterIP)
 	t.Chains = append(t.Chains,
-		nf.Chain{Name: listed, Rules: append(exemptDNSAndAPIServer(s), nf.Rule{Action: nf.Classify{By: endpoints, To: map[uint32]string{c.Outside.Value: ByClusterIP}}})},
+		nf.Chain{Name: listed, Rules: append(exemptDNSAndAPIServer(exemptions), nf.Rule{Action: nf.Classify{By: endpoints, To: map[uint32]string{clusterIPs.Outside.Value: ByClusterIP}}})},
 		nf.Chain{Name: ByClusterIP, Rules: []nf.Rule{{Count: ByClusterIP, Action: nf.Reject{}, Why: "the route lists the Service, and not its endpoint"}}},
 	)
 }

@@ -56,7 +56,7 @@ func Fallback(t nf.Table, device string) nf.Table {
 // BlockedCIDRs is for the last resort: if the kernel rejects the Fallback table too, its routing must block the traffic from
 // sources to destinations. sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to no known
 // pod. destinations are those of all routes, on every port.
-func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
+func BlockedCIDRs(t nf.Table) (sources, destinations []netip.Prefix) {
 	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	var from, to []nf.Target
 	var excluded []netip.Prefix

@@ -26,13 +26,13 @@ type unmatchedDrops struct {
 	chains      []nf.Chain
 }
 
-func newUnmatchedDrops(plan cluster.Plan, h cluster.UnknownPodRanges) unmatchedDrops {
+func newUnmatchedDrops(plan cluster.Plan, podAddrs cluster.UnknownPodRanges) unmatchedDrops {
 	const found = 1 // what the classifiers yield for a match
-	forUnknown, forExclusive := cluster.FailClosedClassifier(unknownPodClassifier, plan, found), cluster.Exclusive(exclusiveClassifier, plan, found)
-	out := unmatchedDrops{sets: []nf.Set{{Name: knownPodSet, Addrs: h.Known}}}
+	forUnknown, forExclusive := cluster.FailClosedClassifier(unknownPodClassifier, plan, found), cluster.ExclusiveClassifier(exclusiveClassifier, plan, found)
+	out := unmatchedDrops{sets: []nf.Set{{Name: knownPodSet, Addrs: podAddrs.Known}}}
 	// addDropLookup adds the classifier, and a chain that counts and drops its matches. It returns the rule that does the lookup,
 	// or nil if the classifier has no destinations.
-	drop := func(c nf.Classifier, match nf.Match, counter string) []nf.Rule {
+	addDropLookup := func(c nf.Classifier, match nf.Match, counter string) []nf.Rule {
 		if len(c.DefaultTargets) == 0 {
 			return nil
 		}
@@ -40,20 +40,20 @@ func newUnmatchedDrops(plan cluster.Plan, h cluster.UnknownPodRanges) unmatchedD
 		out.chains = append(out.chains, nf.Chain{Name: counter, Rules: []nf.Rule{{Count: counter, Action: nf.Drop{}}}})
 		return []nf.Rule{{Match: match, Action: nf.Classify{By: c.Name, To: map[uint32]string{found: counter}}}}
 	}
-	unknown := drop(forUnknown, nf.Match{NotSrcSet: knownPodSet}, UnknownPod)
-	notSelected := drop(forExclusive, nf.Match{}, NotSelected)
+	unknown := addDropLookup(forUnknown, nf.Match{NotSrcSet: knownPodSet}, UnknownPod)
+	notSelected := addDropLookup(forExclusive, nf.Match{}, NotSelected)
 	if len(unknown) == 0 && len(notSelected) == 0 {
 		return out
 	}
 	// The lookups are in the chain "pods", which only packets from pods reach.
-	for _, r := range h.Ranges {
+	for _, r := range podAddrs.Ranges {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcNet: r}, Action: nf.Goto{Chain: "pods"}})
 	}
 	if len(notSelected) > 0 {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcSet: knownPodSet}, Action: nf.Goto{Chain: "pods"}, Why: "a known pod, also outside the pod CIDRs"})
 	}
 	// Count the packets that exclusive routes drop by namespace too.
-	for _, r := range h.CountedNamespaces {
+	for _, r := range podAddrs.CountedNamespaces {
 		if len(notSelected) == 0 {
 			break
 		}

@@ -18,7 +18,7 @@ const fromIPVS = "from-ipvs"
 // after IPVS has translated its destination (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Every tunnel packet passes
 // that hook too, so only a node with IPVS gets these rules. routeless supplies only the API servers' addresses, which stay
 // reachable. marked has the ct marks that the agent gives to steered connections.
-func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
+func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, routeless cluster.Routeless, marked Marked) {
 	// The classifier looks up a packet's source and destination, and yields found if any route matches.
 	const found = 1
 	t.Classifiers = append(t.Classifiers, cluster.LayeredClassifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
@@ -27,7 +27,7 @@ func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.R
 			// Packets of this node's pods that do not enter the tunnel.
 			{Match: nf.Match{SrcSet: knownPodSet, NotOut: cfg.Device}, Action: nf.Goto{Chain: fromIPVS}},
 		}},
-		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exemptDNSAndAPIServer(s), []nf.Rule{
+		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exemptDNSAndAPIServer(routeless), []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
 			// Let a connection pass that already has the ct mark of a VIP.
 			{Match: nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},

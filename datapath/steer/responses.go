@@ -88,18 +88,18 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
 		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
 	)
-	addOwnHosts(t, plan, pods)
+	addPerPodChains(t, plan, pods)
 }
 
 // maxPerPodRules limits the number of rules that addPerPodChains adds. Pods whose chain would exceed the limit share the chain
 // dns-exact, which drops the uninspected responses about the exact hostnames of all routes.
-const mostOwnRules = 4096
+const maxPerPodRules = 4096
 
 // addPerPodChains adds chains that drop a pod's uninspected responses about the exact hostnames of its own routes, and of no
 // others. A team that may edit its route can add exact hostnames to it, and must not thereby affect the DNS of other teams' pods.
 // Wildcards need no such chains, because a team cannot add any. Pods with the same hostnames share a chain, so a new pod usually
 // changes only the set of that chain.
-func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
+func addPerPodChains(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 	podsOf, rules := map[string][]netip.Addr{}, 0 // podsOf is by chain name
 	chainOf := map[string]string{}                // a pod's routes, as text → the name of their chain
 	hostsOf := map[string][]string{}              // by chain name
@@ -109,11 +109,11 @@ func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 		}
 		routes := fmt.Sprint(p.Routes)
 		if chainOf[routes] == "" {
-			var own cluster.Plan
+			var podPlan cluster.Plan
 			for _, r := range p.Routes {
-				own.Routes = append(own.Routes, plan.Routes[r])
+				podPlan.Routes = append(podPlan.Routes, plan.Routes[r])
 			}
-			hosts := exactHosts(own.Hosts())
+			hosts := exactHosts(podPlan.Hosts())
 			chainOf[routes] = fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
 			hostsOf[chainOf[routes]] = hosts
 		}
@@ -121,7 +121,7 @@ func addOwnHosts(t *nf.Table, plan cluster.Plan, pods []netip.Addr) {
 	}
 	var dispatch []nf.Rule
 	for _, name := range slices.Sorted(maps.Keys(podsOf)) {
-		if hosts := hostsOf[name]; rules+len(hosts) <= mostOwnRules {
+		if hosts := hostsOf[name]; rules+len(hosts) <= maxPerPodRules {
 			rules += len(hosts)
 			t.Sets = append(t.Sets, nf.Set{Name: name, Addrs: podsOf[name]})
 			t.Chains = append(t.Chains, nf.Chain{Name: name, Rules: dropResponses(hosts)})
@@ -145,8 +145,8 @@ func dropResponses(hosts []string) (rules []nf.Rule) {
 	}
 	for _, host := range hosts {
 		domain, first, last := cluster.DomainOffsets(host)
-		for skip := first; skip <= last; skip++ {
-			rules = append(rules, nf.Rule{Match: nf.Match{DNSQuery: &nf.QueryName{Name: domain, At: questionAt + skip}}, Count: Uninspected, Action: nf.Drop{}})
+		for offset := first; offset <= last; offset++ {
+			rules = append(rules, nf.Rule{Match: nf.Match{DNSQuery: &nf.QueryName{Name: domain, At: questionAt + offset}}, Count: Uninspected, Action: nf.Drop{}})
 		}
 	}
 	return rules

@@ -42,16 +42,16 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	}
 	// While a routeless pod's address is not known yet, any unknown sender in the node's pod CIDRs may be that pod. s.Ranges then
 	// has those CIDRs, and is otherwise empty.
-	dispatch := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
+	gotoRouteless := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
 	for _, pods := range s.Ranges {
-		dispatch = append(dispatch, nf.Rule{
+		gotoRouteless = append(gotoRouteless, nf.Rule{
 			Match: nf.Match{SrcNet: pods, NotSrcSet: knownPodSet}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
 		})
 	}
 	// Append these rules to each chain in which a pod's packet can end up after no route has matched it.
 	for i := range t.Chains {
 		if c := &t.Chains[i]; c.Hook == nf.PreroutingTranslated || c.Name == "pods" || c.Name == fromIPVS {
-			c.Rules = append(c.Rules, dispatch...)
+			c.Rules = append(c.Rules, gotoRouteless...)
 		}
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: routeless, Addrs: s.Pods})

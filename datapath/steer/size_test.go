@@ -58,7 +58,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 
 func TestNothingTakesTheClustersOwnAddresses(t *testing.T) {
 	plan := tenants(3)
-	_, blocked := Blocked(Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}))
+	_, blocked := BlockedCIDRs(Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}))
 	for text, want := range map[string]bool{"172.16.2.7": false, "172.16.2.8": true, "10.1.0.255": false, "10.1.1.0": true, "192.0.2.10": false, "224.0.0.1": false} {
 		to := netip.MustParseAddr(text)
 		_, routed := plan.RouteOf(plan.Pods[0], cluster.Packet{Dst: to, Protocol: cluster.TCP, Port: 443})

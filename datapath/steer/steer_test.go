@@ -169,7 +169,7 @@ func TestANodesTunnelPacketsAreNoCallsOfAVIP(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, ofNode := range []bool{false, true} {
-		policyRoutes[0].OfNode = ofNode
+		policyRoutes[0].InsideIsNodeAddr = ofNode
 		table := Table(tunnel.DefaultConfig(), false, p, node(), policyRoutes, Marked{})
 		if err := table.Validate(); err != nil {
 			t.Error(err)

@@ -31,7 +31,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, unknownPods cluster.Un
 	return nf.Table{
 		Name: TableName, IPv6: v6, VIPs: b.vipTunnelAddrs,
 		Sets:        slices.Concat(b.nodeSets(unknownPods), drops.sets, b.marked.sets(v6)),
-		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(routeClassifier, plan.WithChosenVIPs(), b.markOf)}, drops.classifiers...),
+		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(routeClassifier, plan.WithChosenVIPs(), b.classifierValue)}, drops.classifiers...),
 		Counters:    []string{MissedTunnel, UnknownSender, UnknownPod, NoConnection, NoVIPInFamily, NotSelected, UnknownGateway, NoRoute, ByIPVS},
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
@@ -57,7 +57,7 @@ type builder struct {
 
 	noMark         nf.Masked // matches a fwmark or ct mark in which Sallyport's bits are zero
 	tcp, udp, icmp nf.Protocols
-	marks          map[netip.Addr]uint32 // by VIP
+	markOfVIP      map[netip.Addr]uint32 // by VIP
 	vipTunnelAddrs []netip.Addr          // where tunnel packets for the VIPs go (PolicyRoute.Inside)
 
 	// These map a VIP's mark to the names of its chains (see chainsOfVIPs): for a new connection, for a pinned one, and for a
@@ -70,16 +70,16 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 	b := &builder{
 		cfg: cfg, v6: v6, plan: plan, vips: vips, marked: marked.With(cfg.Marks, plan, vips),
 		noMark: nf.Masked{Mask: cfg.Marks.Mask}, tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"}, icmp: nf.ICMP(v6),
-		marks: map[netip.Addr]uint32{}, chainForNew: map[uint32]string{}, chainForPinned: map[uint32]string{}, chainForCallback: map[uint32]string{}, chainByOuterSource: nf.GotoBySource{},
+		markOfVIP: map[netip.Addr]uint32{}, chainForNew: map[uint32]string{}, chainForPinned: map[uint32]string{}, chainForCallback: map[uint32]string{}, chainByOuterSource: nf.GotoBySource{},
 	}
 	for _, v := range vips {
 		vip := v.VIP.String()
-		b.marks[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
+		b.markOfVIP[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
 		b.chainForNew[v.Mark], b.chainForPinned[v.Mark], b.chainForCallback[v.Mark] = toVIPPrefix+vip, toVIPPrefix+"pinned-"+vip, "called-by-"+vip
 		// Leave out a VIP whose tunnel address is, by mistake, also a node's address (OfNode). Tunnel packets from that address
 		// may be replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
-		if !v.OfNode {
-			b.chainByOuterSource[v.Inside] = atPortFromPrefix + vip
+		if !v.InsideIsNodeAddr {
+			b.chainByOuterSource[v.Inside] = fromVIPPrefix + vip
 		}
 	}
 	return b
@@ -95,11 +95,11 @@ func (b *builder) noVIPMark() nf.Masked { return b.mark(b.cfg.Marks.Value(b.cfg.
 func (b *builder) blockedValue() uint32 { return ^b.noMark.Mask }
 
 // classifierValue returns the classifier's value for a route's packets.
-func (b *builder) markOf(r cluster.PlannedRoute) uint32 {
+func (b *builder) classifierValue(r cluster.PlannedRoute) uint32 {
 	if r.Blocks && !r.Rejects { // a placeholder that only drops traffic, as for a deleted or invalid route
 		return b.blockedValue()
 	}
-	if mark, known := b.marks[r.VIP()]; known {
+	if mark, known := b.markOfVIP[r.VIP()]; known {
 		return mark
 	}
 	return b.noVIPMark().Value
@@ -129,7 +129,7 @@ func (b *builder) chainsOfVIPs() (chains []nf.Chain) {
 			}},
 			// A callback's first tunnel packets have the VIP as their outer source. This chain gives them that VIP's fwmark,
 			// which survives decapsulation. The next chain then copies it to the connection.
-			nf.Chain{Name: atPortFromPrefix + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: nf.NoTrack{}}}},
+			nf.Chain{Name: fromVIPPrefix + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: nf.NoTrack{}}}},
 			nf.Chain{Name: b.chainForCallback[v.Mark], Rules: []nf.Rule{
 				{Action: nf.SetConnMark(m)},
 				{Action: nf.SetMark(b.noMark), Why: "the fwmark has identified the VIP and is no longer needed"},

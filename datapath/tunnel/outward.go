@@ -42,17 +42,17 @@ func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	}
 	// Each VIP has four rules. The first two look up its table: one for packets from the tunnel, and one for the host's own ICMP
 	// errors (iif lo). If the table has no route, the other two jump to a no-op rule that comes after all of Sallyport's rules.
-	lookUp := c.outwardPriority()
-	past := c.UnmarkedPriority() + 1
+	lookUpPriority := c.outwardPriority()
+	afterAllRules := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()
-	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true}}
+	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: afterAllRules, Nop: true}}
 	for _, w := range policyRoutes {
 		table := c.OutwardTable(w)
 		p.Rules = append(p.Rules,
-			Rule{IPv6: v6, Table: table, Priority: lookUp, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
-			Rule{IPv6: v6, Table: table, Priority: lookUp, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
-			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: past},
-			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: past},
+			Rule{IPv6: v6, Table: table, Priority: lookUpPriority, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
+			Rule{IPv6: v6, Table: table, Priority: lookUpPriority, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
+			Rule{IPv6: v6, Table: table, Priority: lookUpPriority + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: afterAllRules},
+			Rule{IPv6: v6, Table: table, Priority: lookUpPriority + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: afterAllRules},
 		)
 	}
 	return p

@@ -32,7 +32,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-g.wake:
+		case <-g.rejoinNow:
 			if time.Since(last) < wakePause {
 				continue // the peer's next message wakes this loop again
 			}
@@ -178,7 +178,7 @@ const peersHost = "(peers)"
 func (g *Gossip) SetPeers(addrs []netip.Addr) {
 	g.noteResolved(peersHost, g.cfg.Bind.Port(), addrs, nil)
 	select {
-	case g.wake <- struct{}{}:
+	case g.rejoinNow <- struct{}{}:
 	default:
 	}
 }

@@ -76,8 +76,8 @@ func check(msg election.Message) error {
 		return fmt.Errorf("%d voters", len(msg.Voters))
 	case len(msg.VIPs) > election.MaxVIPs:
 		return fmt.Errorf("%d VIPs", len(msg.VIPs))
-	case msg.Of < 0 || msg.Of > MaxSize:
-		return fmt.Errorf("%d VIPs in all", msg.Of)
+	case msg.TotalVIPs < 0 || msg.TotalVIPs > MaxSize:
+		return fmt.Errorf("%d VIPs in all", msg.TotalVIPs)
 	case max(len(msg.Own), len(msg.Floating)) > election.MaxVIPs:
 		return fmt.Errorf("%d VIPs that are its host's own", len(msg.Own)+len(msg.Floating))
 	case len(msg.Entries) > election.MaxEntries:

@@ -28,7 +28,7 @@ func TestRoundTrip(t *testing.T) {
 		msg := message()
 		msg.Incarnation = rapid.Uint64Min(1).Draw(t, "incarnation")
 		msg.Leaving = rapid.Bool().Draw(t, "leaving")
-		msg.Of = rapid.IntRange(0, 1000).Draw(t, "of")
+		msg.TotalVIPs = rapid.IntRange(0, 1000).Draw(t, "of")
 		msg.Own = rapid.SampledFrom([][]string{nil, {"192.0.2.10"}}).Draw(t, "own")
 		msg.Floating = rapid.SampledFrom([][]string{nil, {"192.0.2.11"}}).Draw(t, "floating")
 		msg.Timing.Drift = rapid.Float64Range(0, 0.1).Draw(t, "drift")

@@ -19,7 +19,7 @@ const (
 	// hellosPerSecond is the total rate of hellos that a holder aims at. The more nodes there are, the longer each agent waits.
 	hellosPerSecond = 80
 	// helloLateness allows for a hello that is late, as when its first SYN went to the previous holder.
-	helloDelay = 2 * time.Second
+	helloLateness = 2 * time.Second
 	// helloValidFor is how long a hello stays valid after the next one is due. It covers an agent's restart, during which its
 	// rules stay.
 	helloValidFor = time.Minute
@@ -33,8 +33,8 @@ func helloEvery(nodes int) time.Duration {
 
 // hello is an agent's last report of which of this gateway's VIPs its rules have.
 type hello struct {
-	until time.Time             // when the hello expires
-	vips  map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
+	expires time.Time             // when the hello expires
+	vips    map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
 	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire after two missed
 	// hellos, at dropFaultsUntil. They cannot wait to be revoked: an agent that restarts after the repair has forgotten that it
 	// reported them.
@@ -50,9 +50,9 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 		return holderapi.Welcome{}, err
 	}
 	interval := helloEvery(len(snap.Nodes))
-	h := hello{until: time.Now().Add(interval + helloValidFor), vips: map[netip.Addr]uint16{}}
+	h := hello{expires: time.Now().Add(interval + helloValidFor), vips: map[netip.Addr]uint16{}}
 	h.dropFaults = map[bool]cluster.Faults{}
-	h.dropFaultsUntil = time.Now().Add(2*interval + helloDelay)
+	h.dropFaultsUntil = time.Now().Add(2*interval + helloLateness)
 	for _, v := range p.env.VIPs {
 		if faults := received.Stopped[v.Addr]; faults != 0 {
 			h.dropFaults[v.Addr.Is6()] |= faults
@@ -76,7 +76,7 @@ func (p *Probe) confirmedByHello(q nodeCheck, blockIDs []uint16) bool {
 
 func (p *Probe) expireHellos() {
 	for node, h := range p.hellos.Range {
-		if time.Now().After(h.(hello).until) {
+		if time.Now().After(h.(hello).expires) {
 			p.hellos.Delete(node)
 		}
 	}

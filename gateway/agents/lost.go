@@ -89,17 +89,17 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 	if err != nil {
 		return nil, err
 	}
-	isOwnPod := make(map[netip.Addr]bool, len(open))
+	mayReveal := make(map[netip.Addr]bool, len(open))
 	for _, c := range open {
 		if !c.Pod.IsValid() || c.Partner.Addr().BitLen() != c.Pod.Addr().BitLen() {
 			return nil, fmt.Errorf("%s to %s is no connection", c.Pod, c.Partner)
 		}
-		isOwnPod[c.Pod.Addr()] = true
+		mayReveal[c.Pod.Addr()] = true
 	}
 	for i := range snap.Pods {
 		for _, addr := range snap.Pods[i].Addrs {
 			if snap.Pods[i].Node != node {
-				delete(isOwnPod, addr)
+				delete(mayReveal, addr)
 			}
 		}
 	}
@@ -113,7 +113,7 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		// A connection is lacking if it has no entry (err), or if it is TCP (Protocol 0) and its entry is closed.
-		case isOwnPod[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
+		case mayReveal[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
 			lacking = append(lacking, c)
 		}
 	}

@@ -32,7 +32,7 @@ func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
 		b.SetRouteAddrs(plan.InBlock(vip))
 	}
-	a.dad.learn(plan.VIPs) // duplicate address detection
+	a.dad.setRouteVIPs(plan.VIPs) // duplicate address detection
 }
 
 // SetConnectedSources tells each block's announcer which source addresses have connections.

@@ -36,8 +36,8 @@ type conflicts struct {
 	// onForeignUse is called when another host uses a held VIP, and may be nil. Its results say how to react. If the VIP is
 	// spare, no route or connection uses it, and this gateway does not defend it. If it is withheld, this gateway has not added
 	// or announced it, so there is no conflict. See duplicateDetector.claimedByOther.
-	claimed func(v vip.VIP) (spare, withheld bool)
-	log     *slog.Logger
+	onForeignUse func(v vip.VIP) (spare, withheld bool)
+	log          *slog.Logger
 
 	mu   sync.Mutex
 	seen map[string]layer2.Conflict // the last conflict, by address and MAC
@@ -54,8 +54,8 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 	stop := func() {}
 	defer listening.Wait()
 	links := c.host.Changes(ctx, layer2.Links)
-	for check := true; ; {
-		if v := current(); check && v.InterfacesKnown() && (listener == nil || !listener.Listens(v)) {
+	for checkListener := true; ; {
+		if v := current(); checkListener && v.InterfacesKnown() && (listener == nil || !listener.Listens(v)) {
 			stop()
 			listener, stop = c.open(ctx, v, &listening)
 		}
@@ -63,10 +63,10 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 		case <-ctx.Done():
 			return
 		case <-moved:
-			check = true
+			checkListener = true
 		// Every pod that starts changes a link, so check again only if there is no listener, or its interface was deleted.
 		case <-links:
-			check = listener == nil || listener.Orphaned()
+			checkListener = listener == nil || listener.Orphaned()
 		}
 	}
 }
@@ -118,15 +118,15 @@ func (c *conflicts) handleConflict(found layer2.Conflict) {
 			continue
 		}
 		var spare, withheld bool
-		if c.claimed != nil {
-			spare, withheld = c.claimed(v)
+		if c.onForeignUse != nil {
+			spare, withheld = c.onForeignUse(v)
 		}
 		if withheld {
 			continue
 		}
-		foreign, announce := c.classify(v, found, heldSince)
+		isConflict, announce := c.classify(v, found, heldSince)
 		announce = announce && !spare
-		if foreign {
+		if isConflict {
 			c.log.Error("another host claims the VIP", "address", found.Addr, "mac", found.MAC.String(), "interface", found.Interface, "announced", announce)
 		}
 		if announce {
@@ -137,18 +137,18 @@ func (c *conflicts) handleConflict(found layer2.Conflict) {
 
 // classify reports whether the packet is a real conflict, and not a late frame of the previous holder, and if so records it. It
 // also reports whether to announce the VIP again.
-func (c *conflicts) classify(v vip.VIP, found layer2.Conflict, heldSince time.Duration) (foreign, announce bool) {
+func (c *conflicts) classify(v vip.VIP, found layer2.Conflict, heldSince time.Duration) (isConflict, announce bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.defences[v.Addr] == nil {
 		c.defences[v.Addr] = &vip.Defence{}
 	}
-	foreign, announce = c.defences[v.Addr].OnConflict(c.now(), heldSince)
-	if foreign {
+	isConflict, announce = c.defences[v.Addr].OnConflict(c.now(), heldSince)
+	if isConflict {
 		c.seen[found.Addr.String()+" "+found.MAC.String()] = found
 		c.counts[v.Addr]++
 	}
-	return foreign, announce
+	return isConflict, announce
 }
 
 // forget ends the reports about a VIP that this host no longer announces.

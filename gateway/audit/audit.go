@@ -49,14 +49,14 @@ type Observation struct {
 	Route uint16 // the ID of the EgressRoute
 	// Callback says that the partner opened the connection. CallerPort is then the partner's real source port, whereas Key has
 	// the one that the pod sees. They differ if the gateway had to change the port to keep two partners' connections apart.
-	Callback bool
-	Caller   uint16
-	Reset    bool // the connection was closed by a reset
-	Over     bool // TCP has closed it; unlike Kind Closed, also set for an entry of a dump
-	Replied  bool // the side that did not open the connection has answered
+	Callback   bool
+	CallerPort uint16
+	Reset      bool // the connection was closed by a reset
+	Over       bool // TCP has closed it; unlike Kind Closed, also set for an entry of a dump
+	Replied    bool // the side that did not open the connection has answered
 	// Expired says that a Gone connection timed out. Otherwise something deleted it.
 	Expired        bool
-	Counted        bool // Sent and Received are known
+	TrafficKnown   bool // Sent and Received are known
 	Sent, Received Traffic
 }
 

@@ -30,7 +30,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 			continue
 		}
 		inDump[s.Key] = true
-		e, known := b.open[s.Key]
+		e, known := b.tracked[s.Key]
 		if known && e.id == s.ID {
 			continue
 		}
@@ -41,19 +41,19 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		e = b.newEntry(s, d)
 		b.found++
 		// A connection that has closed already gets its end record now, with two exceptions. In the first dump it gets none, so
-		// it is marked as written and skipped. If the kernel counts traffic (b.Counting), the record waits for the entry's
+		// it is marked as written and skipped. If the kernel counts traffic (b.KernelCounts), the record waits for the entry's
 		// deletion, which brings the counters.
 		if s.Over {
 			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
-			if !b.Counting && !e.written {
+			if !b.KernelCounts && !e.written {
 				e.written = true
 				out = b.appendEnd(out, s, &e, at, d, "")
 			}
 		}
-		b.open[s.Key] = e
+		b.tracked[s.Key] = e
 	}
 	var missing []Missing
-	for k, e := range b.open {
+	for k, e := range b.tracked {
 		if !inDump[k] {
 			missing = append(missing, Missing{k, e.id})
 		}
@@ -65,11 +65,11 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 // dump were seen.
 func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
-		e, known := b.open[m.key]
+		e, known := b.tracked[m.key]
 		// If this gateway has lost the VIP and does not know its new holder yet (successorUnknown), the connection stays.
-		// Tracker.Holder later decides whether this gateway records its end.
+		// Tracker.SetHolder later decides whether this gateway records its end.
 		if known && e.id == m.id && !e.state.successorUnknown {
-			delete(b.open, m.key)
+			delete(b.tracked, m.key)
 			out = b.appendUnobserved(out, m.key, e, at, d)
 		}
 	}
@@ -107,7 +107,7 @@ func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 		}
 	}
 	first := len(out)
-	for k, e := range b.open {
+	for k, e := range b.tracked {
 		if !e.written && (e.closed != 0 || e.state.held) {
 			out = b.appendEnd(out, &Observation{Key: k}, &e, at, d, Stopped)
 		}
@@ -116,6 +116,6 @@ func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 		return cmp.Or(x.Start.Compare(y.Start), x.Source.Compare(y.Source), cmp.Compare(x.SourcePort, y.SourcePort),
 			x.Destination.Compare(y.Destination), cmp.Compare(x.DestinationPort, y.DestinationPort), cmp.Compare(x.Protocol, y.Protocol))
 	})
-	b.open = nil
+	b.tracked = nil
 	return out
 }

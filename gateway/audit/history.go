@@ -15,7 +15,7 @@ type History struct {
 	Holders []Record `json:"holders"`
 	Losses  []Loss   `json:"losses"`
 
-	reading map[string]int // by gateway: its index in Spans, for the log that is being read
+	spanIndex map[string]int // by gateway: its index in Spans, for the log that is being read
 }
 
 // Span is the time that one log covers of one gateway.
@@ -34,19 +34,19 @@ type Loss struct {
 func (h *History) Add(r *Record) {
 	var previous time.Time
 	// Most logs have one gateway, whose Span is then the last one. That saves the map lookup.
-	i, known := len(h.Spans)-1, len(h.reading) == 1 && h.Spans[len(h.Spans)-1].Gateway == r.Gateway
+	i, known := len(h.Spans)-1, len(h.spanIndex) == 1 && h.Spans[len(h.Spans)-1].Gateway == r.Gateway
 	if !known {
-		i, known = h.reading[r.Gateway]
+		i, known = h.spanIndex[r.Gateway]
 	}
 	if known {
 		s := &h.Spans[i]
 		previous = earlierOf(s.To, r.Time)
 		s.From, s.To = earlierOf(s.From, r.Time), laterOf(s.To, r.Time)
 	} else {
-		if h.reading == nil {
-			h.reading = map[string]int{}
+		if h.spanIndex == nil {
+			h.spanIndex = map[string]int{}
 		}
-		h.reading[r.Gateway] = len(h.Spans)
+		h.spanIndex[r.Gateway] = len(h.Spans)
 		h.Spans = append(h.Spans, Span{r.Gateway, r.Time, r.Time})
 	}
 	switch r.Event {
@@ -60,10 +60,10 @@ func (h *History) Add(r *Record) {
 // EndLog marks the end of one log. complete is the time up to which the writer's checkpoint says that the log is complete, or
 // zero.
 func (h *History) EndLog(writer string, complete time.Time) {
-	if i, known := h.reading[writer]; known {
+	if i, known := h.spanIndex[writer]; known {
 		h.Spans[i].To = laterOf(h.Spans[i].To, complete)
 	}
-	h.reading = nil
+	h.spanIndex = nil
 }
 
 // Merge adds the History of other logs.
@@ -84,10 +84,10 @@ type Gap struct {
 
 const (
 	// holderRecordSkew is how far the times may differ at which two gateways record the same change of a VIP's holder.
-	agreeWithin = 5 * time.Second
+	holderRecordSkew = 5 * time.Second
 	// maxWriteDelay is how long after its time a record may be written. With conntrack accounting, a closed connection's record
 	// waits for the final byte counts: two minutes for the entry to expire, and up to one more for the kernel to collect it.
-	writtenWithin = 3 * time.Minute
+	maxWriteDelay = 3 * time.Minute
 )
 
 // term is a time in which one gateway held a VIP.
@@ -162,11 +162,11 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 			case r.Cause == HolderFailed:
 				// The gateway that takes over from a failed holder writes this record. If its time is the end of this term, then
 				// this term's holder is the one that failed, and it may not have written its last records.
-				if r.Time.Sub(t.to).Abs() <= agreeWithin && t.to != to {
-					add(Gap{laterOf(t.from, t.to.Add(-writtenWithin)), t.to, t.vip, t.holder, r.Cause})
+				if r.Time.Sub(t.to).Abs() <= holderRecordSkew && t.to != to {
+					add(Gap{laterOf(t.from, t.to.Add(-maxWriteDelay)), t.to, t.vip, t.holder, r.Cause})
 				}
 			case r.Gateway == t.holder: // the holder has lost events since its previous line
-				add(Gap{laterOf(t.from, l.Previous.Add(-writtenWithin)), earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
+				add(Gap{laterOf(t.from, l.Previous.Add(-maxWriteDelay)), earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
 			}
 		}
 	}
@@ -180,11 +180,11 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 // holder names itself, and ends where that log ends. The gateway's name alone is not enough: a gateway that has moved has a log
 // on each of its nodes, and only the log with that record has the connections.
 func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
-	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
+	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-holderRecordSkew), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))
 	})
 	for _, r := range holders[i:] {
-		if r.VIP != t.vip || r.Time.After(t.to.Add(agreeWithin)) {
+		if r.VIP != t.vip || r.Time.After(t.to.Add(holderRecordSkew)) {
 			break
 		}
 		if r.Gateway != t.holder || r.Holder != t.holder {
@@ -207,7 +207,7 @@ func uncovered(from, to time.Time, spans []Span) (parts []Span) {
 	}
 	slices.SortFunc(spans, func(a, b Span) int { return a.From.Compare(b.From) })
 	for _, s := range append(spans, Span{From: to, To: to}) {
-		if end := earlierOf(s.From, to); end.Sub(from) > agreeWithin {
+		if end := earlierOf(s.From, to); end.Sub(from) > holderRecordSkew {
 			parts = append(parts, Span{From: from, To: end})
 		}
 		from = laterOf(from, s.To)

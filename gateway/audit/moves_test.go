@@ -95,7 +95,7 @@ func (m *moves) lose() {
 	m.last, m.holder = m.holder, -1
 	h := m.members[m.last]
 	h.told = -1
-	h.tracker.HolderUnknown(theVIP)
+	h.tracker.SetHolderUnknown(theVIP)
 }
 
 func (m *moves) take(i int) {
@@ -110,7 +110,7 @@ func (m *moves) take(i int) {
 func (m *moves) tell(i int) {
 	if g := m.members[i]; g.told != m.holder {
 		g.told = m.holder
-		g.written = g.tracker.Holder(g.written, theVIP, m.members[m.holder].name, m.at, m.d)
+		g.written = g.tracker.SetHolder(g.written, theVIP, m.members[m.holder].name, m.at, m.d)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestOneLineWhateverMoves(t *testing.T) {
 		m := &moves{t: t, d: NewDirectory(planOf("web", audited), nil), at: began, live: map[uint16]bool{}, all: map[uint16]bool{}}
 		for i := range 3 {
 			name := string(rune('a' + i))
-			m.members = append(m.members, &member{name: name, tracker: Tracker{Gateway: name, Counting: i == 0}, table: map[uint16]uint32{}, told: -1})
+			m.members = append(m.members, &member{name: name, tracker: Tracker{Gateway: name, KernelCounts: i == 0}, table: map[uint16]uint32{}, told: -1})
 		}
 		m.take(0)
 		m.follow(1)

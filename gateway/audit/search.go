@@ -41,8 +41,8 @@ type Search struct {
 	// Search would take the connection for still open.
 	Partial bool
 
-	open  map[connection][]opened // the records that no end has superseded yet
-	ended map[connection]int64    // the last end, in Unix milliseconds
+	open  map[connection][]openRecord // the records that no end has superseded yet
+	ended map[connection]int64        // the last end, in Unix milliseconds
 }
 
 // connection identifies the records that can belong to one connection.
@@ -63,15 +63,15 @@ func connectionOf(r *Record) connection {
 
 // openRecord is a record after which its connection may still have been open: a start record, or the end record of a gateway
 // that stopped. An end record at or after supersededFrom, in Unix milliseconds, closes the connection.
-type opened struct {
-	until int64
-	line  string
+type openRecord struct {
+	supersededFrom int64
+	line           string
 }
 
 // mostRememberedEnds is the number of connections whose ends a Search remembers, in case their start record is added later.
 // Beyond that, it remembers only the ends of connections that may have begun in another log. That is enough, because within one
 // log a gateway writes a start before its end.
-const endsInAnyOrder = 10_000
+const mostRememberedEnds = 10_000
 
 // Add takes a start or end record, and its line.
 func (s *Search) Add(r *Record, line string) {
@@ -80,43 +80,43 @@ func (s *Search) Add(r *Record, line string) {
 		return
 	}
 	if s.open == nil {
-		s.open, s.ended = map[connection][]opened{}, map[connection]int64{}
+		s.open, s.ended = map[connection][]openRecord{}, map[connection]int64{}
 	}
 	c, at := connectionOf(r), r.Time.UnixMilli()
 	if r.Event == StartEvent {
-		s.keep(c, opened{at, line})
+		s.keepOpen(c, openRecord{at, line})
 		return
 	}
 	if open, is := s.open[c]; is {
-		if s.open[c] = slices.DeleteFunc(open, func(o opened) bool { return o.until <= at }); len(s.open[c]) == 0 {
+		if s.open[c] = slices.DeleteFunc(open, func(o openRecord) bool { return o.supersededFrom <= at }); len(s.open[c]) == 0 {
 			delete(s.open, c)
 		}
 	}
-	inherited := r.TakenOver || r.Start.IsZero() // its start may be in another gateway's log
-	if inherited || len(s.ended) < endsInAnyOrder {
+	mayHaveBegunElsewhere := r.TakenOver || r.Start.IsZero() // its start may be in another gateway's log
+	if mayHaveBegunElsewhere || len(s.ended) < mostRememberedEnds {
 		s.ended[c] = max(s.ended[c], at)
 	}
 	switch {
 	// Report an end that is not before the range, or that the combining Search needs (see Partial).
-	case !r.Time.Before(s.From) || s.Partial && inherited:
+	case !r.Time.Before(s.From) || s.Partial && mayHaveBegunElsewhere:
 		s.Found(r, line)
 	case r.Reason == Stopped:
 		// The gateway stopped before the range, but the connection may have continued. Only a later end supersedes that.
-		s.keep(c, opened{at + 1, line})
+		s.keepOpen(c, openRecord{at + 1, line})
 	}
 }
 
 // keepOpen stores o as open, unless an end that supersedes it was added already.
-func (s *Search) keep(c connection, o opened) {
-	if s.ended[c] < o.until {
-		s.open[c] = append(s.open[c], opened{o.until, strings.Clone(o.line)})
+func (s *Search) keepOpen(c connection, o openRecord) {
+	if s.ended[c] < o.supersededFrom {
+		s.open[c] = append(s.open[c], openRecord{o.supersededFrom, strings.Clone(o.line)})
 	}
 }
 
 // Finish passes to Found the connections that have no end on record. Call it after the last Add.
 func (s *Search) Finish() {
 	all := slices.Concat(slices.Collect(maps.Values(s.open))...)
-	slices.SortFunc(all, func(a, b opened) int { return strings.Compare(a.line, b.line) })
+	slices.SortFunc(all, func(a, b openRecord) int { return strings.Compare(a.line, b.line) })
 	for _, o := range all {
 		var r Record
 		if r.Parse(o.line) == nil {

@@ -115,13 +115,13 @@ func TestTheOrderOfRecordsIsOfNoConsequence(t *testing.T) {
 func TestASearchForgetsEndedConnections(t *testing.T) {
 	found := 0
 	s := Search{Question: Question{From: began, To: began.Add(time.Hour)}, Found: func(*Record, string) { found++ }}
-	const all = 2 * endsInAnyOrder
+	const all = 2 * mostRememberedEnds
 	for port := range uint16(all) {
 		for _, event := range []Event{StartEvent, EndEvent} {
 			s.Add(new(spell{"a", port, 1, 2, event, Finished, true}.record()), "")
 		}
 	}
-	if found != all || len(s.open) > 0 || len(s.ended) > endsInAnyOrder {
+	if found != all || len(s.open) > 0 || len(s.ended) > mostRememberedEnds {
 		t.Errorf("found %d of %d, and remembers %d starts and %d ends", found, all, len(s.open), len(s.ended))
 	}
 }

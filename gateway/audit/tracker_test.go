@@ -42,7 +42,7 @@ func expired(s *Observation) { s.Expired = true }
 func silent(s *Observation)  { s.Replied = false }
 func later(s *Observation)   { s.ID++ }
 func counted(s *Observation) {
-	s.Counted, s.Sent, s.Received = true, Traffic{3, 300}, Traffic{2, 2000}
+	s.TrafficKnown, s.Sent, s.Received = true, Traffic{3, 300}, Traffic{2, 2000}
 }
 
 // step is one thing that a tracker is told, a second after the one before.
@@ -79,13 +79,13 @@ func told(t *testing.T, b Tracker, steps ...step) (lines []string) {
 		case s.see != nil:
 			out = b.Observe(nil, s.see, at, d)
 		case s.holder != "":
-			out = b.Holder(nil, theVIP, s.holder, at, d)
+			out = b.SetHolder(nil, theVIP, s.holder, at, d)
 		case s.in != nil:
 			b.SetSynced(theVIP, *s.in)
 		case s.plan != nil:
 			d = s.plan
 		case s.adrift:
-			b.HolderUnknown(theVIP)
+			b.SetHolderUnknown(theVIP)
 		case s.stop:
 			out = b.Stop(nil, at, d)
 		case s.miss:
@@ -125,9 +125,9 @@ func TestACallbackIsOnRecordWithItsCaller(t *testing.T) {
 	before.Name, before.Ended = "before", true
 	after.Name, after.Terminating = "after", true
 	d.Pods = []cluster.Pod{before, web, after}
-	b := Tracker{Gateway: "a", Starts: true}
-	b.Holder(nil, theVIP, "a", began, d)
-	s := Observation{Key: KeyOf(podAddr, partner, 8443, 1024, 6), ID: 1, VIP: theVIP, Port: 443, Route: 7, Replied: true, Callback: true, Caller: 50001}
+	b := Tracker{Gateway: "a", RecordStarts: true}
+	b.SetHolder(nil, theVIP, "a", began, d)
+	s := Observation{Key: KeyOf(podAddr, partner, 8443, 1024, 6), ID: 1, VIP: theVIP, Port: 443, Route: 7, Replied: true, Callback: true, CallerPort: 50001}
 	var written []byte
 	for i, kind := range []Kind{Began, Closed} {
 		s.Kind = kind
@@ -157,7 +157,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"ended by both sides, written when it closes": {Tracker{}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), see(sight(Gone, 9, over, expired))},
 			[]string{"end web 9 1-2 fin"}},
-		"counted, written when the counters are known, ended when it closed": {Tracker{Counting: true}, []step{
+		"counted, written when the counters are known, ended when it closed": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), see(sight(Gone, 9, over, expired, counted))},
 			[]string{"end web 9 1-2 fin 300/2000"}},
 		"broken off": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, reset)), see(sight(Gone, 9, reset, expired))},
@@ -166,7 +166,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 			[]string{"end web 9 1-2 timeout"}},
 		"never answered": {Tracker{}, []step{holder("a"), see(sight(Began, 9, silent)), see(sight(Gone, 9, expired, silent))},
 			[]string{"end web 9 1-2 timeout unanswered"}},
-		"with its start": {Tracker{Starts: true}, []step{holder("a"), see(sight(Began, 9)), see(sight(Gone, 9, expired))},
+		"with its start": {Tracker{RecordStarts: true}, []step{holder("a"), see(sight(Began, 9)), see(sight(Gone, 9, expired))},
 			[]string{"start web 9 1-1 ", "end web 9 1-2 timeout"}},
 		"pod gone, another has its address": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), known(other), see(sight(Gone, 9))},
 			[]string{"end web 9 1-3 pod_gone"}},
@@ -192,7 +192,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"a standby's copy that was never seen nor answered": {Tracker{}, []step{holder("b"), see(sight(Gone, 9, silent))}, nil},
 		"found closed at the first look, an earlier run's to write": {Tracker{}, []step{
 			holder("a"), {table: []Observation{sight(Present, 9, over)}, miss: true, first: true}, see(sight(Gone, 9, over, expired))}, nil},
-		"closed and forgotten when nobody was known to hold": {Tracker{Counting: true}, []step{
+		"closed and forgotten when nobody was known to hold": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), adrift, see(sight(Gone, 9, over, counted)), holder("b")},
 			[]string{"end web 9 1-2 fin 300/2000 taken over"}},
 		"given away, the heir's to write": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), see(sight(Gone, 9))}, nil},
@@ -217,7 +217,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"goes on when nobody else held": {Tracker{}, []step{
 			holder("a"), see(sight(Began, 9)), adrift, holder("a"), see(sight(Gone, 9, expired))},
 			[]string{"end web 9 1-4 timeout"}},
-		"given away when it had closed": {Tracker{Counting: true}, []step{
+		"given away when it had closed": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), holder("b"), see(sight(Gone, 9, over, counted))},
 			[]string{"end web 9 1-2 fin 300/2000 taken over"}},
 		"the beginning was lost": {Tracker{}, []step{holder("a"), see(sight(Closed, 9, over)), see(sight(Gone, 9, over, expired))},
@@ -237,7 +237,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"the gateway stops and nobody takes over": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), see(sight(Began, 8)), {stop: true}},
 			[]string{"end web 9 1-3 stopped unanswered", "end web 8 2-3 stopped unanswered"}},
 		"the gateway stops, the heir has them": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), {stop: true}}, nil},
-		"the gateway stops before the counters are known": {Tracker{Counting: true}, []step{
+		"the gateway stops before the counters are known": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), holder("b"), {stop: true}},
 			[]string{"end web 9 1-2 fin taken over"}},
 	} {
@@ -251,7 +251,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 
 func TestAConnectionThatClosesDuringTheFirstComparisonIsRecorded(t *testing.T) {
 	b, d := Tracker{Gateway: "a"}, NewDirectory(planOf("web", audited), nil)
-	b.Holder(nil, theVIP, "a", began, d)
+	b.SetHolder(nil, theVIP, "a", began, d)
 	out, _ := b.Compare(nil, []Observation{sight(Present, 1, over), sight(Present, 2, over)}, true, began, d)
 	for _, s := range []Observation{sight(Began, 2), sight(Closed, 2, over), sight(Gone, 2, over), sight(Gone, 1, over)} {
 		out = b.Observe(out, &s, began, d)
@@ -281,8 +281,8 @@ func TestWhatIsFoundIsCounted(t *testing.T) {
 
 // What an echo has in place of a port is its type.
 func TestAnEchoHasNoDestinationPort(t *testing.T) {
-	b, d := Tracker{Gateway: "a", Starts: true}, NewDirectory(planOf("web", audited), nil)
-	out := b.Holder(nil, theVIP, "a", began, d)
+	b, d := Tracker{Gateway: "a", RecordStarts: true}, NewDirectory(planOf("web", audited), nil)
+	out := b.SetHolder(nil, theVIP, "a", began, d)
 	s := sight(Began, 9, func(s *Observation) { s.Protocol, s.DstPort = 1, 8<<8 })
 	if out = b.Observe(out, &s, began, d); len(out) != 2 || out[1].Protocol != "icmp" || out[1].DestinationPort != 0 {
 		t.Errorf("on record is %+v", out)
@@ -295,10 +295,10 @@ func TestAChangeOfTheHolderIsOnRecord(t *testing.T) {
 	var out []Record
 	for _, holder := range []string{"b", "a", "", "a", "", "b"} {
 		if holder == "" {
-			b.HolderUnknown(theVIP)
+			b.SetHolderUnknown(theVIP)
 			continue
 		}
-		out = b.Holder(out, theVIP, holder, began, d)
+		out = b.SetHolder(out, theVIP, holder, began, d)
 	}
 	var names []string
 	for _, r := range out {
@@ -313,10 +313,10 @@ func TestAChangeOfTheHolderIsOnRecord(t *testing.T) {
 // there when the table is looked at, or its end is heard.
 func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := Tracker{Gateway: "a", Counting: rapid.Bool().Draw(t, "counting")}
+		b := Tracker{Gateway: "a", KernelCounts: rapid.Bool().Draw(t, "counting")}
 		d := NewDirectory(planOf("web", audited), nil)
 		at := began
-		b.Holder(nil, theVIP, "a", at, d)
+		b.SetHolder(nil, theVIP, "a", at, d)
 		table := map[uint16]Observation{} // the kernel's
 		noticed := map[[2]uint32]bool{}
 		id := uint32(0)
@@ -394,7 +394,7 @@ func TestARecordNamesItsRouteAlthoughTheIDHasChanged(t *testing.T) {
 	ofOther := func(s *Observation) { s.Route = other.ID }
 	d := NewDirectory(planOf("web", audited, other), nil)
 	b := Tracker{Gateway: "gw1"}
-	b.Holder(nil, theVIP, "gw1", began, d)
+	b.SetHolder(nil, theVIP, "gw1", began, d)
 	first, second := sight(Began, 1), sight(Began, 2, ofOther)
 	b.Observe(nil, &first, began, d)
 	b.Observe(nil, &second, began, d)

@@ -67,7 +67,7 @@ func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 			case '(':
 				before = now
 			case ')':
-				w.blockTests.record(theVIP, deliveryTest{allLost: true, before: before, after: now, filtered: progress})
+				w.blockTests.record(theVIP, deliveryTest{allLost: true, before: before, after: now, routerFiltersPings: progress})
 				progress = false
 			case '!':
 				w.blockTests.record(theVIP, deliveryTest{passed: true})

@@ -27,8 +27,8 @@ const (
 	ofVIP   = "vip"
 )
 
-func counterNames(of string, vip netip.Addr) (sent, replies string) {
-	return fmt.Sprintf("%s_sent_%x", of, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", of, vip.AsSlice())
+func counterNames(subject string, vip netip.Addr) (sent, replies string) {
+	return fmt.Sprintf("%s_sent_%x", subject, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", subject, vip.AsSlice())
 }
 
 // CounterChains returns the chains with those counters, for the gateway's table of one address family. Every block is counted. A
@@ -53,9 +53,9 @@ func (w *Watch) CounterChains(v6 bool) []nf.Chain {
 	return []nf.Chain{out, in}
 }
 
-func (w *Watch) traffic(ctx context.Context, of string, vip netip.Addr) (traffic, error) {
+func (w *Watch) traffic(ctx context.Context, subject string, vip netip.Addr) (traffic, error) {
 	counts, err := w.counters(ctx)
-	sent, replies := counterNames(of, vip)
+	sent, replies := counterNames(subject, vip)
 	return traffic{counts[sent].Packets, counts[replies].Packets}, err
 }
 
@@ -83,7 +83,7 @@ func (p *progressWatch) stop() {
 
 // hasProgressed reports whether a partner has shown, since the previous call, that it receives this holder's packets. Either it
 // has acknowledged more data, or it has sent more than it could without receiving acknowledgements.
-func (p *progressWatch) seen() bool {
+func (p *progressWatch) hasProgressed() bool {
 	return slices.ContainsFunc(p.read(), p.connections.Advances)
 }
 

@@ -39,12 +39,12 @@ const pauseBetweenVIPs = 50 * time.Millisecond
 
 // vipWatch is what the tests of one VIP remember.
 type vipWatch struct {
-	progress progressWatch // samples the VIP's incoming TCP segments
-	index    int           // of the router's interface
-	advanced bool          // a connection has made progress since the last test
+	progress      progressWatch // samples the VIP's incoming TCP segments
+	routerIfindex int           // of the router's interface
+	sawProgress   bool          // a connection has made progress since the last test
 	// lastSegments has the last sampled segment of each connection. newSegments counts those that differed from the one before.
-	latest      map[[2]netip.AddrPort]layer2.Acknowledgement
-	newSegments uint64
+	lastSegments map[[2]netip.AddrPort]layer2.Acknowledgement
+	newSegments  uint64
 }
 
 // maxSampled bounds the connections that a vipWatch remembers.
@@ -52,32 +52,32 @@ const maxSampled = 10000
 
 // readSegments takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
 // router's interface counts.
-func (v *vipWatch) read() {
-	if v.latest == nil || len(v.latest) > maxSampled {
-		v.latest = map[[2]netip.AddrPort]layer2.Acknowledgement{}
+func (v *vipWatch) readSegments() {
+	if v.lastSegments == nil || len(v.lastSegments) > maxSampled {
+		v.lastSegments = map[[2]netip.AddrPort]layer2.Acknowledgement{}
 	}
 	for _, a := range v.progress.read() {
-		if a.Index != v.index {
+		if a.Index != v.routerIfindex {
 			continue
 		}
-		v.advanced = v.progress.connections.Advances(a) || v.advanced
+		v.sawProgress = v.progress.connections.Advances(a) || v.sawProgress
 		connection := [2]netip.AddrPort{a.From, a.To}
-		if before, known := v.latest[connection]; known && a != before {
+		if before, known := v.lastSegments[connection]; known && a != before {
 			v.newSegments++
 		}
-		v.latest[connection] = a
+		v.lastSegments[connection] = a
 	}
 }
 
 func (v *vipWatch) stop() {
 	v.progress.stop()
-	v.latest = nil
-	v.advanced = false
+	v.lastSegments = nil
+	v.sawProgress = false
 }
 
 // inDoubt reports whether the VIP is in doubt after this test, so that its traffic must be counted: all its pings were lost, and
 // the router is not known to merely filter them.
-func (t deliveryTest) inDoubt() bool { return t.allLost && !t.filtered }
+func (t deliveryTest) inDoubt() bool { return t.allLost && !t.routerFiltersPings }
 
 // watchVIPs tests the held VIPs that routes use, until the context ends.
 func (w *Watch) watchVIPs(ctx context.Context) {
@@ -88,7 +88,7 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 		var pause time.Duration
 		plan := w.env.Plan()
 		for i, v := range w.env.VIPs {
-			used := !v.Routed && slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return sendsAs(r, v.Addr) })
+			used := !v.Routed && slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return usesVIPAsSource(r, v.Addr) })
 			if used && w.env.Fence.IsOpen(v.Addr) { // the fence is open while this gateway has the VIP's lease
 				time.Sleep(pause)
 				pause = pauseBetweenVIPs
@@ -110,22 +110,22 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 }
 
 // usesVIPAsSource reports whether the route's packets have the VIP as their source, and not an address of its block.
-func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
+func usesVIPAsSource(r cluster.PlannedRoute, addr netip.Addr) bool {
 	return slices.Contains(r.VIPs, addr) && !r.Sources[addr].IsValid()
 }
 
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
-	t.filtered = t.allLost && watch.advanced
+	t.routerFiltersPings = t.allLost && watch.sawProgress
 	// The election replicates the VIP's Reach to all gateways. Answered means that a router is known to reply to the VIP's pings,
 	// and Announced that none is.
 	switch reach := w.env.State(addr).Reach; {
 	case reach == election.Announced && t.passed:
 		w.env.Owner.SetReach(addr, election.Answered)
-	case reach == election.Answered && t.filtered:
+	case reach == election.Answered && t.routerFiltersPings:
 		w.env.Owner.SetReach(addr, election.Announced)
 	}
-	t.answered = w.env.State(addr).Reach == election.Answered
+	t.routerAnsweredVIP = w.env.State(addr).Reach == election.Answered
 	if w.env.Fence.IsOpen(addr) { // otherwise a handover has cut the test short
 		w.recordVIPTest(addr, t)
 	}
@@ -155,7 +155,7 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 				return deliveryTest{passed: true}
 			}
 			t = deliveryTest{at: time.Now(), router: router.Router, lost: addr, allLost: true, before: before}
-			watch.index = router.Index
+			watch.routerIfindex = router.Index
 		}
 	}
 	if t.after, err = w.vipTraffic(ctx, addr, watch); err != nil {
@@ -172,7 +172,7 @@ func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch
 		return traffic{}, nil
 	}
 	t, err := w.traffic(ctx, ofVIP, addr)
-	watch.read()
+	watch.readSegments()
 	t.replies += watch.newSegments
 	return t, err
 }
@@ -208,7 +208,7 @@ func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 		syn := segment
 		syn.SYN = true
 		out = append(out, nf.Rule{Match: syn, Count: sent})
-		if t.answered {
+		if t.routerAnsweredVIP {
 			segment.Data = true
 			datagram := nf.Match{Src: v.Addr, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"udp"}, State: nf.Established}
 			out = append(out, nf.Rule{Match: segment, Count: sent}, nf.Rule{Match: datagram, Count: sent})
@@ -245,7 +245,7 @@ func (w *Watch) vipProblems() (problems []cluster.Problem) {
 func (w *Watch) vipOutages() (outages []cluster.Outage) {
 	for _, p := range w.vipProblems() {
 		for _, r := range w.env.Plan().Routes {
-			if sendsAs(r, p.Harm.To.Addr()) {
+			if usesVIPAsSource(r, p.Harm.To.Addr()) {
 				outages = append(outages, cluster.Outage{Harm: p.Harm, Route: r.Name, Cause: p.Message})
 			}
 		}

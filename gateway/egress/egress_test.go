@@ -34,7 +34,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		impairs, astray bool
 	}{
 		"no route":          {stray: sourceroute.Stray{}, problems: 1, impairs: true},
-		"a route to a part": {stray: sourceroute.Stray{Partly: true}, notes: 1},
+		"a route to a part": {stray: sourceroute.Stray{PartlyRoutable: true}, notes: 1},
 		"another interface": {stray: sourceroute.Stray{Interface: "eth1", OutInterface: "eth0"}, problems: 1, astray: true},
 	} {
 		c.stray.VIP = vip

@@ -31,13 +31,13 @@ const (
 
 // vipPartner is a VIP and a partner's address to which it has connections. The partner is a "former partner" once no route has
 // its address as a destination any more.
-type former struct {
+type vipPartner struct {
 	VIP     netip.Addr `json:"vip"`
 	Partner netip.Addr `json:"partner"`
 }
 
 // isDestinationOf reports whether one of the routes has the partner.
-func (f former) isDestinationOf(routes []cluster.PlannedRoute) bool {
+func (f vipPartner) isDestinationOf(routes []cluster.PlannedRoute) bool {
 	return slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
 	})
@@ -52,21 +52,21 @@ func (f former) isDestinationOf(routes []cluster.PlannedRoute) bool {
 type formerPartners struct {
 	file string
 	// connectedPartners returns the partners of the outbound connections.
-	connected func() (map[former]bool, error)
+	connectedPartners func() (map[vipPartner]bool, error)
 
 	// recovered has the former partners from before this gateway started, each with the name of its VIP's interface.
 	// recoverFromConntrack adds them, and update moves them to kept.
 	recovered sync.Map
 
-	kept   []former                     // the current former partners
-	pruned time.Time                    // when the interval until the next pruning began
-	routes map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
+	kept               []vipPartner                 // the current former partners
+	pruneIntervalStart time.Time                    // when the interval until the next pruning began
+	routes             map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
 }
 
 // load reads the former partners that the previous gateway process has saved.
-func (p *formerPartners) restore() error {
-	p.pruned, p.routes = time.Now(), map[bool][]sourceroute.Route{}
-	text, err := safefile.Read(p.file, savedview.Most)
+func (p *formerPartners) load() error {
+	p.pruneIntervalStart, p.routes = time.Now(), map[bool][]sourceroute.Route{}
+	text, err := safefile.Read(p.file, savedview.MaxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -78,33 +78,33 @@ func (p *formerPartners) restore() error {
 
 // update is given the shared table's new routes for one address family. It records the partners that have lost their route but
 // still have connections, prunes those without connections, and saves the list.
-func (p *formerPartners) follow(v6 bool, routes []sourceroute.Route, now time.Time) error {
-	lost := sourceroute.Lost(p.routes[v6], routes)
-	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
+func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Time) error {
+	lostRoutes := sourceroute.Lost(p.routes[v6], routes)
+	prune := len(p.kept) > 0 && now.Sub(p.pruneIntervalStart) >= pruneEvery
 	for f, iface := range p.recovered.Range {
-		if addr := f.(former).Partner; addr.Is6() == v6 {
+		if addr := f.(vipPartner).Partner; addr.Is6() == v6 {
 			p.recovered.Delete(f)
-			lost = append(lost, sourceroute.Route{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
+			lostRoutes = append(lostRoutes, sourceroute.Route{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
 		}
 	}
-	if len(lost) == 0 && !prune {
+	if len(lostRoutes) == 0 && !prune {
 		p.routes[v6] = routes
 		return nil
 	}
-	connected, err := p.connected()
+	connectedPartners, err := p.connectedPartners()
 	if err != nil {
 		return err
 	}
-	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f former) bool { return prune && !connected[f] })
-	for f := range connected {
+	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f vipPartner) bool { return prune && !connectedPartners[f] })
+	for f := range connectedPartners {
 		// Keep the partner if one of the lost routes covered it. sourceroute.To then returns that route's interface.
-		if len(kept) < maxFormerPartners && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
+		if len(kept) < maxFormerPartners && sourceroute.To(lostRoutes, f.Partner) != "" && !slices.Contains(kept, f) {
 			kept = append(kept, f)
 		}
 	}
 	// Restart the interval after a pruning, and also if the list was empty, so that its first entries get a whole interval.
 	if p.routes[v6] = routes; prune || len(p.kept) == 0 {
-		p.pruned = now
+		p.pruneIntervalStart = now
 	}
 	if slices.Equal(kept, p.kept) {
 		return nil
@@ -128,13 +128,13 @@ func (p *formerPartners) addToPlan(v6 bool, plan cluster.Plan) cluster.Plan {
 }
 
 // connectedPartners returns the VIP and partner of each outbound connection in conntrack that has not closed.
-func (o *Routes) connected() (map[former]bool, error) {
-	found, anchors := map[former]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
+func (o *Routes) connectedPartners() (map[vipPartner]bool, error) {
+	found, anchors := map[vipPartner]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == o.env.SNAT.Zone && !e.Callback() && !e.Over() {
 			// The entry has the SNAT address. That may be a cloud's private address for the VIP (an anchor), or a further
 			// egress IP that moves with the VIP (of its block). Both are mapped back to the VIP.
-			found[former{o.env.Blocks.VIP(anchors.VIP(e.VIP())), e.Original.Dst}] = true
+			found[vipPartner{o.env.Blocks.VIP(anchors.VIP(e.VIP())), e.Original.Dst}] = true
 		}
 		return false
 	})
@@ -166,13 +166,13 @@ func (o *Routes) recoverFormerPartners(ctx context.Context) {
 // recoverFromConntrack finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a
 // partner that the host's routes send out of another interface needs a route.
 func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
-	connected, err := o.connected()
+	connectedPartners, err := o.connectedPartners()
 	if err != nil {
 		o.env.Log.Warn("cannot keep the ways to removed destinations", "error", err)
 	}
 	plan, _ := o.env.Planned()
 	found := 0
-	for f := range connected {
+	for f := range connectedPartners {
 		if iface := interfaces[f.VIP]; iface != "" && found < maxFormerPartners && !f.isDestinationOf(plan.Routes) {
 			if hostRoute, err := o.env.Tunnel.Lookup(f.Partner, 0); err == nil && hostRoute.Device != iface {
 				o.former.recovered.Store(f, iface)

@@ -12,18 +12,18 @@ import (
 
 func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 	vip, removed := netip.MustParseAddr("192.0.2.10"), netip.MustParsePrefix("203.0.113.0/24")
-	open := map[former]bool{{vip, netip.MustParseAddr("203.0.113.9")}: true, {vip, netip.MustParseAddr("198.51.100.9")}: true}
+	open := map[vipPartner]bool{{vip, netip.MustParseAddr("203.0.113.9")}: true, {vip, netip.MustParseAddr("198.51.100.9")}: true}
 	file := filepath.Join(t.TempDir(), "partners")
 	var p formerPartners
 	start := func() {
-		p = formerPartners{file: file, connected: func() (map[former]bool, error) { return open, nil }}
-		if err := p.restore(); err != nil {
+		p = formerPartners{file: file, connectedPartners: func() (map[vipPartner]bool, error) { return open, nil }}
+		if err := p.load(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	step := func(what string, routes []sourceroute.Route, after time.Duration, want int) {
 		t.Helper()
-		if err := p.follow(false, routes, time.Now().Add(after)); err != nil {
+		if err := p.update(false, routes, time.Now().Add(after)); err != nil {
 			t.Fatal(err)
 		}
 		if got := p.addToPlan(false, cluster.Plan{}).Routes; len(got) != want {

@@ -221,7 +221,7 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorC
 				continue
 			}
 			_, accepts := willing[name]
-			impaired := choice.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
+			impaired := choice.whyTooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
 			switch whyNotSynced := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
 			case !accepts && !selection.Admits(v.Addr.String(), name): // not allowed to hold the VIP: no reason to report
 			case !accepts:

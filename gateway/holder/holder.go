@@ -35,18 +35,18 @@ type Mirror interface {
 
 // Config of an Owner. The fields that gateway.Config has too are explained there.
 type Config struct {
-	Name             string // in the election
-	NodeName         string
-	NodeIP           netip.Addr
-	VIPs             []vip.VIP
-	Replicas         int
-	Members, Join    []string
-	PreviousMembers  []string
-	VoteOnly         bool
-	VoteOnlyNodes    []string
-	Timing           election.Timing
-	Longest, Slowest time.Duration // as in election.Config
-	HandoverTimeout  time.Duration
+	Name                       string // in the election
+	NodeName                   string
+	NodeIP                     netip.Addr
+	VIPs                       []vip.VIP
+	Replicas                   int
+	Members, Join              []string
+	PreviousMembers            []string
+	VoteOnly                   bool
+	VoteOnlyNodes              []string
+	Timing                     election.Timing
+	LongestLease, SlowestLease time.Duration // as in election.Config
+	HandoverTimeout            time.Duration
 	// Configured are the VIPs as the flags give them, without this host's uplinks and anchors (the private addresses that a cloud
 	// maps the VIPs to). So they are the same on all gateways.
 	Configured  []vip.VIP
@@ -73,7 +73,7 @@ type Config struct {
 	Reapply func()
 }
 
-func (c Config) longestLease() time.Duration { return max(c.Timing.Lease, c.Longest) }
+func (c Config) longestLease() time.Duration { return max(c.Timing.Lease, c.LongestLease) }
 
 // Owner runs a gateway's part in the election, and adds, removes and hands over its VIPs.
 type Owner struct {
@@ -85,15 +85,15 @@ type Owner struct {
 	// spreading is off.
 	spreadSlot time.Duration
 
-	announcers    announcers      // add the VIPs to this host and announce them
-	watch         *watch          // tracks whether this host is eligible for each VIP
-	electionLoop  *electionLoop   // drives the election's state machine
-	leaseApplier  *leaseApplier   // opens the fence and adds the address for each lease
-	handovers     handovers       // those in progress
-	impairedMoves *reconcile.Loop // hands VIPs over while this gateway has a fault
-	assessed      atomic.Bool     // SetFaults has run since the last pass of impairedMoves, so the faults are current
-	listings      *nodeListings   // the Nodes that list a VIP as their address
-	votersReached atomic.Bool     // all live voters have answered once
+	announcers      announcers      // add the VIPs to this host and announce them
+	watch           *watch          // tracks whether this host is eligible for each VIP
+	electionLoop    *electionLoop   // drives the election's state machine
+	leaseApplier    *leaseApplier   // opens the fence and adds the address for each lease
+	handovers       handovers       // those in progress
+	impairedMoves   *reconcile.Loop // hands VIPs over while this gateway has a fault
+	faultsRechecked atomic.Bool     // SetFaults has run since the last pass of impairedMoves, so the faults are current
+	listings        *nodeListings   // the Nodes that list a VIP as their address
+	votersReached   atomic.Bool     // all live voters have answered once
 }
 
 // periodsKept limits the history of a VIP on the status page. Each change of the holder begins a new period. The limit covers
@@ -109,7 +109,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	}
 	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.longestLease(), announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
 	o.impairedMoves = reconcile.New("retreat", log, nil)
-	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
+	o.listings = &nodeListings{isHeldOn: o.holdsOn, everHeld: map[listing]bool{}}
 	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.NodeName, cfg.VoteOnly, o.fenceInterface, log); err != nil {
 		return nil, err
 	}
@@ -125,8 +125,8 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
 	rules := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names,
-		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), Replicates: true, PreviousRun: cfg.loadElectionState(log), SlowestLease: cfg.Slowest,
-		PreviousVoters: electors.previous, LongestLease: cfg.Longest, Tick: boottime.Tick(),
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), ReplicatesConntrack: true, PreviousRun: cfg.loadElectionState(log), LongestPreviousLease: cfg.SlowestLease,
+		PreviousVoters: electors.previous, LongestLease: cfg.LongestLease, Tick: boottime.Tick(),
 	}
 	o.spreadSlot = rules.SpreadTurn()
 	machine, err := election.New(rules, boottime.Now())
@@ -136,7 +136,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	o.electionLoop = &electionLoop{
 		messenger: cfg.Gossip, leaseApplier: o.leaseApplier, now: boottime.Now, log: log, vips: o.watch.vips(),
 		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
-		id: cfg.Name, electors: electors, examine: cfg.Examine, nonVoters: map[string]time.Time{},
+		id: cfg.Name, electors: electors, runHealthChecks: cfg.Examine, nonVoters: map[string]time.Time{},
 		history: election.NewHistory(names, periodsKept, o.started),
 		records: map[string]*election.Record{}, metrics: cfg.Metrics,
 	}
@@ -202,7 +202,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 	tasks := []task.Task{
 		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer leave()
-			stop, end := either(stop, ctx)
+			stop, end := untilEitherEnds(stop, ctx)
 			defer end()
 			var moving sync.WaitGroup
 			moving.Go(func() { o.handOverWhileImpaired(ctx, stop) })
@@ -237,7 +237,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "election state", Priority: priority.Ordinary, Run: o.keepElectionStateSaved},
 		{Name: "eligibility", Priority: priority.Urgent, Run: func(ctx context.Context) error {
-			ctx, end := either(ctx, stop)
+			ctx, end := untilEitherEnds(ctx, stop)
 			defer end()
 			return o.watch.run(ctx, o.updateOccupied)
 		}},
@@ -263,7 +263,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 }
 
 // untilEitherEnds returns a context that ends with a or with b.
-func either(a, b context.Context) (context.Context, context.CancelFunc) {
+func untilEitherEnds(a, b context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(a)
 	stop := context.AfterFunc(b, cancel)
 	return ctx, func() { stop(); cancel() }
@@ -318,7 +318,9 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 
 // OnMove registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not block. Call
 // OnMove before Run.
-func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
+func (o *Owner) OnMove(tell func()) {
+	o.watch.onInterfaceChange = append(o.watch.onInterfaceChange, tell)
+}
 
 // SetRulesApplied tells the Owner whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
 func (o *Owner) SetRulesApplied(addr netip.Addr, is bool) { o.watch.setRulesApplied(addr, is) }

@@ -27,7 +27,7 @@ const (
 // SetFaults tells the election which faults harm each VIP's traffic on this host.
 func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
 	changed := o.watch.setFaults(faults)
-	o.assessed.Store(true)
+	o.faultsRechecked.Store(true)
 	if changed || o.watch.impaired() {
 		o.impairedMoves.Kick()
 	}
@@ -54,11 +54,11 @@ func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
 	e := o.electionLoop
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	told := map[netip.Addr]cluster.Faults{}
+	faultsByVIP := map[netip.Addr]cluster.Faults{}
 	for _, v := range o.watch.configured {
-		_, told[v.Addr] = e.machine.HolderFaults(e.now(), v.Addr.String())
+		_, faultsByVIP[v.Addr] = e.machine.HolderFaults(e.now(), v.Addr.String())
 	}
-	return told
+	return faultsByVIP
 }
 
 // MarkSynced tells the election that this host has received the VIP's conntrack entries.
@@ -106,7 +106,7 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 // The reason is that a fault stays on record until the next check. Routine checks are further apart than the time for which the
 // election tolerates a fault, so even one that lasted a millisecond would move a VIP.
 func (o *Owner) confirmedImpairedMoves() map[string][]string {
-	assessed := o.assessed.Swap(false)
+	justChecked := o.faultsRechecked.Swap(false)
 	due := map[string][]string{}
 	for name, successors := range o.electionLoop.impairedMoves() {
 		addr := o.electionLoop.vips[name].Addr
@@ -117,7 +117,7 @@ func (o *Owner) confirmedImpairedMoves() map[string][]string {
 			due[name] = successors
 		}
 	}
-	if len(due) > 0 && !assessed {
+	if len(due) > 0 && !justChecked {
 		o.cfg.Reassess()
 		return nil
 	}
@@ -127,15 +127,15 @@ func (o *Owner) confirmedImpairedMoves() map[string][]string {
 // whyTooImpaired returns why the candidate called name may not be the successor now because of its faults, or "" if it may.
 // accepted has the gateways that have agreed to take the VIP, including the candidate. voterCount includes the holder. The
 // handover has lasted for waited, and fails at timeout.
-func (w successorChoice) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
+func (w successorChoice) whyTooImpaired(name string, accepted map[string]election.Health, holderFaults cluster.Faults, voterCount int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
 	switch {
 	case faults == 0, w.leaving && waited > timeout/2: // a holder that is stopping takes any successor in the end
 		return ""
 	// Refuse the candidate if the holder is healthier and can stay, or if another candidate is healthier.
-	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
+	case !w.leaving && holderFaults.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
 		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
-	case len(accepted) < voters-1 && waited < min(waitForAllAnswers, timeout/2): // a healthier gateway may still answer
+	case len(accepted) < voterCount-1 && waited < min(waitForAllAnswers, timeout/2): // a healthier gateway may still answer
 		return fmt.Sprintf("is impaired (%s)", faults)
 	}
 	return ""

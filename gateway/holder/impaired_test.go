@@ -82,7 +82,7 @@ func TestAnImpairedSuccessorIsTheLastResort(t *testing.T) {
 		{"a healthy standby is catching up", true, 0, answers{"b": sick, "c": {}}, time.Second, false},
 		{"a healthy standby never catches up", true, 0, answers{"b": sick, "c": {}}, 6 * time.Second, true},
 	} {
-		why := successorChoice{leaving: test.leaving}.tooImpaired("b", test.accepted, test.own, 3, test.waited, 10*time.Second)
+		why := successorChoice{leaving: test.leaving}.whyTooImpaired("b", test.accepted, test.own, 3, test.waited, 10*time.Second)
 		if (why == "") != test.chosen {
 			t.Errorf("%s: chosen is %t: %s", test.name, why == "", why)
 		}

@@ -69,10 +69,10 @@ func (k *leaseApplier) lease(v vip.VIP, until time.Duration) {
 	}
 	now := k.now()
 	defer k.kickUnlessSettled(p, now)
-	p.until = until
+	p.leaseEnd = until
 	p.leaseLength = max(0, until-now)
 	if until == 0 {
-		p.openUntil = 0
+		p.fenceOpenUntil = 0
 	}
 	k.mu.Unlock()
 	if until == 0 {
@@ -110,7 +110,7 @@ func (k *leaseApplier) run(ctx context.Context) error {
 		case <-ctx.Done():
 			k.mu.Lock()
 			for _, p := range k.states {
-				p.until = 0
+				p.leaseEnd = 0
 			}
 			k.mu.Unlock()
 			for k.reconcile() {
@@ -138,11 +138,11 @@ func (k *leaseApplier) reconcile() (busy bool) {
 		switch {
 		case p.busy:
 		case p.wantsClaim(now):
-			p.begin(now)
+			p.beginAddrChange(now)
 			k.jobs.Go(func() { k.claim(p) })
-		case p.until <= now && p.claimed:
+		case p.leaseEnd <= now && p.claimed:
 			alreadyWithdrawn := p.withdrawn
-			p.begin(now)
+			p.beginAddrChange(now)
 			k.jobs.Go(func() { k.release(p, alreadyWithdrawn) })
 		}
 		busy = busy || p.busy
@@ -189,7 +189,7 @@ func (k *leaseApplier) release(p *vipState, alreadyWithdrawn bool) {
 	defer k.kick()
 	k.fenceMu.Lock()
 	k.mu.Lock()
-	leased := p.until > k.now()
+	leased := p.leaseEnd > k.now()
 	k.mu.Unlock()
 	if !leased {
 		k.close(p.vip)
@@ -201,7 +201,7 @@ func (k *leaseApplier) release(p *vipState, alreadyWithdrawn bool) {
 	}
 	k.mu.Lock()
 	// If a new lease has come, the VIP stays claimed, and is added and announced again.
-	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
+	p.busy, p.claimed, p.mustReclaim, p.claimError = false, leased, leased, ""
 	k.noteProgress()
 	k.mu.Unlock()
 	if err != nil {
@@ -218,7 +218,7 @@ func (k *leaseApplier) withdraw(v vip.VIP) error {
 		k.mu.Unlock()
 		return fmt.Errorf("withdraw %s: it is being claimed or released", v.Addr)
 	}
-	p.begin(k.now())
+	p.beginAddrChange(k.now())
 	p.withdrawn = true
 	k.mu.Unlock()
 	defer k.kick()
@@ -233,7 +233,7 @@ func (k *leaseApplier) withdraw(v vip.VIP) error {
 func (k *leaseApplier) restore(v vip.VIP) {
 	k.mu.Lock()
 	if p := k.states[v.Addr.String()]; p != nil {
-		p.reclaim = true
+		p.mustReclaim = true
 	}
 	k.mu.Unlock()
 	k.kick()

@@ -179,7 +179,7 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 	for await.From(t, looks) > 0 { // until none is there
 	}
 	k.mu.Lock()
-	again := k.states[v.Addr.String()].reclaim
+	again := k.states[v.Addr.String()].mustReclaim
 	k.mu.Unlock()
 	if again || has(t, v.Addr) || has(t, v.Via) {
 		t.Error("what was withdrawn is put back")

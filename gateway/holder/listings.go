@@ -18,13 +18,13 @@ import (
 // It tells them apart by whether a gateway on that node was ever seen to hold the VIP.
 type nodeListings struct {
 	// isHeldOn reports whether a gateway on the node holds the VIP now.
-	holds func(vip netip.Addr, n cluster.Node) bool
+	isHeldOn func(vip netip.Addr, n cluster.Node) bool
 
-	mu    sync.Mutex
-	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
-	all   []cluster.Node
-	used  []netip.Addr     // the VIPs that routes use
-	held  map[listing]bool // a gateway on the node was seen to hold the VIP
+	mu        sync.Mutex
+	nodes     map[netip.Addr]cluster.Node // the Node that lists each VIP
+	allNodes  []cluster.Node
+	routeVIPs []netip.Addr     // the VIPs that routes use
+	everHeld  map[listing]bool // a gateway on the node was seen to hold the VIP
 }
 
 type listing struct {
@@ -33,7 +33,7 @@ type listing struct {
 }
 
 // learn records which of the cluster's Nodes list one of vips, and the VIPs that routes use.
-func (l *nodeListings) learn(nodes []cluster.Node, vips, used []netip.Addr) {
+func (l *nodeListings) learn(nodes []cluster.Node, vips, routeVIPs []netip.Addr) {
 	listed := map[netip.Addr]cluster.Node{}
 	for _, n := range nodes {
 		for _, a := range n.Addrs {
@@ -45,21 +45,21 @@ func (l *nodeListings) learn(nodes []cluster.Node, vips, used []netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.nodes = listed
-	l.all = nodes
-	l.used = used
+	l.allNodes = nodes
+	l.routeVIPs = routeVIPs
 }
 
 func (l *nodeListings) isUsed(vip netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Contains(l.used, vip)
+	return slices.Contains(l.routeVIPs, vip)
 }
 
 // isSpare reports whether no route uses the VIP. It is false until learn has been called.
 func (l *nodeListings) isSpare(vip netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.nodes != nil && !slices.Contains(l.used, vip)
+	return l.nodes != nil && !slices.Contains(l.routeVIPs, vip)
 }
 
 // owner returns the Node whose own address the VIP is, or "".
@@ -76,15 +76,15 @@ func (l *nodeListings) owner(vip netip.Addr) string {
 // isNodeOf reports whether the gateway at gatewayAddr runs on the Node n, which lists the VIP. Normally n then lists gatewayAddr
 // too. But the VIP may have replaced that address. So n also counts if it lists only the VIP, and no other Node lists
 // gatewayAddr.
-func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
-	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
+func (l *nodeListings) isNodeOf(n cluster.Node, vip, gatewayAddr netip.Addr) bool {
+	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, gatewayAddr) }
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return lists(n) || (hasOnly(n, vip) && !slices.ContainsFunc(l.all, lists))
+	return lists(n) || (listsOnlyVIP(n, vip) && !slices.ContainsFunc(l.allNodes, lists))
 }
 
 // listsOnlyVIP reports whether the Node has no other address of the VIP's family.
-func hasOnly(n cluster.Node, vip netip.Addr) bool {
+func listsOnlyVIP(n cluster.Node, vip netip.Addr) bool {
 	return !slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
 }
 
@@ -92,14 +92,14 @@ func hasOnly(n cluster.Node, vip netip.Addr) bool {
 // remembers that.
 func (l *nodeListings) wasHeldOn(vip netip.Addr, node string) bool {
 	l.mu.Lock()
-	n, seen := l.nodes[vip], l.held[listing{vip, node}]
+	n, seen := l.nodes[vip], l.everHeld[listing{vip, node}]
 	l.mu.Unlock()
-	if seen || n.Name != node || !l.holds(vip, n) {
+	if seen || n.Name != node || !l.isHeldOn(vip, n) {
 		return seen
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.held[listing{vip, node}] = true
+	l.everHeld[listing{vip, node}] = true
 	return true
 }
 
@@ -113,7 +113,7 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
 				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, nodeAddressReason(node)),
 			})
-		} else if n := listed[addr]; hasOnly(n, addr) {
+		} else if n := listed[addr]; listsOnlyVIP(n, addr) {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 				Message: fmt.Sprintf("the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+

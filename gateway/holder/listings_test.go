@@ -30,7 +30,7 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &Owner{cfg: Config{NodeName: "n1", Name: "a"}, electionLoop: &electionLoop{machine: machine}}
-			r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return c.held }, held: map[listing]bool{}}
+			r.listings = &nodeListings{isHeldOn: func(netip.Addr, cluster.Node) bool { return c.held }, everHeld: map[listing]bool{}}
 			r.listings.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr}, nil)
 			spared := map[netip.Addr]bool{}
 			w := &watch{resolved: map[string]vip.VIP{addr.String(): {Addr: addr}}, rulesApplied: map[netip.Addr]bool{addr: true}}
@@ -64,8 +64,8 @@ func TestANodeWhoseAddressTheVIPHasReplacedIsTheHolders(t *testing.T) {
 		{"the Node has another address than the holder", []netip.Addr{addr.Next(), addr}, second, "choose an unused address"},
 		{"a cloud provider lists both", []netip.Addr{second, addr}, second, ""},
 	} {
-		l := &nodeListings{held: map[listing]bool{}}
-		l.holds = func(vip netip.Addr, n cluster.Node) bool { return l.isNodeOf(n, vip, c.holder) }
+		l := &nodeListings{everHeld: map[listing]bool{}}
+		l.isHeldOn = func(vip netip.Addr, n cluster.Node) bool { return l.isNodeOf(n, vip, c.holder) }
 		l.learn([]cluster.Node{{Name: "n2", Addrs: c.n2}, {Name: "n3", Addrs: []netip.Addr{third}}}, []netip.Addr{addr}, nil)
 		problems := l.problems()
 		if (len(problems) == 0) != (c.problem == "") || (len(problems) > 0 && !strings.Contains(problems[0].Message, c.problem)) {
@@ -105,10 +105,10 @@ func TestWhichAddressesAreOccupied(t *testing.T) {
 		v := vip.VIP{Addr: addr, Via: via, Cloud: c.cloud}
 		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electionLoop: &electionLoop{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
 		if c.here.IsValid() {
-			o.watch.added = []layer2.ForeignAddr{{Addr: c.here}}
+			o.watch.foreignAddrs = []layer2.ForeignAddr{{Addr: c.here}}
 		}
 		if c.used {
-			o.listings.used = []netip.Addr{addr}
+			o.listings.routeVIPs = []netip.Addr{addr}
 		}
 		o.watch.occupied = occupied{addrs: v.Addrs(), why: o.occupant, exemptFromFence: func(netip.Addr, bool) error { return nil }, changed: func() {}, exempt: map[netip.Addr]bool{}}
 		o.updateOccupied()

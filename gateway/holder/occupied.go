@@ -111,7 +111,7 @@ func (o *Owner) updateOccupied() {
 // hostAddresses returns the VIPs' addresses that this host has, apart from those that a gateway has added. own and floating are
 // the two kinds described at the top of this file.
 func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
-	own = slices.Clone(o.watch.own)
+	own = slices.Clone(o.watch.ownAddrs)
 	for _, added := range o.watch.addedByOthers() {
 		addr := added.Addr
 		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
@@ -214,8 +214,8 @@ func (w *watch) readAdded() error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !slices.Equal(w.added, added) {
-		w.added = added
+	if !slices.Equal(w.foreignAddrs, added) {
+		w.foreignAddrs = added
 		w.changed()
 	}
 	return nil
@@ -224,5 +224,5 @@ func (w *watch) readAdded() error {
 func (w *watch) addedByOthers() []layer2.ForeignAddr {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.added
+	return w.foreignAddrs
 }

@@ -22,12 +22,12 @@ type pauseLog struct {
 	log  *slog.Logger
 	read func() priority.Counters
 
-	lastStep    time.Duration // when the loop last ran
-	tolerated   time.Duration // a longer time between two steps is a pause
-	nextReading time.Duration
-	baseline    *priority.Counters // the value of latest at lastStep; a later reading may include the pause
-	latest      atomic.Pointer[priority.Counters]
-	readers     sync.WaitGroup
+	lastStep         time.Duration // when the loop last ran
+	longestNormalGap time.Duration // a longer time between two steps is a pause
+	nextReading      time.Duration
+	baseline         *priority.Counters // the value of latest at lastStep; a later reading may include the pause
+	latest           atomic.Pointer[priority.Counters]
+	readers          sync.WaitGroup
 }
 
 // noteStep records a step of the loop, and the lease that is in effect after it. Calls must not overlap.
@@ -35,9 +35,9 @@ func (p *pauseLog) noteStep(now, lease time.Duration) {
 	gap := now - p.lastStep
 	before := p.baseline
 	p.baseline = p.latest.Load()
-	paused := before != nil && gap > p.tolerated
+	paused := before != nil && gap > p.longestNormalGap
 	p.lastStep = now
-	p.tolerated = lease * 2 / 3 // above lease/2, which is the normal gap of an idle election
+	p.longestNormalGap = lease * 2 / 3 // above lease/2, which is the normal gap of an idle election
 	if !paused && now < p.nextReading {
 		return
 	}
@@ -69,16 +69,16 @@ func (e *electionLoop) notePause(now time.Duration) {
 		return
 	}
 	pause := status.Pause{From: time.Now().Add(-gap), To: time.Now().Add(lease)}
-	if last := len(e.paused) - 1; last >= 0 && !e.paused[last].To.Before(pause.From) {
-		e.paused[last].To = pause.To
+	if last := len(e.recentPauses) - 1; last >= 0 && !e.recentPauses[last].To.Before(pause.From) {
+		e.recentPauses[last].To = pause.To
 		return
 	}
-	e.paused = append(e.paused[max(0, len(e.paused)+1-maxPauses):], pause)
+	e.recentPauses = append(e.recentPauses[max(0, len(e.recentPauses)+1-maxPauses):], pause)
 }
 
 // Pauses returns the last periods for which this gateway cannot tell who held the VIPs.
 func (o *Owner) Pauses() []status.Pause {
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()
-	return slices.Clone(o.electionLoop.paused)
+	return slices.Clone(o.electionLoop.recentPauses)
 }

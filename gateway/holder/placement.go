@@ -43,7 +43,7 @@ func (w *watch) followHost(ctx context.Context) {
 		if w.readLinks(ctx) || linksChanged || moved {
 			w.changed()
 			// w.moved has the callbacks of Owner.OnMove.
-			for _, tell := range w.moved {
+			for _, tell := range w.onInterfaceChange {
 				tell()
 			}
 		}
@@ -93,17 +93,17 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 	if w.voteOnly {
 		return false, nil
 	}
-	seen, err := w.host.Interfaces()
+	hostInterfaces, err := w.host.Interfaces()
 	if err != nil {
 		return false, err
 	}
 	w.mu.Lock()
-	w.seen = seen
+	w.hostInterfaces = hostInterfaces
 	w.mu.Unlock()
 	for _, configured := range w.configured {
 		name := configured.Addr.String()
 		before := w.current(configured)
-		now, err := w.resolve(configured, before, seen)
+		now, err := w.resolve(configured, before, hostInterfaces)
 		fault := ""
 		if err != nil {
 			fault = err.Error() + "; this gateway is not eligible to hold it"
@@ -116,7 +116,7 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 		faultChanged := (w.misconfigured[name] == "") != (fault == "")
 		w.resolved[name] = now
 		w.misconfigured[name] = fault
-		w.absent[name] = !now.OnInterfaces(seen)
+		w.lacksInterface[name] = !now.OnInterfaces(hostInterfaces)
 		w.mu.Unlock()
 		switch {
 		case w.exclusions.excludes(configured): // the VIP is limited to other nodes, so there is nothing to report
@@ -135,16 +135,16 @@ func (w *watch) resolveInterfaces() (changed bool, err error) {
 //
 // If no interface has the VIP's subnet, the VIP stays on its previous interface. A network manager removes the addresses for a
 // moment when it restarts.
-func (w *watch) resolve(configured, before vip.VIP, seen []vip.Interface) (vip.VIP, error) {
+func (w *watch) resolve(configured, before vip.VIP, hostInterfaces []vip.Interface) (vip.VIP, error) {
 	if err := w.host.CheckFamily(configured); err != nil {
 		return before, err
 	}
-	now, err := vip.Resolve(configured, seen)
+	now, err := vip.Resolve(configured, hostInterfaces)
 	if err != nil {
-		now, err = vip.Resolve(before, seen)
+		now, err = vip.Resolve(before, hostInterfaces)
 	}
 	if err == nil {
-		err = checkUnused(configured, w.own, w.routers)
+		err = checkUnused(configured, w.ownAddrs, w.routers)
 	}
 	if err != nil {
 		return before, err
@@ -181,7 +181,7 @@ func (w *watch) vips() map[string]vip.VIP {
 func (w *watch) interfaces() []vip.Interface {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.seen
+	return w.hostInterfaces
 }
 
 // holdable returns the VIPs whose interfaces exist here. It leaves out those that are limited to other nodes, by the option node=
@@ -190,7 +190,7 @@ func (w *watch) holdable() (vips []vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
-		if v := w.resolved[name]; v.InterfacesKnown() && !w.absent[name] && !w.exclusions.excludes(v) {
+		if v := w.resolved[name]; v.InterfacesKnown() && !w.lacksInterface[name] && !w.exclusions.excludes(v) {
 			vips = append(vips, v)
 		}
 	}
@@ -224,7 +224,7 @@ func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	if err != nil {
 		return Outdated{}, err
 	}
-	return difference(vip.Addrs(o.cfg.VIPs), o.watch.own, own, "this host's own address"), nil
+	return describeChange(vip.Addrs(o.cfg.VIPs), o.watch.ownAddrs, own, "this host's own address"), nil
 }
 
 // RoutersOutdated is OwnOutdated for the host's routers. It lists all routes, which may take long.
@@ -236,12 +236,12 @@ func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
 	// Ignore an address family that has no router now. Its default route may be missing only for a moment, and that does not free
 	// the router's address.
 	addrs := slices.DeleteFunc(vip.Addrs(o.cfg.VIPs), func(a netip.Addr) bool { return len(layer2.FamilyOf(a).Of(routers)) == 0 })
-	return difference(addrs, o.watch.routers, routers, "this host's router"), nil
+	return describeChange(addrs, o.watch.routers, routers, "this host's router"), nil
 }
 
 // describeChange describes one of addrs that has gained a role, such as "this host's router". If there is none, it describes one
 // that has lost the role. before and now are the addresses with that role.
-func difference(addrs, before, now []netip.Addr, role string) (lost Outdated) {
+func describeChange(addrs, before, now []netip.Addr, role string) (lost Outdated) {
 	for _, a := range addrs {
 		switch is := slices.Contains(now, a); {
 		case is == slices.Contains(before, a):

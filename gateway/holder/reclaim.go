@@ -22,10 +22,10 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 		//   - The last claim withheld it, because another host may have it. That does not count while a new claim is running
 		//     (busy), which may add it.
 		//   - The lease has ended.
-		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.until <= k.now() {
+		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.leaseEnd <= k.now() {
 			continue
 		}
-		p.reclaim = true
+		p.mustReclaim = true
 		k.kick()
 		if p.busy || !p.shouldWarn(k.now()) { // a running claim may be just about to add the address
 			continue
@@ -39,7 +39,7 @@ func (k *leaseApplier) reannounce(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p := k.states[name]; p != nil && p.claimed && !p.withdrawn {
-		p.reclaim = true
+		p.mustReclaim = true
 		k.kick()
 	}
 }

@@ -29,7 +29,7 @@ type exclusions struct {
 
 	mu       sync.Mutex
 	node     cluster.Node        // this gateway's, as last seen; before that, it has only its name
-	seen     bool                // the cluster state has included this gateway's Node
+	nodeSeen bool                // the cluster state has included this gateway's Node
 	heldLast map[netip.Addr]bool // the VIPs whose last known holder is this gateway
 }
 
@@ -49,10 +49,10 @@ func (x *exclusions) excludes(v vip.VIP) bool {
 }
 
 // ownNode returns this gateway's node, and whether the cluster state has ever included it.
-func (x *exclusions) ownNode() (node cluster.Node, seen bool) {
+func (x *exclusions) ownNode() (node cluster.Node, nodeSeen bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.node, x.seen
+	return x.node, x.nodeSeen
 }
 
 // update records this gateway's Node and who holds each VIP, and returns the VIPs whose exclusion has changed. If nodes lacks
@@ -60,19 +60,19 @@ func (x *exclusions) ownNode() (node cluster.Node, seen bool) {
 func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip.Addr) string) (changed []vip.VIP) {
 	x.updating.Lock()
 	defer x.updating.Unlock()
-	before, heldLast := map[netip.Addr]bool{}, map[netip.Addr]bool{}
+	wasExcluded, heldLast := map[netip.Addr]bool{}, map[netip.Addr]bool{}
 	for _, v := range x.restricted {
 		name := holder(v.Addr)
 		// This gateway is the last known holder if it holds the VIP now, or if it was before and nobody holds the VIP now.
-		before[v.Addr], heldLast[v.Addr] = x.excludes(v), name == self || name == "" && x.heldLast[v.Addr]
+		wasExcluded[v.Addr], heldLast[v.Addr] = x.excludes(v), name == self || name == "" && x.heldLast[v.Addr]
 	}
 	x.mu.Lock()
 	x.heldLast = heldLast
 	if i := slices.IndexFunc(nodes, func(n cluster.Node) bool { return n.Name == x.node.Name }); i >= 0 {
-		x.node, x.seen = nodes[i], true
+		x.node, x.nodeSeen = nodes[i], true
 	}
 	x.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.excludes(v) == before[v.Addr] })
+	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.excludes(v) == wasExcluded[v.Addr] })
 }
 
 // ExcludedByNodeSelector reports whether node= keeps this gateway from the VIP.
@@ -83,8 +83,8 @@ func (o *Owner) ExcludedByNodeSelector(addr netip.Addr) bool {
 // KnowsLabels reports whether the cluster state has ever included this gateway's Node. Until then, only its name can match a
 // node=.
 func (o *Owner) KnowsLabels() bool {
-	_, seen := o.watch.exclusions.ownNode()
-	return seen
+	_, nodeSeen := o.watch.exclusions.ownNode()
+	return nodeSeen
 }
 
 // updateExclusions updates the exclusions, and wakes the tasks that depend on them.
@@ -96,7 +96,7 @@ func (o *Owner) updateExclusions(nodes []cluster.Node) {
 	if len(changed) > 0 {
 		o.watch.changed()
 		o.electionLoop.notifyChanged() // for replication
-		for _, tell := range o.watch.moved {
+		for _, tell := range o.watch.onInterfaceChange {
 			tell()
 		}
 	}

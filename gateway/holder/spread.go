@@ -28,8 +28,8 @@ func (o *Owner) spread(ctx, stop context.Context) {
 	var pools [][]string
 	var since time.Duration // when pools last changed
 	reconcile.Every(stop, o.spreadSlot/4, func(context.Context) {
-		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
-			pools, since = now, boottime.Now()
+		if currentPools := o.pools(); !slices.EqualFunc(currentPools, pools, slices.Equal) {
+			pools, since = currentPools, boottime.Now()
 		}
 		move, ok := o.firstPossible(o.electionLoop.spread(pools, o.zones(o.roster()), since))
 		if !ok || stop.Err() != nil {
@@ -46,7 +46,7 @@ func (o *Owner) spread(ctx, stop context.Context) {
 // firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections. To find that
 // out, it sends an "offer" of each VIP, which asks the other gateways whether they would take it, and waits for their answers.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
-	offered, began := map[string]bool{}, o.electionLoop.now()
+	offered, offeredAt := map[string]bool{}, o.electionLoop.now()
 	for _, m := range moves {
 		if !offered[m.VIP] {
 			offered[m.VIP] = true
@@ -59,7 +59,7 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	}
 	for _, m := range moves {
 		addr := o.electionLoop.vips[m.VIP].Addr
-		if o.electionLoop.acceptsMove(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
+		if o.electionLoop.acceptsMove(m, offeredAt) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
 			return m, true
 		}
 	}

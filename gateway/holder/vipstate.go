@@ -15,18 +15,18 @@ import (
 //
 // All times are of CLOCK_BOOTTIME.
 type vipState struct {
-	vip         vip.VIP
-	until       time.Duration // end of the lease; 0: no lease
-	leaseLength time.Duration // length of the last lease
-	openUntil   time.Duration // when the fence closes
+	vip            vip.VIP
+	leaseEnd       time.Duration // end of the lease; 0: no lease
+	leaseLength    time.Duration // length of the last lease
+	fenceOpenUntil time.Duration // when the fence closes
 
 	renewErr error // why renewing the fence fails; nil while it works
 	// giveUpAt is when to give the VIP up if renewing the fence still fails.
 	giveUpAt      time.Duration
 	renewFailures claimBackoff // lengthens the pause each time that renewErr makes this gateway give the VIP up
 
-	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
-	reclaim bool // claim again, because the address or its announcement may have been lost
+	claimed     bool // the address is in place, perhaps partly, and must be removed after the lease
+	mustReclaim bool // claim again, because the address or its announcement may have been lost
 	// withdrawn is true while a handover has removed the address, although the lease continues.
 	withdrawn bool
 	withheld  bool          // the last claim did not add the address, because another host may have it
@@ -35,23 +35,23 @@ type vipState struct {
 	busy bool
 	// busySince is when that change began, for detecting a hang. It is set to the current time whenever another VIP's change
 	// ends, because this change may only have been queued behind that one.
-	busySince time.Duration
-	failed    string        // why the last claim failed
-	tries     *claimBackoff // when to retry or give up; nil unless the last claim failed or hangs
+	busySince    time.Duration
+	claimError   string        // why the last claim failed
+	claimRetries *claimBackoff // when to retry or give up; nil unless the last claim failed or hangs
 }
 
 // noteRenewal records the result of renewing the fence up to leaseEnd. It reports whether that is the first failure in a row.
-func (p *vipState) noteRenewal(now, until time.Duration, err error) (newError bool) {
+func (p *vipState) noteRenewal(now, leaseEnd time.Duration, err error) (newError bool) {
 	switch {
 	case err == nil:
 		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
-		wasClosed := p.renewErr != nil || p.openUntil <= now
-		p.reclaim = p.reclaim || (p.claimed && wasClosed)
-		p.openUntil, p.renewErr, p.renewFailures = until, nil, claimBackoff{}
+		wasClosed := p.renewErr != nil || p.fenceOpenUntil <= now
+		p.mustReclaim = p.mustReclaim || (p.claimed && wasClosed)
+		p.fenceOpenUntil, p.renewErr, p.renewFailures = leaseEnd, nil, claimBackoff{}
 	case errors.Is(err, fence.ErrTooLate): // no failure: the lease was about to end anyway
 	case p.renewErr == nil:
 		// The first failure. Keep trying until this lease ends, because no other gateway could hold the VIP before then.
-		p.renewErr, p.giveUpAt = err, until
+		p.renewErr, p.giveUpAt = err, leaseEnd
 		return true
 	default:
 		p.renewErr = err
@@ -62,10 +62,10 @@ func (p *vipState) noteRenewal(now, until time.Duration, err error) (newError bo
 // mustGiveUp decides whether to leave the VIP to another gateway although the lease continues. That is needed if renewing the
 // fence keeps failing, or if a change of the address hangs. pause is how long to stay ineligible, or 0 to keep the VIP.
 func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duration) {
-	if p.until <= now {
+	if p.leaseEnd <= now {
 		p.renewErr = nil
-		if p.tries != nil {
-			p.tries.endLease()
+		if p.claimRetries != nil {
+			p.claimRetries.endLease()
 		}
 		return "", 0
 	}
@@ -74,10 +74,10 @@ func (p *vipState) mustGiveUp(now time.Duration) (why string, pause time.Duratio
 		return p.renewErr.Error(), p.renewFailures.giveUp(now)
 	}
 	if p.hangs(now) {
-		if p.tries == nil {
-			p.tries = &claimBackoff{}
+		if p.claimRetries == nil {
+			p.claimRetries = &claimBackoff{}
 		}
-		return hangReason, p.tries.hang(now, p.busySince)
+		return hangReason, p.claimRetries.hang(now, p.busySince)
 	}
 	return "", 0
 }
@@ -93,15 +93,15 @@ const hangReason = "the kernel has not answered a request to add or remove the V
 // wantsClaim reports whether the address should be put in place now. That needs an open fence, because a closed one would drop
 // the announcement. A claim is then due if it is the first, if mustReclaim asks for it, or if it is time for a retry.
 func (p *vipState) wantsClaim(now time.Duration) bool {
-	if p.until <= now || p.openUntil <= now {
+	if p.leaseEnd <= now || p.fenceOpenUntil <= now {
 		return false
 	}
-	return !p.claimed || p.reclaim || p.tries != nil && p.tries.due(now)
+	return !p.claimed || p.mustReclaim || p.claimRetries != nil && p.claimRetries.due(now)
 }
 
 // settled reports whether the VIP is leased and in place, and nothing is failing or in progress.
 func (p *vipState) settled(now time.Duration) bool {
-	return p.until > now && p.claimed && !p.reclaim && !p.busy && p.renewErr == nil && p.tries == nil
+	return p.leaseEnd > now && p.claimed && !p.mustReclaim && !p.busy && p.renewErr == nil && p.claimRetries == nil
 }
 
 // shouldWarn reports whether to log now that another program removed the address. It returns true at most once per
@@ -116,8 +116,8 @@ func (p *vipState) shouldWarn(now time.Duration) bool {
 
 // beginAddrChange marks the start of a change to the address. The VIP counts as claimed even if the change fails half way, so
 // that the part that succeeded is undone later.
-func (p *vipState) begin(now time.Duration) {
-	p.busy, p.busySince, p.claimed, p.reclaim, p.withdrawn = true, now, true, false, false
+func (p *vipState) beginAddrChange(now time.Duration) {
+	p.busy, p.busySince, p.claimed, p.mustReclaim, p.withdrawn = true, now, true, false, false
 }
 
 // noteClaim records the result of a claim. It returns whether the error is a new one, whether the claim succeeded after
@@ -126,16 +126,16 @@ func (p *vipState) noteClaim(now time.Duration, err error) (newError, recovered 
 	p.busy = false
 	p.withheld = errors.Is(err, ErrWithheld)
 	if err == nil || p.withheld {
-		recovered = p.tries != nil
-		p.tries, p.failed = nil, ""
+		recovered = p.claimRetries != nil
+		p.claimRetries, p.claimError = nil, ""
 		return false, recovered, 0
 	}
-	newError = p.failed != err.Error()
-	p.failed = err.Error()
-	if p.tries == nil {
-		p.tries = &claimBackoff{}
+	newError = p.claimError != err.Error()
+	p.claimError = err.Error()
+	if p.claimRetries == nil {
+		p.claimRetries = &claimBackoff{}
 	}
-	return newError, false, p.tries.fail(now)
+	return newError, false, p.claimRetries.fail(now)
 }
 
 // failureReason returns why the VIP is leased but not in place, or "".
@@ -143,9 +143,9 @@ func (p *vipState) failureReason(now time.Duration) string {
 	switch {
 	case p.renewErr != nil:
 		return p.renewErr.Error()
-	case p.failed != "":
-		return p.failed
-	case p.until > now && p.hangs(now):
+	case p.claimError != "":
+		return p.claimError
+	case p.leaseEnd > now && p.hangs(now):
 		return hangReason
 	}
 	return ""

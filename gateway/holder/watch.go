@@ -32,34 +32,34 @@ type watch struct {
 	configured []vip.VIP // as the flags give them
 	// ownAddrs are the configured VIP addresses that are, by mistake, this host's own primary addresses. routers are the host's
 	// routers. Both are read once, at the start: see Owner.OwnOutdated.
-	own, routers []netip.Addr
+	ownAddrs, routers []netip.Addr
 	// onInterfaceChange are called when a VIP's interface has come, gone or changed. They must not block.
-	moved      []func()
-	occupied   occupied    // VIPs that by mistake are also some host's addresses, so nobody may hold them
-	exclusions *exclusions // VIPs that the option node= of --vip limits to other nodes
+	onInterfaceChange []func()
+	occupied          occupied    // VIPs that by mistake are also some host's addresses, so nobody may hold them
+	exclusions        *exclusions // VIPs that the option node= of --vip limits to other nodes
 	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
 	unannounceable func(v vip.VIP) string
 
-	kick          chan struct{} // wakes run after a change of the fields below
-	mu            sync.Mutex
-	resolved      map[string]vip.VIP     // the VIPs by address, with their interfaces as far as these are known
-	misconfigured map[string]string      // why each VIP cannot be held here, or ""
-	absent        map[string]bool        // whether an interface of each VIP is missing
-	links         map[string]layer2.Link // the state of the VIPs' interfaces, by name
-	seen          []vip.Interface        // the host's interfaces, as resolveInterfaces last listed them
+	kick           chan struct{} // wakes run after a change of the fields below
+	mu             sync.Mutex
+	resolved       map[string]vip.VIP     // the VIPs by address, with their interfaces as far as these are known
+	misconfigured  map[string]string      // why each VIP cannot be held here, or ""
+	lacksInterface map[string]bool        // whether an interface of each VIP is missing
+	links          map[string]layer2.Link // the state of the VIPs' interfaces, by name
+	hostInterfaces []vip.Interface        // the host's interfaces, as resolveInterfaces last listed them
 	// whyGivenUp has the reason for each VIP that this host has failed to set up, and leaves to other gateways for a while.
-	unfit map[string]string
+	whyGivenUp map[string]string
 	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
 	rulesApplied map[netip.Addr]bool
-	added        []layer2.ForeignAddr          // VIP addresses that other software has put on this host
+	foreignAddrs []layer2.ForeignAddr          // VIP addresses that other software has put on this host
 	faults       map[netip.Addr]cluster.Faults // by VIP: what the health checks have found
 }
 
 func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceInterface func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
 	w = &watch{
 		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface, changes: make(chan eligibility), log: log, kick: make(chan struct{}, 1),
-		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, absent: map[string]bool{}, links: map[string]layer2.Link{},
-		unfit: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
+		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, lacksInterface: map[string]bool{}, links: map[string]layer2.Link{},
+		whyGivenUp: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
 	}
 	for _, v := range vips {
 		if voteOnly {
@@ -67,7 +67,7 @@ func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceI
 		}
 		w.resolved[v.Addr.String()] = v
 	}
-	if w.own, err = h.PrimaryAddrs(vip.Addrs(vips)); err != nil {
+	if w.ownAddrs, err = h.PrimaryAddrs(vip.Addrs(vips)); err != nil {
 		return nil, err
 	}
 	if w.routers, err = h.Routers(); err != nil {
@@ -81,7 +81,7 @@ func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceI
 // removed when an earlier run left them behind.
 func (w *watch) fencedAddrs() []netip.Addr {
 	all := slices.Collect(maps.Values(w.vips()))
-	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.own, a) || slices.Contains(w.routers, a) })
+	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.ownAddrs, a) || slices.Contains(w.routers, a) })
 }
 
 // run sends every change of eligibility to the election until the context ends. A gateway is not eligible before the state of its
@@ -135,9 +135,9 @@ func (w *watch) changed() {
 // setIneligibleFor makes this gateway ineligible for the VIP for the length of the pause.
 func (w *watch) setIneligibleFor(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
-	w.setUnfit(name, why)
+	w.setWhyGivenUp(name, why)
 	w.log.Warn("giving up the VIP so that another gateway can claim it", "vip", name, "for", pause.String(), "because", why)
-	time.AfterFunc(pause, func() { w.setUnfit(name, "") })
+	time.AfterFunc(pause, func() { w.setWhyGivenUp(name, "") })
 }
 
 // setRulesApplied records whether a VIP's rules are in the kernel.
@@ -150,9 +150,9 @@ func (w *watch) setRulesApplied(addr netip.Addr, is bool) {
 	}
 }
 
-func (w *watch) setUnfit(name, why string) {
+func (w *watch) setWhyGivenUp(name, why string) {
 	w.mu.Lock()
-	w.unfit[name] = why
+	w.whyGivenUp[name] = why
 	w.mu.Unlock()
 	w.changed()
 }
@@ -194,5 +194,5 @@ func (w *watch) eligibilityOf(name string) eligibility {
 			return eligibility{vip: name, reason: why}
 		}
 	}
-	return eligibility{vip: name, ok: w.unfit[name] == "", reason: w.unfit[name]}
+	return eligibility{vip: name, ok: w.whyGivenUp[name] == "", reason: w.whyGivenUp[name]}
 }

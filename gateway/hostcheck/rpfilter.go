@@ -22,31 +22,31 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	var problems []cluster.Problem
 	// strictness caches each interface's mode. An interface that has a problem becomes NotStrict, so it is reported only once.
 	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict}
-	var checked netip.Addr // the VIP that the loop below is at
+	var currentVIP netip.Addr // the VIP that the loop below is at
 	// unnumbered has the reported interfaces without an IPv4 address. Their problem harms only one VIP, so they are checked
 	// again for each VIP.
 	var unnumbered []string
 	// check asks the kernel whether it would accept a packet on iface, and adds a problem if not. The packet has the source
 	// from and the destination dstAfterNAT. The problem's text names the VIP to, and senderKind, which is "node" or "partner".
-	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
+	check := func(iface string, from, to, dstAfterNAT netip.Addr, mark uint32, senderKind string) {
 		if _, known := strictness[iface]; !known {
 			strictness[iface] = env.Tunnel.StrictnessOf(iface)
 		}
-		if strictness[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !end.Is4() {
+		if strictness[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !dstAfterNAT.Is4() {
 			return
 		}
-		if refused, err := env.Tunnel.RPFilterDrops(iface, from, end, mark); err != nil || !refused {
+		if dropped, err := env.Tunnel.RPFilterDrops(iface, from, dstAfterNAT, mark); err != nil || !dropped {
 			return
 		}
 		p := cluster.Problem{
 			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(false),
-			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
+			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", senderKind, from, to),
 		}
 		if strictness[iface] == vxlan.StrictWithoutAddress {
-			p.Harm = cluster.ReversePath.Of(checked)
+			p.Harm = cluster.ReversePath.Of(currentVIP)
 			unnumbered = append(unnumbered, iface)
 			p.Object = cluster.KindInterface.Named(iface)
-			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", who, from, to)
+			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", senderKind, from, to)
 		}
 		strictness[iface] = vxlan.NotStrict
 		problems = append(problems, p)
@@ -56,7 +56,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		if !mayHold {
 			continue
 		}
-		checked = v.Addr
+		currentVIP = v.Addr
 		for _, iface := range unnumbered {
 			strictness[iface] = vxlan.StrictWithoutAddress
 		}
@@ -65,35 +65,35 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
 			check(nodeFacingInterface(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
-		asked := 0
+		partnersChecked := 0
 		// checkPartner checks a partner's packet as it is after NAT, with a pod as its destination. Only then does the kernel
 		// consult the gateway's routing table for partners (package sourceroute). Any pod will do, such as plan.Members[0].
 		// v.Outside() is the interface that faces the partners.
-		partner := func(within netip.Prefix, pod netip.Addr, mark uint32) {
-			if asked++; asked > rpFilterSamples {
+		checkPartner := func(partnerCIDR netip.Prefix, pod netip.Addr, mark uint32) {
+			if partnersChecked++; partnersChecked > rpFilterSamples {
 				return
 			}
-			check(v.Outside(), cluster.SampleAddr(within), v.Addr, pod, mark, "partner")
+			check(v.Outside(), cluster.SampleAddr(partnerCIDR), v.Addr, pod, mark, "partner")
 		}
 		for _, c := range plan.Callbacks { // inbound connections have the VIP's fwmark
 			for _, from := range c.From {
 				if c.VIP == v.Addr && len(c.Pods) > 0 {
-					partner(from, c.Pods[0].Addr(), marks.Value(marks.Given[v.Addr]))
+					checkPartner(from, c.Pods[0].Addr(), marks.Value(marks.Given[v.Addr]))
 				}
 			}
 		}
 		for _, route := range plan.Routes { // the replies of outbound ones have the fwmark for replies
 			for _, d := range route.Destinations {
 				if slices.Contains(route.VIPs, v.Addr) && len(plan.Members) > 0 {
-					partner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
+					checkPartner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
 				}
 			}
 		}
 		// If the interface is strict and has no problem yet, also check the destinations that it shares with another interface.
 		if strictness[v.Outside()] != vxlan.NotStrict && len(plan.Members) > 0 {
-			asked = 0
+			partnersChecked = 0
 			for _, part := range overlappingDestinations(v, vips, plan) {
-				partner(part, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
+				checkPartner(part, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))
 			}
 		}
 	}
@@ -114,20 +114,20 @@ func nodeFacingInterface(v vip.VIP) string {
 
 // rpFilterOutages returns an outage for each VIP if rp_filter drops the packets of every node, and for each route if it drops
 // those of every destination. It checks only the VIPs for which hostProblems already has a problem with rp_filter.
-func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []cluster.Problem) (outages []cluster.Outage) {
+func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, hostProblems []cluster.Problem) (outages []cluster.Outage) {
 	marks := env.SNAT.Tunnel.Marks
 	for _, v := range vips {
-		if v.Addr.Is6() || cluster.FaultsOf(watched, v.Addr)&cluster.ReversePath == 0 || len(plan.Members) == 0 {
+		if v.Addr.Is6() || cluster.FaultsOf(hostProblems, v.Addr)&cluster.ReversePath == 0 || len(plan.Members) == 0 {
 			continue
 		}
-		check := func(route, iface, who string, from []netip.Addr, to netip.Addr, mark uint32) {
+		check := func(route, iface, senderKind string, from []netip.Addr, to netip.Addr, mark uint32) {
 			from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a.Is6() || a == env.NodeIP })
 			passes := func(a netip.Addr) bool {
-				refused, _ := env.Tunnel.RPFilterDrops(iface, a, to, mark) // an error proves nothing
-				return !refused
+				dropped, _ := env.Tunnel.RPFilterDrops(iface, a, to, mark) // an error proves nothing
+				return !dropped
 			}
 			if iface != "" && to.Is4() && len(from) > 0 && !slices.ContainsFunc(from[:min(len(from), rpFilterSamples)], passes) {
-				cause := fmt.Sprintf("rp_filter on %s drops the packets of the %s: run kubectl sallyport status", iface, who)
+				cause := fmt.Sprintf("rp_filter on %s drops the packets of the %s: run kubectl sallyport status", iface, senderKind)
 				outages = append(outages, cluster.Outage{Harm: cluster.ReversePath.Of(v.Addr), Route: route, Cause: cause})
 			}
 		}

@@ -17,7 +17,7 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
 	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and own is this host's own address
 	// there.
-	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.own.IsValid() || !w.holds(p.From) })
+	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.ownAddr.IsValid() || !w.holds(p.From) })
 	w.mu.Unlock()
 	problems := make([]cluster.Problem, len(paths))
 	var pinging sync.WaitGroup
@@ -27,12 +27,12 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 				return
 			}
 			// If the VIP's lease has ended meanwhile, its ping was bound to fail.
-			if replied, _ := w.cfg.Host.Ping(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
+			if replied, _ := w.cfg.Host.Ping(ctx, p.index, p.ownAddr, p.Hop); replied && w.cfg.Leased(p.From) {
 				problems[i] = cluster.Problem{
 					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,
 					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: allow %[4]s on this gateway's switch port and in the router's filters, "+
 						"or clear a static or frozen ARP entry for it on the router (EVPN duplicate detection)",
-						p.Hop, p.iface, p.own, p.From),
+						p.Hop, p.iface, p.ownAddr, p.From),
 				}
 			}
 		})

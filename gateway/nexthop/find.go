@@ -48,13 +48,13 @@ type finder struct {
 // tunnel. Otherwise it is for one of the host's own packets. If ifindex is not 0, only the next hops on that interface count.
 type lookup struct {
 	from, to netip.Addr
-	index    int
+	ifindex  int
 	mark     uint32
 }
 
 // findPaths returns the paths of the VIPs. It must run in the host's network namespace.
 func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string) (paths []path, err error) {
-	seen, err := h.Interfaces()
+	interfaces, err := h.Interfaces()
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
 		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
-	for _, i := range seen {
+	for _, i := range interfaces {
 		f.subnets[i.Name] = i.Prefixes
 	}
 	for _, pod := range plan.Pods {
@@ -87,7 +87,7 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 			toPartners = append(toPartners, p)
 		}
 		// f.needs lists the next hops of each route. Store them in the paths, so that an outage can name the affected routes.
-		paths = append(paths, attachRouteHops(f.needs(v), toPartners)...)
+		paths = append(paths, attachRouteHops(f.hopsByRoute(v), toPartners)...)
 		if v.Via.IsValid() { // the option via=: nodes tunnel to a second address, on another network
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
@@ -97,11 +97,11 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 
 // toPartners returns the next hops of a VIP's traffic on the interface ifindex, or on any if that is 0.
 // A partner on the link is its own next hop.
-func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Hop) {
+func (f *finder) toPartners(v vip.VIP, ifindex int) (routers, partners []uplink.Hop) {
 	routed := map[uplink.Hop]bool{}
 	onLink := map[uplink.Hop]bool{}
 	for _, flow := range f.flows(v.Addr) {
-		for _, hop := range f.hopsOf(v, flow, index) {
+		for _, hop := range f.hopsOf(v, flow, ifindex) {
 			switch {
 			case hop.Router.IsValid():
 				routed[hop] = true
@@ -147,35 +147,35 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 //  3. The route of the host's own packets.
 //
 // Package sourceroute chooses between the last two in the same way.
-func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
+func (f *finder) hopsOf(v vip.VIP, flow flow, ifindex int) []uplink.Hop {
 	to := uplink.DefaultRouteProbe(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {
 		to = flow.to.Samples()[0]
 	}
 	if flow.pod.IsValid() && f.tunnel != 0 {
-		if hops := f.lookUp(lookup{flow.pod, to, index, f.marks[v.Addr]}); len(hops) > 0 {
+		if hops := f.lookUp(lookup{flow.pod, to, ifindex, f.marks[v.Addr]}); len(hops) > 0 {
 			return hops
 		}
 	}
-	if v.Gateway.IsValid() && index != 0 {
-		return []uplink.Hop{{Index: index, Router: v.Gateway}}
+	if v.Gateway.IsValid() && ifindex != 0 {
+		return []uplink.Hop{{Index: ifindex, Router: v.Gateway}}
 	}
-	return f.lookUp(lookup{to: to, index: index})
+	return f.lookUp(lookup{to: to, ifindex: ifindex})
 }
 
 // toNodes returns the routers by which nodes in other subnets reach a VIP's via= address, to which they send tunnel packets.
-func (f *finder) toNodes(v vip.VIP, index int) []uplink.Hop {
+func (f *finder) toNodes(v vip.VIP, ifindex int) []uplink.Hop {
 	routers := map[uplink.Hop]bool{}
-	var asked netip.Prefix
+	var sameRouter netip.Prefix
 	for _, node := range f.plan.Peers {
-		if node.Is6() != v.Via.Is6() || asked.Contains(node) {
+		if node.Is6() != v.Via.Is6() || sameRouter.Contains(node) {
 			continue
 		}
-		for _, hop := range f.lookUp(lookup{to: node, index: index}) {
+		for _, hop := range f.lookUp(lookup{to: node, ifindex: ifindex}) {
 			if hop.Router.IsValid() {
 				routers[hop] = true
 				// Skip the other nodes of this /24 or /120, which follow in the sorted Peers and have the same router.
-				asked = netip.PrefixFrom(node, node.BitLen()-8)
+				sameRouter = netip.PrefixFrom(node, node.BitLen()-8)
 			}
 		}
 	}
@@ -191,9 +191,9 @@ func (f *finder) lookUp(l lookup) []uplink.Hop {
 	if l.from.IsValid() {
 		hops = uplink.ForwardedHops(l.from, l.to, f.tunnel, l.mark)
 	} else {
-		hops = uplink.Hops(l.to, l.index)
+		hops = uplink.Hops(l.to, l.ifindex)
 	}
-	f.hops[l] = slices.DeleteFunc(hops, func(hop uplink.Hop) bool { return l.index != 0 && hop.Index != l.index })
+	f.hops[l] = slices.DeleteFunc(hops, func(hop uplink.Hop) bool { return l.ifindex != 0 && hop.Index != l.ifindex })
 	return f.hops[l]
 }
 

@@ -20,7 +20,7 @@ type routeHops struct {
 
 // hopsByRoute returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own
 // next hop. An on-link subnet gives a Hop without a Router, which is never probed and so never fails.
-func (f *finder) needs(v vip.VIP) (needs []routeHops) {
+func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 	index := f.host.Link(v.Outside()).Index
 	for i, route := range f.plan.Routes {
 		if !slices.Contains(route.VIPs, v.Addr) {
@@ -40,17 +40,17 @@ func (f *finder) needs(v vip.VIP) (needs []routeHops) {
 			}
 		}
 		if len(hops) > 0 {
-			needs = append(needs, routeHops{route.Name, firstSorted(len(hops), hops)}) // all hops, sorted
+			hopsByRoute = append(hopsByRoute, routeHops{route.Name, firstSorted(len(hops), hops)}) // all hops, sorted
 		}
 	}
-	return needs
+	return hopsByRoute
 }
 
 // attachRouteHops stores each routeHops in the path of its first next hop, and returns paths. A route can have an outage only
 // if that path has failed too, so Outages finds the route there, and checks it only once.
-func attachRouteHops(needs []routeHops, paths []path) []path {
+func attachRouteHops(hopsByRoute []routeHops, paths []path) []path {
 	for i, p := range paths {
-		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n routeHops) bool { return n.hops[0] != p.hop() })
+		paths[i].firstHopOf = slices.DeleteFunc(slices.Clone(hopsByRoute), func(n routeHops) bool { return n.hops[0] != p.hop() })
 	}
 	return paths
 }
@@ -66,13 +66,13 @@ type failure struct {
 // Outages returns the routes whose next hops have all failed.
 func (w *Watch) Outages() (outages []cluster.Outage) {
 	failures := *w.failures.Load()
-	failed := map[netip.Addr][]uplink.Hop{}
+	failedHops := map[netip.Addr][]uplink.Hop{}
 	for _, f := range failures {
-		failed[f.vip] = append(failed[f.vip], f.hop())
+		failedHops[f.vip] = append(failedHops[f.vip], f.hop())
 	}
 	for _, f := range failures {
-		works := func(hop uplink.Hop) bool { return !slices.Contains(failed[f.vip], hop) }
-		for _, n := range f.needs {
+		works := func(hop uplink.Hop) bool { return !slices.Contains(failedHops[f.vip], hop) }
+		for _, n := range f.firstHopOf {
 			if !slices.ContainsFunc(n.hops, works) {
 				outages = append(outages, cluster.Outage{Harm: f.problem.Harm, Route: n.route, Cause: f.problem.Message})
 			}
@@ -86,6 +86,6 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 //   - The next hop does not answer ARP or NDP (vip.Silent), but has a static neighbour entry, which needs no answer.
 //   - A connection has worked recently despite the problem. trustedFor counts down the ticks for which that is proof.
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
-	t := w.traffic[vipLink{p.vip, p.index}]
-	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)
+	t := w.trafficProofs[vipLink{p.vip, p.index}]
+	return (p.staticEntryMAC == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)
 }

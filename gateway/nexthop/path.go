@@ -16,23 +16,23 @@ type path struct {
 	vip.Request // Hop is the next hop. From is the VIP's address to ask from; zero if the VIP cannot ask
 	vip         netip.Addr
 	iface       string
-	own         netip.Addr // the source of this host's own ARP requests; zero if it has none, and for IPv6
-	own6        netip.Addr // a global IPv6 address of this host on the interface, if the next hop has IPv6
+	ownAddr     netip.Addr // the source of this host's own ARP requests; zero if it has none, and for IPv6
+	ownAddr6    netip.Addr // a global IPv6 address of this host on the interface, if the next hop has IPv6
 	// surelyAnswersOwn is true if a working next hop is certain to reply to a request from this host's own address.
 	// surelyAnswersVIP is the same for a request from the VIP.
-	answersOwn, answersVIP bool
+	surelyAnswersOwn, surelyAnswersVIP bool
 	// mustAnswer is true if no traffic passes unless the next hop answers at least one of those two addresses.
 	mustAnswer bool
 	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
-	reportOnly bool
-	static     string // of the next hop's static neighbour entry, or ""
+	reportOnly     bool
+	staticEntryMAC string // of the next hop's static neighbour entry, or ""
 
 	// firstHopOf lists the EgressRoutes whose first next hop this is, each with all its next hops; see attachRouteHops.
-	needs []routeHops
+	firstHopOf []routeHops
 
-	sources []netip.Prefix // a working connection from one of these proves that the VIP's traffic passes
-	subnets []netip.Prefix // of the interface
+	proofSources []netip.Prefix // a working connection from one of these proves that the VIP's traffic passes
+	subnets      []netip.Prefix // of the interface
 }
 
 // link is an interface with one of the two neighbour protocols.
@@ -44,30 +44,30 @@ type link struct {
 // paths returns a path from one address of a VIP to each of the next hops whose interface uses ARP or NDP. from is the VIP
 // itself, or the second address to which nodes tunnel (via=). areRouters is false for partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
-	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
+	proofSources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
 	usesVIPItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
 	// The block is a CIDR of further egress IPs that moves with the VIP. A switch port may pass the block's addresses and drop
 	// the VIP's, so the block's connections are proof only if no route uses the VIP itself.
 	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, usesVIPItself) {
-		sources = append(sources, v.Block)
+		proofSources = append(proofSources, v.Block)
 	}
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
 		if !resolves || slices.Contains(f.floating, hop.Router) { // f.floating has the addresses of all VIPs
 			continue
 		}
-		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, sources: sources, subnets: f.subnets[iface]}
+		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, proofSources: proofSources, subnets: f.subnets[iface]}
 		if !v.Routed && from.Is6() == p.v6 {
 			p.From = from
 		}
 		f.chooseSource(&p)
-		p.static = f.staticMAC(hop)
+		p.staticEntryMAC = f.staticMAC(hop)
 		// Silence is no fault for a partner, which a route may list before it exists. Nor is it for a next hop with a static
 		// neighbour entry, which may be there because the next hop never answers.
-		p.mustAnswer = areRouters && p.static == ""
+		p.mustAnswer = areRouters && p.staticEntryMAC == ""
 		if !p.mustAnswer {
-			p.answersOwn = false
-			p.answersVIP = false
+			p.surelyAnswersOwn = false
+			p.surelyAnswersVIP = false
 		}
 		paths = append(paths, p)
 	}
@@ -78,28 +78,28 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 // routers ignore ARP from outside their subnet, whereas a neighbour solicitation may have any source. For IPv6 only a global
 // address makes an answer certain, because a link-local one may still be tentative.
 func (f *finder) chooseSource(p *path) {
-	p.answersVIP = p.v6
+	p.surelyAnswersVIP = p.v6
 	for _, subnet := range f.subnets[p.iface] {
-		switch own := subnet.Addr(); {
-		case own.Is6() != p.v6 || slices.Contains(f.floating, own):
+		switch ownAddr := subnet.Addr(); {
+		case ownAddr.Is6() != p.v6 || slices.Contains(f.floating, ownAddr):
 		case p.v6:
-			p.answersOwn = p.answersOwn || own.IsGlobalUnicast()
-			if own.IsGlobalUnicast() && !p.own6.IsValid() {
-				p.own6 = own
+			p.surelyAnswersOwn = p.surelyAnswersOwn || ownAddr.IsGlobalUnicast()
+			if ownAddr.IsGlobalUnicast() && !p.ownAddr6.IsValid() {
+				p.ownAddr6 = ownAddr
 			}
 		case subnet.Contains(p.Hop):
-			p.own = own
-			p.answersOwn = true
-			p.answersVIP = subnet.Contains(p.From)
+			p.ownAddr = ownAddr
+			p.surelyAnswersOwn = true
+			p.surelyAnswersVIP = subnet.Contains(p.From)
 			return
 		// If the VIP is in this subnet and the router is not (onlink), a router that ignores this host's address would ignore the
 		// VIP too. So a working one answers both.
 		case subnet.Contains(p.From):
-			p.own = own
-			p.answersOwn = true
-			p.answersVIP = true
-		case !p.own.IsValid():
-			p.own = own
+			p.ownAddr = ownAddr
+			p.surelyAnswersOwn = true
+			p.surelyAnswersVIP = true
+		case !p.ownAddr.IsValid():
+			p.ownAddr = ownAddr
 		}
 	}
 }

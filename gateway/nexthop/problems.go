@@ -30,7 +30,7 @@ func (w *Watch) publish(problems []cluster.Problem) {
 // secondFaultAfterTicks delays the fault cluster.SecondNextHop, which says that two of a VIP's next hops have failed. It is
 // reported only once the VIP has had a problem for this long. The election waits again after each new fault before it hands the
 // VIP over. So without the delay, one cut cable that silences two routers a moment apart would postpone the handover.
-const secondHopAfter = int(5 * time.Second / vip.ProbeTick)
+const secondFaultAfterTicks = int(5 * time.Second / vip.ProbeTick)
 
 // evaluatePaths turns the state of each path into a problem or a note. It also stores the paths that carry no traffic, from
 // which Watch.Outages finds the affected routes.
@@ -60,10 +60,10 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		fault := cluster.NextHop
 		if verdict == vip.Refused {
 			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
-		} else if unheardFor[p.vip] > secondHopAfter { // never true for the VIP's first failed path: the entry is set below
+		} else if unheardFor[p.vip] > secondFaultAfterTicks { // never true for the VIP's first failed path: the entry is set below
 			fault |= cluster.SecondNextHop
 		}
-		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
+		unheardFor[p.vip] = w.problemTicks[p.vip] + 1
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
 		if w.isDown(p, verdict) {
@@ -71,7 +71,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		}
 	}
 	w.failures.Store(&failures)
-	w.unheardFor = unheardFor
+	w.problemTicks = unheardFor
 	return problems, notes
 }
 
@@ -86,11 +86,11 @@ func (w *Watch) Undecided(addr netip.Addr) bool {
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.
 func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	if verdict == vip.Answering {
-		if p.static == "" || replyMAC == "" || replyMAC == p.static { // static is the MAC of a static neighbour entry
+		if p.staticEntryMAC == "" || replyMAC == "" || replyMAC == p.staticEntryMAC { // static is the MAC of a static neighbour entry
 			return ""
 		}
 		return fmt.Sprintf("the next hop %s on %s answers from the MAC %s, but this host has a static neighbour entry with %s: correct or delete that entry",
-			p.Hop, p.iface, replyMAC, p.static)
+			p.Hop, p.iface, replyMAC, p.staticEntryMAC)
 	}
 	protocol := "ARP requests"
 	if p.v6 {
@@ -129,7 +129,7 @@ func (w *Watch) RoutersWithOwnAddr(addr netip.Addr) (routers []Router) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if own := cmp.Or(p.own, p.own6); p.vip == addr && p.mustAnswer && p.From == addr && own.IsValid() {
+		if own := cmp.Or(p.ownAddr, p.ownAddr6); p.vip == addr && p.mustAnswer && p.From == addr && own.IsValid() {
 			routers = append(routers, Router{p.hop(), own})
 		}
 	}

@@ -36,25 +36,25 @@ type vipLink struct {
 	index int
 }
 
-// watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only the goroutine of Watch.Ask calls it,
+// watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only the goroutine of Watch.RunProbes calls it,
 // once per tick, so w.traffic needs no lock.
 func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
-	for l, t := range w.traffic {
+	for l, t := range w.trafficProofs {
 		if unansweredPaths[l] == nil {
 			w.closing.Go(t.sample.Close)
-			delete(w.traffic, l)
+			delete(w.trafficProofs, l)
 		}
 	}
 	for l, paths := range unansweredPaths {
-		t := w.traffic[l]
+		t := w.trafficProofs[l]
 		if t == nil {
-			sample, err := w.cfg.Host.SampleTCP(paths[0].sources...)
+			sample, err := w.cfg.Host.SampleTCP(paths[0].proofSources...)
 			if err != nil {
 				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
 				continue
 			}
 			t = &trafficProof{sample: sample, connections: layer2.TCPProgress{}}
-			w.traffic[l] = t
+			w.trafficProofs[l] = t
 		}
 		t.provenFor = max(0, t.provenFor-1)
 		t.trustedFor = max(0, t.trustedFor-1)
@@ -96,7 +96,7 @@ func (w *Watch) unansweredPaths() map[vipLink][]path {
 
 // provenByTraffic reports whether connections prove that the path works.
 func (w *Watch) provenByTraffic(p path) bool {
-	t := w.traffic[vipLink{p.vip, p.index}]
+	t := w.trafficProofs[vipLink{p.vip, p.index}]
 	return t != nil && t.provenFor > 0 && !p.reportOnly
 }
 

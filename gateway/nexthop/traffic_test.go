@@ -69,7 +69,7 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 			b.gateway.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.source))
 			if c.vip.Block == withBlock.Block {
 				b.cfg.Plan().Routes[0].Sources = cluster.Sources{c.vip.Addr: netip.MustParseAddr("192.0.2.95")}
-				ethernet.Must(t, b.search.Do(t.Context()))
+				ethernet.Must(t, b.searchLoop.Do(t.Context()))
 			}
 			b.Claim(c.vip)
 			client, server := b.connect(netip.MustParseAddr(c.source), c.partner)
@@ -80,7 +80,7 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 			b.reports(c.router, "answer")
 			b.heal()
 			b.reports("", "")
-			if len(b.traffic) > 0 {
+			if len(b.trafficProofs) > 0 {
 				t.Error("the gateway still samples its traffic")
 			}
 		})

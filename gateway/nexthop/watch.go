@@ -35,8 +35,8 @@ type Config struct {
 // the next hops, and RunProbes sends the requests at each tick of a timer. A "path" is one next hop of one VIP, and a "link" is
 // one interface in one address family.
 type Watch struct {
-	cfg    Config
-	search *reconcile.Loop
+	cfg        Config
+	searchLoop *reconcile.Loop
 	// These are atomic, so that Search and the readers of problems need not lock mu. Their threads have a low priority, and Claim
 	// must not wait for them during a failover.
 	found    atomic.Pointer[[]path] // the result of Search, until the next tick takes it
@@ -45,18 +45,18 @@ type Watch struct {
 	failures atomic.Pointer[[]failure] // the paths that carry no traffic
 
 	// If no next hop of a VIP answers, its TCP traffic is sampled, which may prove that the link works anyway.
-	traffic map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
-	closing sync.WaitGroup            // waits for the samplers that are being closed
+	trafficProofs map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
+	closing       sync.WaitGroup            // waits for the samplers that are being closed
 
 	mu             sync.Mutex
 	claimed        map[netip.Addr]bool // the VIPs' addresses between Claim and Release
 	paths          []path              // one for each next hop of each VIP
 	nextHopProbers map[link]*vip.NextHopProber
-	macs           map[neighbour]net.HardwareAddr // the MAC for the next request; deleted when that is sent
+	unicastTo      map[neighbour]net.HardwareAddr // the MAC for the next request; deleted when that is sent
 	replyMACs      map[neighbour]string           // the MAC of the last ARP reply
 	searched       bool                           // a search has set paths at least once
 	// problemTicks counts the ticks for which each VIP has had a problem.
-	unheardFor map[netip.Addr]int
+	problemTicks map[netip.Addr]int
 }
 
 type neighbour struct {
@@ -69,15 +69,15 @@ const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
 func New(cfg Config) *Watch {
-	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, macs: map[neighbour]net.HardwareAddr{}, replyMACs: map[neighbour]string{}}
+	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, unicastTo: map[neighbour]net.HardwareAddr{}, replyMACs: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
 	w.notes.Store(new([]cluster.Problem))
 	w.failures.Store(new([]failure))
-	w.traffic = map[vipLink]*trafficProof{}
-	w.search = reconcile.New("next hops", cfg.Log, nil)
-	w.search.Debounce = searchSettle
-	w.search.Failure = "cannot read the host's interfaces"
-	w.search.FailureLevel = slog.LevelWarn
+	w.trafficProofs = map[vipLink]*trafficProof{}
+	w.searchLoop = reconcile.New("next hops", cfg.Log, nil)
+	w.searchLoop.Debounce = searchSettle
+	w.searchLoop.Failure = "cannot read the host's interfaces"
+	w.searchLoop.FailureLevel = slog.LevelWarn
 	return w
 }
 
@@ -88,7 +88,7 @@ func (w *Watch) Search(ctx context.Context) error {
 		return err
 	}
 	defer reader.Close()
-	w.search.Do = func(context.Context) error {
+	w.searchLoop.Do = func(context.Context) error {
 		return reader.InNamespace(func() error {
 			paths, err := findPaths(reader, w.cfg.VIPs(), w.cfg.Plan(), w.cfg.Tunnel)
 			if err == nil {
@@ -97,14 +97,14 @@ func (w *Watch) Search(ctx context.Context) error {
 			return err
 		})
 	}
-	return w.search.RunOn(ctx, w.cfg.Host.Changes(ctx, layer2.Addresses|layer2.NextHops))
+	return w.searchLoop.RunOn(ctx, w.cfg.Host.Changes(ctx, layer2.Addresses|layer2.NextHops))
 }
 
 // Kick asks for a search, because the VIPs' interfaces or destinations may have changed. It never blocks.
-func (w *Watch) Kick() { w.search.Kick() }
+func (w *Watch) Kick() { w.searchLoop.Kick() }
 
 // RunProbes sends the requests and judges the answers until ctx is done.
-func (w *Watch) Ask(ctx context.Context) error {
+func (w *Watch) RunProbes(ctx context.Context) error {
 	answers, err := w.cfg.Host.ListenAnswers()
 	if err != nil {
 		return err
@@ -181,23 +181,23 @@ func (w *Watch) setPaths(paths []path) {
 	// request's value in the map is true if a working next hop is certain to answer it.
 	requests := map[link]map[vip.Request]bool{}
 	// Without an answer from these next hops, to either request, no traffic passes.
-	needed := map[link][]netip.Addr{}
+	hopsThatMustAnswer := map[link][]netip.Addr{}
 	for _, p := range paths {
 		if p.mustAnswer {
-			needed[p.link] = append(needed[p.link], p.Hop)
+			hopsThatMustAnswer[p.link] = append(hopsThatMustAnswer[p.link], p.Hop)
 		}
 		if requests[p.link] == nil {
 			requests[p.link] = map[vip.Request]bool{}
 		}
-		requests[p.link][p.Request] = p.answersVIP
-		requests[p.link][vip.Request{Hop: p.Hop}] = p.answersOwn
+		requests[p.link][p.Request] = p.surelyAnswersVIP
+		requests[p.link][vip.Request{Hop: p.Hop}] = p.surelyAnswersOwn
 		if w.nextHopProbers[p.link] == nil {
 			w.nextHopProbers[p.link] = vip.NewNextHopProber(w.holds)
 		}
 	}
 	// A prober without requests is kept, because it remembers which VIPs a next hop has refused to answer.
 	for l, nextHopProber := range w.nextHopProbers {
-		nextHopProber.Set(requests[l], needed[l]...)
+		nextHopProber.Set(requests[l], hopsThatMustAnswer[l]...)
 	}
 }
 
@@ -221,12 +221,12 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
 	// An ARP reply may be a broadcast that is meant for another host. So it counts only if it is to this host's own address, or
 	// to 0.0.0.0.
-	case n.v6 || a.To == p.own || a.To.IsUnspecified():
+	case n.v6 || a.To == p.ownAddr || a.To.IsUnspecified():
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From})
 	default:
 		return
 	}
-	w.macs[n] = a.MAC
+	w.unicastTo[n] = a.MAC
 	w.replyMACs[n] = a.MAC.String()
 }
 
@@ -236,11 +236,11 @@ func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
 	// If the next hop has ignored this request while it answered others, do not unicast it.
 	if w.nextHopProbers[l].HasStrikes(r) { // some routers answer only broadcasts
-		delete(w.macs, n)
+		delete(w.unicastTo, n)
 	}
 	if p, _ := w.pathTo(n); !r.From.IsValid() {
-		r.From = p.own
+		r.From = p.ownAddr
 	}
-	_ = w.cfg.Host.Solicit(l.index, r.From, r.Hop, w.macs[n])
-	delete(w.macs, n)
+	_ = w.cfg.Host.Solicit(l.index, r.From, r.Hop, w.unicastTo[n])
+	delete(w.unicastTo, n)
 }

@@ -58,7 +58,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 		Host: h, Tunnel: "tunnel", VIPs: func() []vip.VIP { return []vip.VIP{v} }, Plan: func() cluster.Plan { return plan },
 		Leased: func(netip.Addr) bool { return true }, Changed: func() {}, Log: slog.New(slog.DiscardHandler),
 	})
-	b.search.Debounce = 0
+	b.searchLoop.Debounce = 0
 	b.answers, err = h.ListenAnswers()
 	ethernet.Must(t, err)
 	t.Cleanup(b.answers.Close)

@@ -56,7 +56,7 @@ type history struct {
 	// lastTried is the target of the last one. It stays fixed once failing is set, so that the report keeps naming one target.
 	attempts    int
 	first, last time.Time
-	tried       netip.AddrPort
+	lastTried   netip.AddrPort
 	failing     bool
 }
 
@@ -67,7 +67,7 @@ func (h *history) recordKnown(to netip.AddrPort, at time.Time) {
 	}
 }
 
-func (h *history) clear() { h.attempts, h.failing = 0, false }
+func (h *history) resetAttempts() { h.attempts, h.failing = 0, false }
 
 // ledger records connection attempts and replies, and decides from them which destinations are failing. It reads no clock.
 type ledger struct {
@@ -122,7 +122,7 @@ func (l *ledger) recordKnown(t target, at time.Time) *history {
 func (l *ledger) recordAnswer(t target, now time.Time) {
 	if h := l.recordKnown(t, now); h != nil {
 		h.answered = now
-		h.clear()
+		h.resetAttempts()
 	}
 }
 
@@ -148,7 +148,7 @@ func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	}
 	h.attempts += n
 	if h.last = now; !h.failing {
-		h.tried = t.to
+		h.lastTried = t.to
 	}
 }
 
@@ -159,7 +159,7 @@ func (l *ledger) markFailing(now time.Time) {
 	for d, h := range l.histories {
 		// Forget old answers, except that of the target which a failure names.
 		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
-			return now.Sub(at) > knownFor && (!h.failing || to != h.tried)
+			return now.Sub(at) > knownFor && (!h.failing || to != h.lastTried)
 		})
 		if len(h.known) == 0 || l.routes[d.route] == nil {
 			delete(l.histories, d)
@@ -174,8 +174,8 @@ func (l *ledger) markFailing(now time.Time) {
 		}
 		h.failing = h.failing || (h.attempts >= minAttempts && h.last.Sub(h.first) >= failsAfter)
 		// Start over if the target now belongs to another destination, has been forgotten, or is no longer tried.
-		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || h.known[h.tried].IsZero() || now.Sub(h.last) > idleAfter {
-			h.clear()
+		if current, _ := l.destinationOf(target{d.route, d.source, h.lastTried}); current != d || h.known[h.lastTried].IsZero() || now.Sub(h.last) > idleAfter {
+			h.resetAttempts()
 		}
 	}
 }
@@ -187,7 +187,7 @@ func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Fai
 	for d, h := range l.histories {
 		if holds(d.source) {
 			h.answered = time.Time{}
-			h.clear()
+			h.resetAttempts()
 		}
 	}
 	for _, f := range advertised {
@@ -195,7 +195,7 @@ func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Fai
 			continue
 		}
 		if h := l.recordKnown(target{f.Route, f.Source, f.To}, time.Unix(f.Answered, 0)); h != nil {
-			h.attempts, h.first, h.last, h.tried, h.failing = 1, now, now, f.To, true
+			h.attempts, h.first, h.last, h.lastTried, h.failing = 1, now, now, f.To, true
 		}
 	}
 }
@@ -218,21 +218,21 @@ func (f failure) problem() cluster.Problem {
 // attempt that has been unanswered for doubtAfter.
 func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint16]bool) {
 	answered = map[uint16]bool{}
-	doubted := map[uint16]bool{}
+	awaitingReply := map[uint16]bool{}
 	for d, h := range l.histories {
 		if now.Sub(h.answered) <= idleAfter {
 			answered[d.route] = true
 		}
 		if h.attempts > 0 && now.Sub(h.first) >= doubtAfter {
-			doubted[d.route] = true
+			awaitingReply[d.route] = true
 		}
 		if !h.failing {
 			continue
 		}
-		f := news.Failing{Route: d.route, Source: d.source, To: h.tried, Answered: h.known[h.tried].Unix()}
+		f := news.Failing{Route: d.route, Source: d.source, To: h.lastTried, Answered: h.known[h.lastTried].Unix()}
 		failures = append(failures, failure{Failing: f, route: l.routes[d.route].Name, destination: d.name})
 	}
-	maps.DeleteFunc(answered, func(route uint16, _ bool) bool { return doubted[route] })
+	maps.DeleteFunc(answered, func(route uint16, _ bool) bool { return awaitingReply[route] })
 	slices.SortFunc(failures, func(a, b failure) int {
 		return cmp.Or(cmp.Compare(a.route, b.route), a.Source.Compare(b.Source), a.To.Compare(b.To))
 	})

@@ -28,14 +28,14 @@ const (
 	// evaluateEvery is the period of the evaluation. The conntrack events of new connections wait in the kernel until then.
 	evaluateEvery = 2 * time.Second
 	// maxTalliedTargets limits the size of a tally. A crawler or a scan could otherwise make it grow without end.
-	maxPending = 8192
+	maxTalliedTargets = 8192
 )
 
 // tally counts connections by target: a route, an egress IP, and a destination address and port.
 type tally map[target]int
 
 func (t tally) add(to target) {
-	if _, has := t[to]; has || len(t) < maxPending {
+	if _, has := t[to]; has || len(t) < maxTalliedTargets {
 		t[to]++
 	}
 }
@@ -132,7 +132,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	held := ev.env.Held()
 	// holds reports whether an egress IP is a held VIP, or in the block of one.
 	holds := func(source netip.Addr) bool { return held[ev.env.Blocks.VIP(source)] }
-	tried := ev.drain(len(held) > 0)
+	attemptCounts := ev.drainAttempts(len(held) > 0)
 	ev.mu.Lock()
 	answers, replicated := ev.answers, ev.replicated
 	ev.answers, ev.replicated = nil, nil
@@ -147,9 +147,9 @@ func (ev *evaluator) evaluate(now time.Time) {
 	for t := range answers {
 		l.recordAnswer(t, now)
 	}
-	ev.adopt(now)
+	ev.adoptOthersFailures(now)
 	l.markFailing(now) // before this period's attempts are recorded, so that each attempt has had time for its answer
-	for t, n := range tried {
+	for t, n := range attemptCounts {
 		if holds(t.source) {
 			l.recordAttempts(t, n, now)
 		}
@@ -166,7 +166,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 			totals[id] = total
 		}
 	}
-	for t, n := range tried {
+	for t, n := range attemptCounts {
 		totals[t.route] = totals[t.route].Plus(n, 0) // n attempts
 	}
 	for t, n := range answers {
@@ -176,21 +176,21 @@ func (ev *evaluator) evaluate(now time.Time) {
 }
 
 // drainAttempts returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
-func (ev *evaluator) drain(isHolder bool) tally {
-	tried := tally{}
+func (ev *evaluator) drainAttempts(isHolder bool) tally {
+	attemptCounts := tally{}
 	if !isHolder {
 		ev.attempts.Close()
 	} else if err := ev.attempts.Drain(ev.env.SNAT.Zone, func(e *conntrack.Entry) {
-		tried.add(target{snat.RouteOf(e.Mark), ev.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
+		attemptCounts.add(target{snat.RouteOf(e.Mark), ev.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
 	}); err != nil {
 		ev.env.Log.Warn("cannot follow the partners' health", "error", err)
 	}
-	return tried
+	return attemptCounts
 }
 
 // adoptOthersFailures copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's
 // report only for the VIPs which that gateway holds.
-func (ev *evaluator) adopt(now time.Time) {
+func (ev *evaluator) adoptOthersFailures(now time.Time) {
 	holders := map[netip.Addr]string{}
 	for _, s := range ev.env.States() {
 		if s.Role != election.Holder {

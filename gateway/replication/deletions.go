@@ -22,27 +22,27 @@ import (
 // Repairs begin at least repairEvery apart. A slow repair lengthens that interval to ten times its own duration, up to
 // routineResyncEvery. So after a repair of 1 s, the next one begins no sooner than 10 s after the first began.
 const (
-	routineEvery  = 30 * time.Second
-	repairEvery   = 4 * time.Second
-	flushDuration = 200 * time.Millisecond // the least wait before a new snapshot, so that a flush can finish
+	routineResyncEvery = 30 * time.Second
+	repairEvery        = 4 * time.Second
+	flushDuration      = 200 * time.Millisecond // the least wait before a new snapshot, so that a flush can finish
 )
 
 // deletions tracks when other software has deleted a standby's conntrack entries, and when to fetch them again.
 type deletions struct {
-	damaged     bool // no snapshot has arrived since the last damage
-	damagedAt   time.Time
-	repeatedAt  time.Time // when damage last came within problemWindow of earlier damage; the status reports that
-	repairBegan time.Time
-	nextRepair  time.Time
-	nextRoutine time.Time // when the stream restarts for routine deletions; in the past if no restart is planned
+	damaged         bool // no snapshot has arrived since the last damage
+	damagedAt       time.Time
+	repeatedAt      time.Time // when damage last came within problemWindow of earlier damage; the status reports that
+	repairBegan     time.Time
+	nextRepair      time.Time
+	routineResyncAt time.Time // when the stream restarts for routine deletions; in the past if no restart is planned
 }
 
 // noteDeletion is called for each entry that another program deletes while this gateway is a standby.
 func (p *replicator) noteDeletion(f flows.Flow) {
 	p.mu.Lock()
-	known := p.deletions.damaged && p.interrupt == nil // p.interrupt is nil while no stream is running
+	alreadyRecorded := p.deletions.damaged && p.interrupt == nil // p.interrupt is nil while no stream is running
 	p.mu.Unlock()
-	if known {
+	if alreadyRecorded {
 		return
 	}
 	// The tombstones know what has been removed from the cluster state, and have the current plan.
@@ -65,9 +65,9 @@ func (p *replicator) noteDeletion(f flows.Flow) {
 func (p *replicator) planRoutineResync() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if d := &p.deletions; time.Now().After(d.nextRoutine) {
-		wait := max(flushDuration, time.Until(d.nextRoutine.Add(routineEvery)))
-		d.nextRoutine = time.Now().Add(wait)
+	if d := &p.deletions; time.Now().After(d.routineResyncAt) {
+		wait := max(flushDuration, time.Until(d.routineResyncAt.Add(routineResyncEvery)))
+		d.routineResyncAt = time.Now().Add(wait)
 		time.AfterFunc(wait, func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
@@ -124,12 +124,12 @@ func (p *replicator) awaitRepair(ctx context.Context) bool {
 // noteCaughtUp is called when a stream has caught up with the holder, and reports whether the table is free of damage. snapshot
 // says whether the stream began with a snapshot. If damage remains, noteCaughtUp ends the stream, so that a repair follows. The
 // caller holds p.mu.
-func (p *replicator) repaired(snapshot bool) bool {
+func (p *replicator) noteCaughtUp(snapshot bool) bool {
 	switch d := &p.deletions; {
 	case !d.damaged:
 	case snapshot && p.interrupt != nil: // the stream still runs, so no damage came during the snapshot
 		d.damaged = false
-		d.nextRepair = d.repairBegan.Add(min(max(repairEvery, 10*time.Since(d.repairBegan)), routineEvery))
+		d.nextRepair = d.repairBegan.Add(min(max(repairEvery, 10*time.Since(d.repairBegan)), routineResyncEvery))
 	default:
 		p.endStream()
 	}

@@ -112,10 +112,10 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 		m.server.Blocks[vip.String()] = cfg.Blocks.ID(vip)
 	}
 	if cfg.Recorder != nil {
-		recorded := *cfg.Recorder
-		recorded.Anchors = m.anchors
-		recorded.Blocks = cfg.Blocks
-		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
+		recorderConfig := *cfg.Recorder
+		recorderConfig.Anchors = m.anchors
+		recorderConfig.Blocks = cfg.Blocks
+		m.audit = recorder.New(recorderConfig, m.Zone, m.listener.Load, log)
 	}
 	for _, policyRoute := range cfg.PolicyRoutes {
 		p := &replicator{
@@ -304,9 +304,9 @@ func (m *Mirror) Problems() []cluster.Problem {
 func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
-		refuses := p.refuses()
+		rejectsEntries := p.rejectsEntries()
 		p.mu.Unlock()
-		if refuses && p.publisher.feed.Load() == nil {
+		if rejectsEntries && p.publisher.feed.Load() == nil {
 			problems = append(problems, cluster.Problem{Repeat: true, Harm: cluster.Conntrack.Of(p.scope.VIP)})
 		}
 	}

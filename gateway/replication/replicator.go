@@ -31,23 +31,23 @@ type replicator struct {
 	publisher publisher
 	reelected chan struct{} // signals that this gateway was elected again, in a newer term
 
-	mu           sync.Mutex
-	follower     *stream.Follower // the current stream, while another gateway holds the VIP
-	interrupt    func()           // ends that stream
-	bytes        uint64           // sent or received in streams that have ended
-	snapshots    uint64           // sent in streams that have ended
-	streamError  string           // why the last stream ended; "" while in sync
-	failingSince time.Time        // since when streamError has been set
-	have         flows.Position   // the last batch of changes that this kernel has, and its election term
-	exact        bool             // this kernel has no changes beyond that position
-	hadAllFlows  bool             // this kernel had all flows of the last holder
-	tableWasFull bool             // the kernel rejected entries for lack of room; they are yet to be fetched
-	rejectedSome bool             // the kernel rejected some of the current holder's entries
-	extendedAt   time.Time        // when all entries last got a standby's timeouts; zero: they are a holder's
-	refused      uint64           // how many entries this kernel has rejected
-	refusal      string           // the kernel's last reason
-	refusedAt    time.Time
-	deletions    deletions // whether other software has deleted replicated entries ("damage")
+	mu            sync.Mutex
+	follower      *stream.Follower // the current stream, while another gateway holds the VIP
+	interrupt     func()           // ends that stream
+	bytes         uint64           // sent or received in streams that have ended
+	snapshots     uint64           // sent in streams that have ended
+	streamError   string           // why the last stream ended; "" while in sync
+	failingSince  time.Time        // since when streamError has been set
+	streamPos     flows.Position   // the last batch of changes that this kernel has, and its election term
+	exactlyAtPos  bool             // this kernel has no changes beyond that position
+	hadAllFlows   bool             // this kernel had all flows of the last holder
+	tableWasFull  bool             // the kernel rejected entries for lack of room; they are yet to be fetched
+	rejectedSome  bool             // the kernel rejected some of the current holder's entries
+	extendedAt    time.Time        // when all entries last got a standby's timeouts; zero: they are a holder's
+	rejectedCount uint64           // how many entries this kernel has rejected
+	lastRejection string           // the kernel's last reason
+	rejectedAt    time.Time
+	deletions     deletions // whether other software has deleted replicated entries ("damage")
 }
 
 // role names the holder of a VIP, which decides whether this gateway publishes or follows.
@@ -68,11 +68,11 @@ func (p *replicator) run(ctx context.Context) error {
 	for {
 		changed := p.mirror.Election.Changed()
 		s := p.mirror.Election.State(p.scope.VIP)
-		excluded, sure := p.mirror.Election.ExcludedByNodeSelector(p.scope.VIP)
+		excluded, labelsKnown := p.mirror.Election.ExcludedByNodeSelector(p.scope.VIP)
 		elected := role{s.Holder, s.Term, s.Since, excluded && s.Holder != p.mirror.Name}
 		switch feed := p.publisher.feed.Load(); {
 		// If this gateway's Node labels are not known yet, as after a restart, do nothing, so that its entries are kept.
-		case !sure:
+		case !labelsKnown:
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
 			// This gateway knows no holder now.
 			if current.holder != "" && !holderUnknown {
@@ -126,9 +126,9 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 		}
 		// Conntrack events are published from here on, and snapshots (copies of the whole table) cover the earlier ones.
 		// diverged means that this kernel's table had a change that came from no holder.
-		have, exact := p.position()
+		streamPos, exactlyAtPos := p.position()
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
-			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
+			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, streamPos, exactlyAtPos && !diverged, holderTable{p})
 		})
 		select {
 		case p.mirror.becameHolder <- struct{}{}:
@@ -156,10 +156,10 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 			p.mirror.server.Retire(p.scope.VIP.String())
 			cancel()
 			running.Wait()
-			b, have := feed.Stats(), feed.Position()
+			b, streamPos := feed.Stats(), feed.Position()
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.have, p.exact = have, err == nil
+			p.streamPos, p.exactlyAtPos = streamPos, err == nil
 			p.deletions.damaged = false
 			p.bytes, p.snapshots = p.bytes+b.Bytes, p.snapshots+b.Snapshots
 		}
@@ -183,7 +183,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 // otherwise stay for a day.
 func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 	p.mu.Lock()
-	p.have, p.exact, p.hadAllFlows, p.extendedAt = flows.Position{}, false, false, time.Time{}
+	p.streamPos, p.exactlyAtPos, p.hadAllFlows, p.extendedAt = flows.Position{}, false, false, time.Time{}
 	p.mu.Unlock()
 	p.mirror.audit.Unsynced(p.scope.VIP)
 	if !reconcile.Pause(ctx, restoreDelay) {
@@ -196,7 +196,7 @@ func (p *replicator) deleteEntries(ctx context.Context, _ role) {
 
 // position returns the last batch of changes that this kernel has. exactlyAtPos means that the table has exactly the changes up
 // to there, so that a stream can resume without a snapshot.
-func (p *replicator) position() (have flows.Position, exact bool) {
+func (p *replicator) position() (streamPos flows.Position, exactlyAtPos bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// If other software has deleted entries, claim to have nothing. Should this gateway be elected now, it then fetches another
@@ -204,7 +204,7 @@ func (p *replicator) position() (have flows.Position, exact bool) {
 	if p.deletions.damaged {
 		return flows.Position{}, false
 	}
-	return p.have, p.exact && !p.rejectedSome
+	return p.streamPos, p.exactlyAtPos && !p.rejectedSome
 }
 
 // clearExtended records that the entries no longer have a standby's long timeouts, and reports whether they had them until now.
@@ -219,7 +219,7 @@ func (p *replicator) clearExtended() bool {
 // restoreTimeouts gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
 func (p *replicator) restoreTimeouts(ctx context.Context) {
 	began := time.Now()
-	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
+	switch n, err := restoreEntries(ctx, p.scope, *p.mirror.timeouts.Load()); {
 	case err == nil:
 		p.log.Info("connections taken over", "changed", n, "took_ms", time.Since(began).Milliseconds())
 	case ctx.Err() == nil:
@@ -267,7 +267,7 @@ const (
 func (p *replicator) follow(ctx context.Context, r role) {
 	p.mu.Lock()
 	hadAllFlows := p.hadAllFlows && !p.rejectedSome
-	p.exact, p.rejectedSome, p.tableWasFull = p.exact && !p.rejectedSome, false, false
+	p.exactlyAtPos, p.rejectedSome, p.tableWasFull = p.exactlyAtPos && !p.rejectedSome, false, false
 	p.streamError, p.failingSince, p.hadAllFlows = "the first snapshot has not arrived", time.Now(), false
 	p.mu.Unlock()
 	reconcile.Pause(ctx, followDelay)
@@ -300,11 +300,11 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		}
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
-			have, exact := p.position()
-			// Have, Exact and Whole tell the holder what this kernel has. InStep is called once the kernel has caught up.
+			streamPos, exactlyAtPos := p.position()
+			// Have, Exact and HadAllFlows tell the holder what this kernel has. OnCaughtUp is called once the kernel has caught up.
 			s := &stream.Follower{
-				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
-				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: hadAllFlows, InStep: func(snapshot bool) {
+				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
+				Table: &standbyTable{replicator: p, writer: w}, Have: streamPos, Exact: exactlyAtPos && !p.publisher.hasDiverged(), HadAllFlows: hadAllFlows, OnCaughtUp: func(snapshot bool) {
 					loop.Recovered()
 					p.mirror.Election.MarkSynced(p.scope.VIP)
 					if p.markSynced(r.holder, snapshot) {
@@ -324,7 +324,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			interrupt()
 			p.mu.Lock()
 			p.bytes += s.Bytes()
-			p.have, p.exact = s.Position()
+			p.streamPos, p.exactlyAtPos = s.Position()
 			p.mu.Unlock()
 		}
 		if ctx.Err() == nil {
@@ -355,7 +355,7 @@ func (p *replicator) resync() {
 func (p *replicator) markSynced(holder string, snapshot bool) (extendTimeouts bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.repaired(snapshot) { // entries that other software has deleted are still missing
+	if !p.noteCaughtUp(snapshot) { // entries that other software has deleted are still missing
 		return false
 	}
 	p.log.Info("in sync with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
@@ -390,16 +390,16 @@ func (p *replicator) problem() string {
 		return "another program keeps deleting its replicated conntrack entries on this host: find and stop what runs conntrack -F or -D"
 	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:
 		return "its connections are not replicated to this gateway: " + p.streamError
-	case p.refuses():
-		return fmt.Sprintf("this kernel rejected %d replicated conntrack entries, most recently: %s", p.refused, p.refusal)
+	case p.rejectsEntries():
+		return fmt.Sprintf("this kernel rejected %d replicated conntrack entries, most recently: %s", p.rejectedCount, p.lastRejection)
 	}
 	return ""
 }
 
 // rejectsEntries reports whether the kernel has rejected entries within problemWindow. On a standby, it also reports true for
 // as long as the entries for which the table had no room are missing. The caller holds p.mu.
-func (p *replicator) refuses() bool {
-	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
+func (p *replicator) rejectsEntries() bool {
+	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.rejectedAt.IsZero() && time.Since(p.rejectedAt) < problemWindow
 }
 
 // refetchIfRoom fetches the entries for which the table had no room, once the table is less than 80% full.
@@ -418,21 +418,21 @@ func (p *replicator) refetchIfRoom() {
 }
 
 // recordRejection records that the kernel has rejected replicated entries.
-func (p *replicator) refuse(err error) {
+func (p *replicator) recordRejection(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refused += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
+	p.rejectedCount += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
 	p.rejectedSome, p.tableWasFull = true, p.tableWasFull || errors.Is(err, conntrack.ErrNoRoom)
-	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
-	if time.Since(p.refusedAt) > problemWindow {
-		p.log.Warn("the kernel rejects replicated conntrack entries", "error", p.refusal)
+	p.lastRejection, _, _ = strings.Cut(err.Error(), "\n")
+	if time.Since(p.rejectedAt) > problemWindow {
+		p.log.Warn("the kernel rejects replicated conntrack entries", "error", p.lastRejection)
 	}
-	p.refusedAt = time.Now()
+	p.rejectedAt = time.Now()
 }
 
 func (p *replicator) replication() status.Replication {
 	p.mu.Lock()
-	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.refused}
+	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.rejectedCount}
 	if p.follower != nil {
 		r.InSync = p.follower.Synced()
 		r.Bytes += p.follower.Bytes()
@@ -451,12 +451,12 @@ func (p *replicator) replication() status.Replication {
 
 // restoreEntries gives a standby's entries the normal timeouts, and exempts them from TCP window checks. It returns how many it
 // had to change, and stops early if the context ends.
-func restore(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
+func restoreEntries(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
 	w, err := conntrack.NewWriter()
 	if err != nil {
 		return 0, err
 	}
 	defer w.Close()
 	defer context.AfterFunc(ctx, w.Close)()
-	return s.Restore(w, t)
+	return s.RestoreForHolder(w, t)
 }

@@ -24,7 +24,7 @@ type standbyTable struct {
 
 // Flows returns every conntrack entry of the VIP, also those that are not replicated in their present state. The standby
 // compares them with the holder's snapshot, and deletes those that the holder lacks.
-func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.Table() }
+func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.PossibleFlows() }
 
 // Live returns only the entries that are replicated flows now.
 func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
@@ -51,7 +51,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 		return err
 	}
 	if err != nil {
-		t.replicator.refuse(err)
+		t.replicator.recordRejection(err)
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	}
 	defer w.Close()
 	if err := h.replicator.scope.Adopt(w, changes, *m.timeouts.Load()); err != nil {
-		h.replicator.refuse(err)
+		h.replicator.recordRejection(err)
 	}
 	return nil
 }

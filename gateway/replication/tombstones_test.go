@@ -42,7 +42,7 @@ func TestWhatIsOverIsNotTakenOver(t *testing.T) {
 		}
 	}
 	f = flows.Flow{Key: flows.Key{Src: pod, Dst: caller}}
-	if e.addrs = nil; e.has(f) {
+	if e.deletedPodAddrs = nil; e.has(f) {
 		t.Error("a pod's own connection is taken for a callback")
 	}
 	f.Mark = 7 << 16

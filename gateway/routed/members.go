@@ -38,8 +38,8 @@ type cloudMembers struct {
 
 // gateway is another gateway's host on the segment.
 type gateway struct {
-	name   string
-	listed time.Time // when the gossip protocol last listed it as a member
+	name       string
+	lastListed time.Time // when the gossip protocol last listed it as a member
 	// quietSince is when its silence on the segment began. A hello frame from it resets this time. So does gossip's finding that
 	// it is down, because its silence is then expected.
 	quietSince time.Time
@@ -51,14 +51,14 @@ type nodeMACs = map[netip.Addr]net.HardwareAddr
 func newMembers(cfg Config, former segment.Members, now time.Time) members {
 	m := members{cfg: cfg, gateways: map[netip.Addr]*gateway{}, nodes: former.Nodes}
 	for _, addr := range former.Gateways {
-		m.gateways[addr] = &gateway{listed: now, quietSince: now}
+		m.gateways[addr] = &gateway{lastListed: now, quietSince: now}
 	}
 	return m
 }
 
 // refresh updates the list of gateways from gossip, and returns the segment's members. nodesKnown is false until the cluster
 // state, snap, has been loaded.
-func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (segment.Members, nodeMACs) {
+func (m *members) refresh(snap cluster.Snapshot, nodesKnown bool, now time.Time) (segment.Members, nodeMACs) {
 	alive := map[netip.Addr]bool{}
 	for _, member := range m.cfg.Members() {
 		addr := member.Addr.Addr()
@@ -71,7 +71,7 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 		}
 		// Count the gateway as alive only if gossip has heard it within half of silentAfter. Otherwise one that has just died
 		// would be reported as silent on the segment.
-		if m.gateways[addr].listed = now; member.Alive && now.Sub(member.LastHeard) < silentAfter/2 {
+		if m.gateways[addr].lastListed = now; member.Alive && now.Sub(member.LastHeard) < silentAfter/2 {
 			m.gateways[addr].name, alive[addr] = member.Name, true
 		}
 	}
@@ -79,7 +79,7 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 		if !alive[addr] { // a gateway that is down is expected to be silent
 			g.quietSince = now
 		}
-		if now.Sub(g.listed) > rememberFor {
+		if now.Sub(g.lastListed) > rememberFor {
 			delete(m.gateways, addr)
 		}
 	}
@@ -88,14 +88,14 @@ func (m *members) current(snap cluster.Snapshot, hasView bool, now time.Time) (s
 		return all, nil
 	}
 	// Of calls withNodes again only if one of the last three arguments has changed.
-	c := m.cloudCache.Of(func() cloudMembers { return m.withNodes(all, snap, hasView) }, all, snap.Nodes, hasView)
+	c := m.cloudCache.Of(func() cloudMembers { return m.withNodes(all, snap, nodesKnown) }, all, snap.Nodes, nodesKnown)
 	return c.Members, c.macs
 }
 
 // withNodes adds the cluster's nodes to all, and computes the MAC of each member.
-func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView bool) cloudMembers {
+func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, nodesKnown bool) cloudMembers {
 	macs := nodeMACs{}
-	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; hasView {
+	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; nodesKnown {
 		// A node has a VXLAN endpoint address in each family, but uses only one on the segment. Its MAC is derived from that one.
 		// ends maps each of the node's addresses to it.
 		var ends map[netip.Addr]netip.Addr
@@ -111,7 +111,7 @@ func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, hasView 
 }
 
 // recordHeard records the gateways whose hello frames, with these source MACs, have arrived on the segment.
-func (m *members) heard(macs []net.HardwareAddr, now time.Time) {
+func (m *members) recordHeard(macs []net.HardwareAddr, now time.Time) {
 	for addr, g := range m.gateways {
 		if slices.ContainsFunc(macs, func(mac net.HardwareAddr) bool { return bytes.Equal(mac, segment.MACOf(addr)) }) {
 			g.quietSince = now

@@ -44,8 +44,8 @@ type Config struct {
 	// SendsCopies is true if the cloud accepts packets from a cloud VIP at one gateway only. After a failover, that is still the
 	// old holder until the cloud has moved the VIP. Meanwhile the new holder sends copies of its outgoing packets to the other
 	// gateways, which forward them to the partners.
-	Copies  bool
-	Members func() []gossip.Member
+	SendsCopies bool
+	Members     func() []gossip.Member
 }
 
 // Announcer implements holder.Announcer for routed VIPs, whose packets the network may deliver to any gateway. It maintains the
@@ -65,15 +65,15 @@ type Announcer struct {
 	members members
 	exits   map[netip.Addr]*relay.Exit // by cloud VIP: the interface and router by which its packets leave
 
-	mu           sync.Mutex
-	nodes        []cluster.Node
-	underlays    []string               // the interfaces that carry the segment's packets
-	hasView      bool                   // Learn has set nodes at least once
-	ready        bool                   // at least once
-	failure      string                 // the error of the last syncSegment, or ""
-	uplinkFaults map[netip.Addr]string  // by VIP: why its packets cannot leave this host, or ""
-	silent       []string               // gateways that are alive, but not heard on the segment
-	detours      map[netip.Addr]*detour // by held VIP: the packets that came by way of another gateway
+	mu             sync.Mutex
+	nodes          []cluster.Node
+	underlays      []string               // the interfaces that carry the segment's packets
+	nodesKnown     bool                   // Learn has set nodes at least once
+	relayInstalled bool                   // at least once
+	failure        string                 // the error of the last syncSegment, or ""
+	uplinkFaults   map[netip.Addr]string  // by VIP: why its packets cannot leave this host, or ""
+	silentGateways []string               // gateways that are alive, but not heard on the segment
+	detours        map[netip.Addr]*detour // by held VIP: the packets that came by way of another gateway
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
@@ -144,7 +144,7 @@ func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = ma
 func (a *Announcer) Learn(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.hasView = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
+	if a.nodesKnown = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
 		a.nodes = nodes
 		a.Wake()
 	}
@@ -167,9 +167,9 @@ const (
 func (a *Announcer) syncSegment() error {
 	now := time.Now()
 	a.mu.Lock()
-	snap, hasView := cluster.Snapshot{Nodes: a.nodes}, a.hasView
+	snap, nodesKnown := cluster.Snapshot{Nodes: a.nodes}, a.nodesKnown
 	a.mu.Unlock()
-	members, nodes := a.members.current(snap, hasView, now)
+	members, nodes := a.members.refresh(snap, nodesKnown, now)
 	device, err := a.segment.Apply(members)
 	installed, alone := false, len(members.Gateways) == 0
 	if device.Index != 0 {
@@ -180,7 +180,7 @@ func (a *Announcer) syncSegment() error {
 	// frame, and would flood it to every node.
 	if installed && !alone {
 		heard, helloErr := a.hello.Exchange(device)
-		a.members.heard(heard, now)
+		a.members.recordHeard(heard, now)
 		err = errors.Join(err, helloErr)
 	}
 	if installed {
@@ -197,7 +197,7 @@ func (a *Announcer) syncSegment() error {
 	}
 	a.mu.Lock()
 	a.underlays = device.Underlays
-	a.ready, a.failure, a.uplinkFaults, a.silent = a.ready || installed, failure, uplinkFaults, a.members.silent(now)
+	a.relayInstalled, a.failure, a.uplinkFaults, a.silentGateways = a.relayInstalled || installed, failure, uplinkFaults, a.members.silent(now)
 	a.mu.Unlock()
 	a.env.Changed()
 	return err
@@ -206,8 +206,8 @@ func (a *Announcer) syncSegment() error {
 // layout returns the inputs of the relay rules. alone is true if the segment has no other gateway.
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.Layout {
 	l := relay.Layout{
-		Device: vip.SegmentOf(a.cfg.VIPs), Segment: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
-		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, Alone: alone, TunnelPort: a.cfg.Tunnel.Port,
+		Device: vip.SegmentOf(a.cfg.VIPs), SegmentIndex: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
+		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, NoOtherGateway: alone, TunnelPort: a.cfg.Tunnel.Port,
 	}
 	for _, v := range a.cfg.VIPs {
 		if v.AnchorRanges != nil && !v.Anchor.IsValid() {
@@ -215,7 +215,7 @@ func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.L
 			continue
 		}
 		routed := relay.Routed{VIP: v}
-		if v.Cloud && a.cfg.Copies && a.mayCopy(v.Addr) {
+		if v.Cloud && a.cfg.SendsCopies && a.mayCopy(v.Addr) {
 			a.findExit(v)
 			routed.Exit = a.exits[v.Addr]
 		}
@@ -259,7 +259,7 @@ func defaultUplinks(v6 bool) (names []string) {
 // uplinkFault returns why packets of the VIP cannot leave this host, or "". uplinks are the interfaces of the default route of
 // the VIP's family. An interface that merely carries the segment does not count, because it may lead only to the other gateways.
 func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
-	if v.Cloud && a.cfg.Copies && a.exits[v.Addr] == nil {
+	if v.Cloud && a.cfg.SendsCopies && a.exits[v.Addr] == nil {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
 	switch {
@@ -287,7 +287,7 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 func (a *Announcer) Unfit(v vip.VIP) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.ready {
+	if !a.relayInstalled {
 		return "the gateways' segment is not set up: " + a.failure
 	}
 	return cmp.Or(a.uplinkFaults[v.Addr], a.healthFault(v))
@@ -303,7 +303,7 @@ func (a *Announcer) Drain(context.Context) {}
 // Settle is told whether the cloud delivers a cloud VIP to this host yet. While settled is false, the VIP's outgoing packets are
 // copied to the other gateways (see Config.SendsCopies). The VIP then cannot use the fast path, which makes no copies.
 func (a *Announcer) Settle(v vip.VIP, settled bool) error {
-	return errors.Join(a.env.Fence.AllowBypass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
+	return errors.Join(a.env.Fence.AllowBypass(v.Addrs(), settled), a.relay.SetSettled(v.Source(), settled))
 }
 
 // Counts returns how many packets of each VIP have been relayed.

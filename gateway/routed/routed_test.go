@@ -43,7 +43,7 @@ func TestADetourIsNoProblemIfNothingMovesTheRoute(t *testing.T) {
 	}{
 		"BGP":           {problems: 1},
 		"load balancer": {cfg: Config{HealthPort: 80}, cloud: true, problems: 1},
-		"mover":         {cfg: Config{Copies: true}, cloud: true},
+		"mover":         {cfg: Config{SendsCopies: true}, cloud: true},
 		"static route":  {cloud: true, notes: 1},
 	} {
 		var s status.Status
@@ -63,9 +63,9 @@ func TestMembersOutlastARestartAndAreReportedWhenSilent(t *testing.T) {
 		t.Helper()
 		now = now.Add(d)
 		listed = []gossip.Member{{Name: "a", Addr: netip.AddrPortFrom(self, 1)}, {Name: "b", Addr: netip.AddrPortFrom(b, 1), Alive: alive, LastHeard: now}}
-		got, _ := m.current(cluster.Snapshot{}, false, now)
+		got, _ := m.refresh(cluster.Snapshot{}, false, now)
 		if heard {
-			m.heard([]net.HardwareAddr{segment.MACOf(b)}, now)
+			m.recordHeard([]net.HardwareAddr{segment.MACOf(b)}, now)
 		}
 		if !slices.Equal(got.Gateways, gateways) || !slices.Equal(m.silent(now), silent) {
 			t.Errorf("gateways %v, silent %q; want %v, %q", got.Gateways, m.silent(now), gateways, silent)
@@ -85,7 +85,7 @@ func TestCloudMembersFollowTheViewAndGossip(t *testing.T) {
 	m := newMembers(cfg, segment.Members{Nodes: []netip.Addr{c}}, time.Now())
 	has := func(viewed bool, want ...netip.Addr) {
 		t.Helper()
-		if got, macs := m.current(snap, viewed, time.Now()); !slices.Equal(slices.Concat(got.Gateways, got.Nodes), want) || len(macs) != len(want) {
+		if got, macs := m.refresh(snap, viewed, time.Now()); !slices.Equal(slices.Concat(got.Gateways, got.Nodes), want) || len(macs) != len(want) {
 			t.Errorf("got %v with the MACs %v, want %v", got, macs, want)
 		}
 	}

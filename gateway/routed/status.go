@@ -82,7 +82,7 @@ func (a *Announcer) Describe(s *status.Status) {
 	if a.failure != "" {
 		problem(device, cluster.Misconfigured, cluster.Drop, "cannot set up the gateways' segment: %s", a.failure)
 	}
-	for _, name := range a.silent {
+	for _, name := range a.silentGateways {
 		problem(device, cluster.Misconfigured, cluster.Drop, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
 			"allow UDP port %d between the gateways, and give all of them the same routed VIPs and --segment-port", name, a.cfg.Port)
 	}
@@ -107,7 +107,7 @@ func (a *Announcer) Describe(s *status.Status) {
 func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
 	switch {
-	case v.Cloud && cfg.Copies:
+	case v.Cloud && cfg.SendsCopies:
 		// The program of --mover moves this VIP through the cloud's API, and package mover reports it if that fails.
 	case v.Cloud && cfg.HealthPort == 0:
 		// There is neither such a program nor a health check, so nothing makes the cloud follow the holder. Relaying is

@@ -38,7 +38,7 @@ func routes(s status.Status) List[Route] {
 	}
 	for _, r := range s.Routes {
 		out := route(r.Name)
-		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes
+		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes
 		out.Connections, out.Fullest = r.Connections, r.Fullest
 	}
 	routesOfVIP := map[cluster.Object][]string{}
@@ -104,5 +104,5 @@ func outage(vips []status.VIP, gateways []status.Gateway) *Outage {
 		return nil
 	}
 	slices.Sort(routes)
-	return &Outage{Routes: truncate(slices.Compact(routes), mostOfOutage), Missing: missing}
+	return &Outage{Routes: truncate(slices.Compact(routes), mostRoutesOfOutage), Missing: missing}
 }

@@ -59,8 +59,8 @@ func TestAViewNamesNoPodsAndIsSmall(t *testing.T) {
 	if err != nil || len(text) > 10_000 || strings.Contains(string(text), "secret-name") {
 		t.Errorf("%d bytes: %v", len(text), err)
 	}
-	if v.Problems.More != 19_950 || len(v.Nodes.First) != 3 || v.Nodes.First[0] != (Node{"n1", 13334}) || v.Nodes.First[2] != (Node{"n3", 0}) {
-		t.Errorf("more problems %d, nodes %+v", v.Problems.More, v.Nodes)
+	if v.Problems.Omitted != 19_950 || len(v.Nodes.First) != 3 || v.Nodes.First[0] != (Node{"n1", 13334}) || v.Nodes.First[2] != (Node{"n3", 0}) {
+		t.Errorf("more problems %d, nodes %+v", v.Problems.Omitted, v.Nodes)
 	}
 	if lag := v.VIPs[0].Standbys[0].LagMilliseconds; lag != 1 {
 		t.Errorf("lag %v", lag)

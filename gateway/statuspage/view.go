@@ -35,48 +35,48 @@ type View struct {
 	Problems List[cluster.Problem] `json:"problems"`
 
 	// The first screen has the same summary as `sallyport status`.
-	Faults   int                 `json:"faults"`          // how many things are wrong
-	Causes   List[summary.Cause] `json:"causes"`          // the faults, with similar ones grouped
-	Doubt    string              `json:"doubt,omitempty"` // shown if there are no faults, but serious notes
-	Notes    List[summary.Cause] `json:"notes"`
-	Holdings []summary.Holding   `json:"holdings"`         // the VIPs of each gateway
-	Blocks   []summary.Block     `json:"blocks,omitempty"` // the CIDRs of further egress IPs that move with a VIP
-	Free     string              `json:"free"`             // the VIPs that no route uses, written as address ranges
+	Faults        int                 `json:"faults"`          // how many things are wrong
+	Causes        List[summary.Cause] `json:"causes"`          // the faults, with similar ones grouped
+	NotesHeadline string              `json:"doubt,omitempty"` // shown if there are no faults, but serious notes
+	Notes         List[summary.Cause] `json:"notes"`
+	Holdings      []summary.Holding   `json:"holdings"`         // the VIPs of each gateway
+	Blocks        []summary.Block     `json:"blocks,omitempty"` // the CIDRs of further egress IPs that move with a VIP
+	Free          string              `json:"free"`             // the VIPs that no route uses, written as address ranges
 }
 
 // List is the start of a list, and the number of items that were left out.
 type List[T any] struct {
-	First []T `json:"first"`
-	More  int `json:"more"` // left out
+	First   []T `json:"first"`
+	Omitted int `json:"more"` // left out
 }
 
 // VIP is a VIP and what this gateway knows of its holders.
 type VIP struct {
-	VIP      netip.Addr   `json:"vip"`
-	Holder   string       `json:"holder"` // "" for nobody
-	Held     bool         `json:"held"`   // by this gateway
-	Term     uint64       `json:"term"`   // of the leader election
-	Voters   []string     `json:"voters"`
-	Replicas int          `json:"replicas"`           // the configured number of gateways
-	Barred   string       `json:"barred,omitempty"`   // why this gateway is not eligible to hold the VIP
-	Nodes    string       `json:"nodes,omitempty"`    // the node selectors in the options node= and prefer= of --vip
-	Excluded bool         `json:"excluded,omitempty"` // this gateway's node does not match node=
-	Routes   List[string] `json:"routes"`             // that use the VIP
-	Free     bool         `json:"free"`               // no route uses the VIP
+	VIP            netip.Addr   `json:"vip"`
+	Holder         string       `json:"holder"` // "" for nobody
+	Held           bool         `json:"held"`   // by this gateway
+	Term           uint64       `json:"term"`   // of the leader election
+	Voters         []string     `json:"voters"`
+	Replicas       int          `json:"replicas"`           // the configured number of gateways
+	WhyIneligible  string       `json:"barred,omitempty"`   // why this gateway is not eligible to hold the VIP
+	Nodes          string       `json:"nodes,omitempty"`    // the node selectors in the options node= and prefer= of --vip
+	ExcludedByNode bool         `json:"excluded,omitempty"` // this gateway's node does not match node=
+	Routes         List[string] `json:"routes"`             // that use the VIP
+	Free           bool         `json:"free"`               // no route uses the VIP
 	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InSync says
 	// whether this gateway, as a standby, has caught up.
-	Replicated  bool          `json:"replicated"`
-	InStep      bool          `json:"inStep"`
-	Standbys    []Standby     `json:"standbys"`
-	Connections int           `json:"connections"`
-	Worst       *status.Ports `json:"worst,omitempty"` // source ports used towards the fullest destination; nil: none
-	Periods     []Period      `json:"spells"`          // the history of the VIP's holders
+	Replicated   bool          `json:"replicated"`
+	InSync       bool          `json:"inStep"`
+	Standbys     []Standby     `json:"standbys"`
+	Connections  int           `json:"connections"`
+	FullestPorts *status.Ports `json:"worst,omitempty"` // source ports used towards the fullest destination; nil: none
+	Periods      []Period      `json:"spells"`          // the history of the VIP's holders
 }
 
 // Standby is a standby that follows this gateway.
 type Standby struct {
 	Name            string  `json:"name"`
-	InStep          bool    `json:"inStep"`
+	InSync          bool    `json:"inStep"`
 	LagMilliseconds float64 `json:"lagMilliseconds"` // rounded, so that an idle gateway's view does not change
 }
 
@@ -89,12 +89,12 @@ type Gateway struct {
 
 // Host is a partner's host name that a route uses.
 type Host struct {
-	Name      string       `json:"name"`
-	VIP       netip.Addr   `json:"vip"`
-	Addresses []netip.Addr `json:"addresses"`         // the first few of those that DNS has now
-	More      int          `json:"more"`              // how many of the current addresses were left out
-	Before    int          `json:"before"`            // how many earlier addresses are still known
-	Trouble   string       `json:"trouble,omitempty"` // why the name could not be resolved
+	Name            string       `json:"name"`
+	VIP             netip.Addr   `json:"vip"`
+	Addresses       []netip.Addr `json:"addresses"`         // the first few of those that DNS has now
+	Omitted         int          `json:"more"`              // how many of the current addresses were left out
+	FormerAddresses int          `json:"before"`            // how many earlier addresses are still known
+	Failure         string       `json:"trouble,omitempty"` // why the name could not be resolved
 }
 
 // Node is a node of the cluster.
@@ -111,13 +111,13 @@ type Dropped struct {
 
 // The most items of each kind that the page shows.
 const (
-	mostRoutes    = 500
-	mostNodes     = 200
-	mostHosts     = 500
-	mostAddresses = 8
-	mostOfVIP     = 5
-	mostOfOutage  = 10
-	mostProblems  = 50
+	mostRoutes          = 500
+	mostNodes           = 200
+	mostHosts           = 500
+	mostAddressesOfHost = 8
+	mostRoutesOfVIP     = 5
+	mostRoutesOfOutage  = 10
+	mostProblems        = 50
 )
 
 // Site is what a gateway knows beyond its status.
@@ -136,7 +136,7 @@ func BuildView(s status.Status, site Site) View {
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
 		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: truncate(s.Problems, mostProblems),
 		Faults: len(faults), Causes: truncate(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
-		Blocks: summary.Blocks(s), Doubt: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(summary.Notes(s.Notes)), mostProblems),
+		Blocks: summary.Blocks(s), NotesHeadline: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(summary.Notes(s.Notes)), mostProblems),
 	}
 	var free []netip.Addr
 	for _, x := range s.VIPs {
@@ -144,16 +144,16 @@ func BuildView(s status.Status, site Site) View {
 			free = append(free, x.Addr)
 		}
 		out := VIP{
-			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.WhyIneligible, Nodes: x.Nodes.String(), Excluded: x.ExcludedByNode,
-			Routes: truncate(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
+			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, WhyIneligible: x.WhyIneligible, Nodes: x.Nodes.String(), ExcludedByNode: x.ExcludedByNode,
+			Routes: truncate(x.Routes, mostRoutesOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
 		}
 		if len(x.Ports) > 0 {
-			out.Worst = &x.Ports[0].Ports
+			out.FullestPorts = &x.Ports[0].Ports
 		}
 		if r := x.Replication; r != nil {
-			out.Replicated, out.InStep = true, r.InSync
+			out.Replicated, out.InSync = true, r.InSync
 			for _, b := range r.Standbys {
-				out.Standbys = append(out.Standbys, Standby{Name: b.Name, InStep: b.InSync, LagMilliseconds: math.Round(b.LagSeconds * 1000)})
+				out.Standbys = append(out.Standbys, Standby{Name: b.Name, InSync: b.InSync, LagMilliseconds: math.Round(b.LagSeconds * 1000)})
 			}
 		}
 		v.VIPs = append(v.VIPs, out)
@@ -171,8 +171,8 @@ func BuildView(s status.Status, site Site) View {
 	hosts := make([]Host, 0, len(s.Names))
 	for _, e := range s.Names {
 		now, before := e.Split()
-		some := truncate(now, mostAddresses)
-		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, More: some.More, Before: len(before), Trouble: e.Failure})
+		some := truncate(now, mostAddressesOfHost)
+		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, Omitted: some.Omitted, FormerAddresses: len(before), Failure: e.Failure})
 	}
 	v.Hosts = truncate(hosts, mostHosts)
 	for _, reason := range slices.Sorted(maps.Keys(s.Dropped)) {
@@ -200,5 +200,5 @@ func podsPerNode(pods []status.Pod, names []string) []Node {
 
 func truncate[T any](all []T, most int) List[T] {
 	n := min(len(all), most)
-	return List[T]{First: append([]T{}, all[:n]...), More: len(all) - n}
+	return List[T]{First: append([]T{}, all[:n]...), Omitted: len(all) - n}
 }

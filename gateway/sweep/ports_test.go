@@ -40,7 +40,7 @@ func newSite(t *testing.T, namespaces ...string) *site {
 func (s *site) sweep() (ports []uint16) {
 	plan, _ := cluster.Build(s.view, nil)
 	s.route, s.sweeper.swept = plan.Routes[0].ID, time.Time{}
-	if err := s.sweeper.Follow(s.view, plan); err != nil {
+	if err := s.sweeper.Update(s.view, plan); err != nil {
 		s.Fatal(err)
 	}
 	left, err := conntrack.Dump(conntrack.Mark{}, func(*conntrack.Entry) bool { return true })

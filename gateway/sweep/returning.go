@@ -32,7 +32,7 @@ import (
 
 // remappedKeptFor is how long a remapped connection is remembered. After that its agent has reset it anyway. The value is the
 // agent's wait before it resets a deleted route's connections, plus the time by which a holder may lag.
-const returnsWithin = 8 * time.Second
+const remappedKeptFor = 8 * time.Second
 
 // remapped is a deleted conntrack entry whose source port SNAT had changed.
 type remapped struct {
@@ -56,7 +56,7 @@ func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var restored []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
-		if time.Since(r.deleted) > returnsWithin || s.change.Owners[r.entry.Pod()] != r.pod {
+		if time.Since(r.deleted) > remappedKeptFor || s.change.Owners[r.entry.Pod()] != r.pod {
 			return true
 		}
 		// public is the entry as the partner sees it: with the VIP in place of a private address that a cloud maps to the VIP.
@@ -105,7 +105,7 @@ type deletedRoute struct {
 
 // loadDeletedRoutes loads the deleted routes that the previous gateway process has saved.
 func (s *Sweeper) loadDeletedRoutes() {
-	text, err := safefile.Read(s.deletedRoutesFile, savedview.Most)
+	text, err := safefile.Read(s.deletedRoutesFile, savedview.MaxSize)
 	if err == nil {
 		err = json.Unmarshal(text, &s.deletedRoutes)
 	}
@@ -126,10 +126,10 @@ func (s *Sweeper) saveDeletedRoutes() {
 }
 
 // recordDeletedRoutes records the routes with the given IDs, which were deleted while they had open connections.
-func (s *Sweeper) recordDeletedRoutes(orphaned map[uint16]bool) {
+func (s *Sweeper) recordDeletedRoutes(routeIDs map[uint16]bool) {
 	maps.DeleteFunc(s.deletedRoutes, func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor })
-	for _, r := range s.routes {
-		if !orphaned[r.ID] {
+	for _, r := range s.markedRoutes {
+		if !routeIDs[r.ID] {
 			continue
 		}
 		if s.deletedRoutes == nil {
@@ -149,7 +149,7 @@ func (s *Sweeper) reportReturns(plan cluster.Plan) {
 			for _, vip := range r.VIPs {
 				// The VIP must be one of this gateway's, and held here now or when the route was deleted.
 				if slices.Contains(s.change.VIPs, vip) && (s.held()[vip] || slices.Contains(record.Held, vip)) {
-					s.notify(vip)
+					s.promptACKs(vip)
 				}
 			}
 		}

@@ -34,14 +34,14 @@ func TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns(t *testing.T) 
 		{name: "the route returns", vip: vip, uid: "first", restored: true},
 		{name: "with another VIP", vip: vip.Next(), uid: "first"},
 		{name: "for another pod", vip: vip, uid: "second"},
-		{name: "too late", vip: vip, uid: "first", away: returnsWithin},
+		{name: "too late", vip: vip, uid: "first", away: remappedKeptFor},
 		{name: "on a standby", vip: vip, uid: "first", standby: true},
 	} {
 		s := newSweeper(uint16(i+1), []netip.Addr{vip})
-		s.notify, s.log = func(netip.Addr) {}, slog.Default()
+		s.promptACKs, s.log = func(netip.Addr) {}, slog.Default()
 		s.held = func() map[netip.Addr]bool { return map[netip.Addr]bool{vip: !c.standby} }
 		follow := func(uid string, plan cluster.Plan) []conntrack.Entry {
-			if err := s.Follow(cluster.Snapshot{Pods: []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}}}}, plan); err != nil {
+			if err := s.Update(cluster.Snapshot{Pods: []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}}}}, plan); err != nil {
 				t.Fatal(err)
 			}
 			left, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Zone == s.index.Zone })

@@ -33,18 +33,18 @@ type Change struct {
 	// Owners maps each pod address to its present pod. Former has the previous pod of each address that has lost its pod since
 	// the last sweep. Former is nil only in a process's first sweep, which checks the entries that an earlier process has left.
 	Owners, Former cluster.Owners
-	LostIDs        cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
+	ChangedIDs     cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
 	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
 	Permissions    cluster.Permissions             // which namespaces each route excludes
-	Revokes        bool                            // a namespace may have lost the permission to use a route
+	MayRevoke      bool                            // a namespace may have lost the permission to use a route
 	// Abandoned is a ct mark. When a node begins to send a UDP flow to another VIP, the gateway's rules put that mark on the
 	// flow's old entry, for the sweep to delete. It is nil if no entry has got the mark since the last sweep.
 	Abandoned *netfilter.Masked
 }
 
 // concernsAllPods reports whether the change can end connections of any pod, and not only those of the pods that have changed.
-func (c *Change) concernsAll() bool {
-	return c.Former == nil || c.Revokes || c.Abandoned != nil || len(c.LostIDs)+len(c.Readdressed) > 0 ||
+func (c *Change) concernsAllPods() bool {
+	return c.Former == nil || c.MayRevoke || c.Abandoned != nil || len(c.ChangedIDs)+len(c.Readdressed) > 0 ||
 		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
 }
 
@@ -53,7 +53,7 @@ func (c *Change) concernsAll() bool {
 func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 	// names has the routes' names by ID. It stays empty, which skips the check of permissions, if none can have been revoked.
 	names := map[uint16]string{}
-	if c.Revokes || c.Former == nil {
+	if c.MayRevoke || c.Former == nil {
 		for _, r := range c.After.Routes {
 			names[r.ID] = r.Name
 		}
@@ -61,7 +61,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 	return func(e *conntrack.Entry) (verdict, uint16) {
 		// Find the present ID of the entry's route. If that route is deleted, or now excludes the pod's namespace, Successor
 		// looks for another route that allows the connection.
-		route, hasRoute := c.LostIDs.Follow(snat.RouteOf(e.Mark))
+		route, hasRoute := c.ChangedIDs.Follow(snat.RouteOf(e.Mark))
 		if !hasRoute {
 			route, hasRoute = c.After.Successor(connectionOf(e))
 		}
@@ -101,10 +101,10 @@ func (c *Change) callerRevoked(e *conntrack.Entry, route uint16) bool {
 		return false
 	}
 	o := e.Original
-	answering := func(p cluster.Plan, route uint16) string {
+	serviceIn := func(p cluster.Plan, route uint16) string {
 		return p.ServiceForEstablished(route, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
 	}
-	before, now := answering(c.Before, snat.RouteOf(e.Mark)), answering(c.After, route)
+	before, now := serviceIn(c.Before, snat.RouteOf(e.Mark)), serviceIn(c.After, route)
 	return now == "" || before != "" && before != now
 }
 

@@ -41,7 +41,7 @@ func TestWhatAnEditDoesToAConnectionAtTheGateway(t *testing.T) {
 		s := newSweeper(51, vips)
 		snap, before := view(func(*cluster.Snapshot) {})
 		s.accumulate(snap, before)
-		s.change.Before, s.change.Former, s.routes = before, cluster.Owners{}, before.Routes
+		s.change.Before, s.change.Former, s.markedRoutes = before, cluster.Owners{}, before.Routes
 		s.accumulate(view(c.edit))
 		out := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: pod, SrcPort: 40000, Dst: partner, DstPort: 443}
 		e := conntrack.Entry{Original: out, Reply: out.Inverse(), Zone: 51, Mark: snat.WithRoute(0, before.Routes[0].ID), Status: conntrack.SeenReply}

@@ -38,19 +38,19 @@ type tenants struct {
 	fair bool          // fair shares are enforced
 	wake chan struct{} // tells a waiting Census that the tenants have changed
 
-	mu           sync.Mutex
-	plan         cluster.Plan
-	knownTenants snat.Tenants // each namespace that has a pod on a route, with that route's limits
-	limitsApply  bool         // a share or a limit could be reached
-	stale        bool         // knownTenants has changed since the last count
-	last         countResult
+	mu             sync.Mutex
+	plan           cluster.Plan
+	knownTenants   snat.Tenants // each namespace that has a pod on a route, with that route's limits
+	limitsApply    bool         // a share or a limit could be reached
+	tenantsChanged bool         // knownTenants has changed since the last count
+	last           countResult
 }
 
 // countResult is the result of one count.
 type countResult struct {
 	namespaces, pods []snat.User        // the connections of each namespace and pod
 	restrictions     []snat.Restriction // whose new connections are rejected or rate-limited
-	restricts        bool               // there are restrictions, or ever were
+	everRestricted   bool               // there are restrictions, or ever were
 	// hidesGrowth means that a namespace could reach its share while conntrack does not grow: a new connection that takes the
 	// port of a closed one replaces its entry.
 	hidesGrowth bool
@@ -66,10 +66,10 @@ func (t *tenants) learn(plan cluster.Plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.limitsApply = limited || (t.fair && len(knownTenants) > 0)
-	t.stale = t.stale || !maps.Equal(knownTenants, t.knownTenants)
+	t.tenantsChanged = t.tenantsChanged || !maps.Equal(knownTenants, t.knownTenants)
 	t.plan = plan
 	t.knownTenants = knownTenants
-	if t.limitsApply && t.stale {
+	if t.limitsApply && t.tenantsChanged {
 		select {
 		case t.wake <- struct{}{}:
 		default:
@@ -81,7 +81,7 @@ func (t *tenants) learn(plan cluster.Plan) {
 func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
 	t.mu.Lock()
 	plan := t.plan
-	t.stale = false
+	t.tenantsChanged = false
 	t.mu.Unlock()
 	result := countResult{shareRoom: math.MaxInt}
 	result.namespaces, result.pods = usage.Users(plan)
@@ -94,7 +94,7 @@ func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntra
 	result.limitRoom = room
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	result.restricts = t.last.restricts || len(result.restrictions) > 0
+	result.everRestricted = t.last.everRestricted || len(result.restrictions) > 0
 	// Scope leaves out the figures that only describe a restriction, and do not affect its rules.
 	changed = !slices.EqualFunc(result.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
 	t.last = result
@@ -122,19 +122,19 @@ func (t *tenants) pollInterval(growing bool) time.Duration {
 
 // countIsDue reports whether to count early. cost is the CPU time of the last count, and grown is the number of conntrack entries
 // added since.
-func (t *tenants) countIsDue(cost, rested time.Duration, grown int) bool {
+func (t *tenants) countIsDue(cost, sinceCount time.Duration, grown int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// If the table has outgrown shareRoom, a namespace may have reached its share. That is urgent, so counting may take up to
 	// half of a CPU.
 	if grown >= t.last.shareRoom {
-		return rested >= cost
+		return sinceCount >= cost
 	}
 	// A restriction with PerSecond 0 rejects all new connections, so it is reviewed often, to be lifted soon.
 	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
-	review := rejects || (t.stale && t.limitsApply)
+	review := rejects || (t.tenantsChanged && t.limitsApply)
 	// After the usual pause, count if growth could go unseen, if a pod may have reached its limit, or if a review is due.
-	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
+	return sinceCount >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && sinceCount >= reviewEvery))
 }
 
 func conntrackCount() (int, error) { return sysctl.Int("net/netfilter/nf_conntrack_count") }

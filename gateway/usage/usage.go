@@ -33,7 +33,7 @@ const (
 	// holderChangeDuration is how long a change of holder lasts, including the takeover of connections.
 	holderChangeDuration = time.Second
 	// destinationsPerVIP is how many destinations are reported for each VIP: those that use the most source ports.
-	worstDestinations = 10
+	destinationsPerVIP = 10
 )
 
 // Config of a Census.
@@ -65,7 +65,7 @@ type Census struct {
 	reportedAt map[snat.Restriction]time.Time
 	tenants    tenants // decides the restrictions
 	// nextRegularAt is when the next regular count is due, in CLOCK_BOOTTIME.
-	nextRegular time.Duration
+	nextRegularAt time.Duration
 	// The dump of conntrack also refreshes the entries' timeouts. refreshed is when it last did so, and nextRefresh is when it
 	// must do so again. nextRefresh is zero until the first dump.
 	refreshed, nextRefresh time.Duration
@@ -88,9 +88,9 @@ type partner struct {
 
 // silence describes a partner that does not answer.
 type silence struct {
-	tried   int        // TCP connections, none of which was answered
-	lasted  bool       // also silent at the previous count; a single count may catch a handshake in progress
-	dialled netip.Addr // its address before any DNAT of this host
+	attempts     int        // TCP connections, none of which was answered
+	silentBefore bool       // also silent at the previous count; a single count may catch a handshake in progress
+	dialled      netip.Addr // its address before any DNAT of this host
 }
 
 // routeUse is what the connections of one route use.
@@ -127,9 +127,9 @@ func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
 	last := c.tenants.countResult()
 	cfg.Crowded = c.crowdedDestinations()
 	cfg.Restrictions = last.restrictions
-	cfg.EverRestricted = last.restricts
+	cfg.EverRestricted = last.everRestricted
 	// If the rules need rate limits and the kernel lacks them, leave them out. It would otherwise reject the whole table.
-	cfg.WithoutRates = (last.restricts || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
+	cfg.WithoutRates = (last.everRestricted || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
 }
 
 // run counts until the context ends.
@@ -154,37 +154,37 @@ func (c *Census) run(ctx context.Context) {
 // when that count began.
 func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
-	grown := 0
+	entriesAdded := 0
 	// packets returns an upper bound for the connections that have begun since this call: the number of the routes' packets. A
 	// cheap count is never put off, so for it packets always returns maxQuietConnections, which means "busy".
 	packets := func() int { return maxQuietConnections }
 	if quietCPUFactor*cost > countEvery {
 		packets = c.packetsFromNow(ctx)
 	}
-	review := c.nextRegular // when to decide whether the regular count can wait
+	nextReviewAt := c.nextRegularAt // when to decide whether the regular count can wait
 	for growing := true; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.tenants.wake:
-		case <-time.After(min(c.tenants.pollInterval(growing), min(review, c.nextRefresh)-boottime.Now())):
+		case <-time.After(min(c.tenants.pollInterval(growing), min(nextReviewAt, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
 			// A shrinking table does not reduce entriesAdded: one namespace may near its limit while another's entries end.
-			grown += max(0, now-entries)
+			entriesAdded += max(0, now-entries)
 			growing = now > entries
 			entries = now
 		}
 		now := boottime.Now()
-		if now >= review {
-			review = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(grown, packets())))
+		if now >= nextReviewAt {
+			nextReviewAt = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(entriesAdded, packets())))
 		}
 		// Count now in any of these cases:
 		//   - The regular count can wait no longer, or the entries' timeouts must be refreshed.
 		//   - The regular count is overdue, and this gateway has got a VIP meanwhile. As a standby it saw no packets, so it may
 		//     have taken a busy VIP for a quiet one.
 		//   - An early count is due.
-		if now >= min(review, c.nextRefresh) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, grown) {
+		if now >= min(nextReviewAt, c.nextRefresh) || (now >= c.nextRegularAt && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, entriesAdded) {
 			return
 		}
 	}
@@ -203,7 +203,7 @@ func (c *Census) delay(now time.Duration) (wait time.Duration) {
 // status.
 func (c *Census) count(now time.Duration) error {
 	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.env.SNAT)
-	flows, unanswered := map[partner]int{}, map[partner]int{}
+	connectionsTo, unanswered := map[partner]int{}, map[partner]int{}
 	usage := snat.Usage{}
 	dialled := map[snat.Destination]netip.Addr{} // for a destination that this host has DNATed, the address that the pod dialled
 	lower := c.env.SNAT.LowerRange()             // the source ports below the NodePorts
@@ -212,7 +212,7 @@ func (c *Census) count(now time.Duration) error {
 		// vip is the connection's egress IP: a VIP, or an address of a VIP's block.
 		vip := c.anchors.VIP(e.VIP())
 		if e.Callback() { // an inbound connection has no partner as its destination, and takes no source port of the VIP
-			flows[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
+			connectionsTo[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
 			return
 		}
 		to := snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
@@ -242,26 +242,26 @@ func (c *Census) count(now time.Duration) error {
 		c.env.Reapply()
 	}
 	c.reportRestrictions()
-	if now < c.nextRegular {
+	if now < c.nextRegularAt {
 		return nil
 	}
-	c.nextRegular = now + countEvery
+	c.nextRegularAt = now + countEvery
 	for conn, n := range usage {
 		f := partner{conn.Route, conn.VIP, conn.To}
-		flows[f] += n
+		connectionsTo[f] += n
 		if conn.Connecting {
 			unanswered[f] += n
 		}
 	}
-	for f, n := range flows {
+	for f, n := range connectionsTo {
 		connections[c.env.Blocks.VIP(f.vip)] += n
 	}
 	uses := map[netip.Addr][]snat.PortUse{}
 	for vip := range connections {
-		uses[vip] = ports.WorstIn(vip, c.env.Blocks[vip], worstDestinations)
+		uses[vip] = ports.WorstIn(vip, c.env.Blocks[vip], destinationsPerVIP)
 	}
 	routes, used := map[uint16]routeUse{}, map[netip.Addr]bool{}
-	for f, n := range flows {
+	for f, n := range connectionsTo {
 		used[f.to.Addr] = true
 		r := routes[f.route]
 		r.connections += n
@@ -278,10 +278,10 @@ func (c *Census) count(now time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	silent := map[partner]silence{}
-	for f, n := range flows {
+	for f, n := range connectionsTo {
 		if unanswered[f] == n { // only TCP, because datagrams may want no answer
 			_, before := c.silent[f]
-			silent[f] = silence{tried: n, lasted: before, dialled: cmp.Or(dialled[f.to], f.to.Addr)}
+			silent[f] = silence{attempts: n, silentBefore: before, dialled: cmp.Or(dialled[f.to], f.to.Addr)}
 		}
 	}
 	c.connections, c.routes, c.ports, c.silent = connections, routes, c.trend.Note(now, uses), silent
@@ -311,7 +311,7 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 	defer c.mu.Unlock()
 	silent := map[uint16][]partner{}
 	for f, s := range c.silent {
-		if s.lasted {
+		if s.silentBefore {
 			silent[f.route] = append(silent[f.route], f)
 		}
 	}
@@ -321,7 +321,7 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 			continue
 		}
 		worst := slices.MaxFunc(all, func(a, b partner) int {
-			return cmp.Or(cmp.Compare(c.silent[a].tried, c.silent[b].tried), b.to.Addr.Compare(a.to.Addr), cmp.Compare(b.to.Port, a.to.Port), b.vip.Compare(a.vip))
+			return cmp.Or(cmp.Compare(c.silent[a].attempts, c.silent[b].attempts), b.to.Addr.Compare(a.to.Addr), cmp.Compare(b.to.Port, a.to.Port), b.vip.Compare(a.vip))
 		})
 		var dialled []netip.Addr
 		for _, f := range all {
@@ -334,7 +334,7 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 		notes = append(notes, cluster.Problem{
 			Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Unanswered, Effect: cluster.Drop,
 			Message: fmt.Sprintf("no reply from %s on any of %d connections%s: the partner is down, or its firewall does not allow %s%s",
-				worst.to, s.tried, others, worst.vip, adviceForNodes(dialled, subnets())),
+				worst.to, s.attempts, others, worst.vip, adviceForNodes(dialled, subnets())),
 		})
 	}
 	return cluster.SortProblems(notes)

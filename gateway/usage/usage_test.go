@@ -60,12 +60,13 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 	}
 	// More destinations than are told of, each with less than the fullest: it is none of these
 	// whatever the order they are met in.
-	for i := range worstDestinations {
+	for i := range destinationsPerVIP {
 		insert(zone, 9, second, 6000+2*uint16(i), fmt.Sprintf("203.0.113.%d:443", 100+i))
 	}
 	insert(zone+1, 7, first, 5008, bank) // the host's own
 
-	c := New(part.Env{SNAT: snat.Config{Zone: zone, NodePorts: nf.Ports{First: 30000, Last: 32767}}, Reapply: func() {}, Log: slog.New(slog.DiscardHandler)}, Config{Used: func(map[netip.Addr]bool) {}})
+	c := New(part.Env{SNAT: snat.Config{Zone: zone, NodePorts: nf.Ports{First: 30000, Last: 32767}}, Reapply: func() {}, Log: slog.New(slog.DiscardHandler)},
+		Config{Used: func(map[netip.Addr]bool) {}})
 	count := func(minute time.Duration) {
 		t.Helper()
 		if err := c.count(minute * time.Minute); err != nil {
@@ -101,8 +102,8 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 		if vips[0].Connections != inSecond || vips[1].Connections != inFirst {
 			t.Errorf("%s the VIPs have %d and %d connections, want %d and %d", when, vips[1].Connections, vips[0].Connections, inFirst, inSecond)
 		}
-		if len(ofSecond) > 0 && len(vips[0].Ports) != worstDestinations {
-			t.Errorf("%s %s has %d destinations, want the %d fullest", when, second, len(vips[0].Ports), worstDestinations)
+		if len(ofSecond) > 0 && len(vips[0].Ports) != destinationsPerVIP {
+			t.Errorf("%s %s has %d destinations, want the %d fullest", when, second, len(vips[0].Ports), destinationsPerVIP)
 		}
 	}
 	expect("before it counted", 0, 0, nil, nil, make([]status.Route, 3))

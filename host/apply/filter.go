@@ -31,12 +31,12 @@ const NFTables = "nftables"
 //   - the guard (steer.Guard), which drops their packets if other software removes the agent's table;
 //   - the fallback (steer.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
 type Filter struct {
-	table        string
-	applier      *nft.Applier
-	guard        *nft.Applier // keeps steer.Guard; nil on a gateway, and if the kernel needs or allows no guard
-	log          *slog.Logger
-	noFallback   map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
-	hostFirewall *firewall     // the accept rules in the host's firewall
+	table          string
+	applier        *nft.Applier
+	guard          *nft.Applier // keeps steer.Guard; nil on a gateway, and if the kernel needs or allows no guard
+	log            *slog.Logger
+	fallbackAbsent map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
+	hostFirewall   *firewall     // the accept rules in the host's firewall
 }
 
 // OpenFilter returns a Filter for the named table. holderAPIPort is the TCP port at which holders answer agents (--names-port).
@@ -54,7 +54,7 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 		guard = applier.Transient()
 	}
 	return &Filter{
-		table: table, applier: applier, guard: guard, log: log, noFallback: map[bool]bool{},
+		table: table, applier: applier, guard: guard, log: log, fallbackAbsent: map[bool]bool{},
 		hostFirewall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, HolderAPIPort: holderAPIPort}, applier, log),
 	}, nil
 }
@@ -99,26 +99,26 @@ func (r rejection) Unwrap() error { return r.error }
 
 // failClosed keeps selected pods from using the node's IP while the kernel rejects the agent's table. It returns applyErr, the
 // kernel's error, with its consequence for the pods.
-func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, refusal error) error {
+func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, applyErr error) error {
 	// Install nothing for a gateway's table, during a shutdown, or if this process may not change the table at all.
-	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
-		return rejection{refusal, f.table == steer.TableName}
+	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(applyErr, nft.ErrNotPermitted) {
+		return rejection{applyErr, f.table == steer.TableName}
 	}
-	f.noFallback[table.IPv6] = false
-	consequence, closed := f.block(ctx, routes, table) // before Explain, whose probes take time
-	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
+	f.fallbackAbsent[table.IPv6] = false
+	consequence, failsClosed := f.installSubstitute(ctx, routes, table) // before Explain, whose probes take time
+	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, applyErr), consequence), !failsClosed}
 }
 
 // installSubstitute installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
 // failsClosed is false if the kernel accepts none.
-func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
+func (f *Filter) installSubstitute(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, failsClosed bool) {
 	cfg := f.hostFirewall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
 		// An empty plan removes the prohibit routes of an earlier attempt. If they stay, they only block more.
 		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil))
 		return "selected pods' connections that are not steered yet are rejected", true
 	}
-	sources, destinations := steer.Blocked(table)
+	sources, destinations := steer.BlockedCIDRs(table)
 	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, sources, destinations)); err != nil {
 		return "selected pods may use the node's IP as their source: " + err.Error(), false
 	}
@@ -138,11 +138,11 @@ func (f *Filter) Explain(ctx context.Context, err error) error {
 
 // removeFallback removes what failClosed installed, also in an earlier process.
 func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
-	if f.table != steer.TableName || f.noFallback[v6] {
+	if f.table != steer.TableName || f.fallbackAbsent[v6] {
 		return nil
 	}
 	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.hostFirewall.accepts.Tunnel, v6, nil, nil)))
-	f.noFallback[v6] = err == nil
+	f.fallbackAbsent[v6] = err == nil
 	return err
 }
 

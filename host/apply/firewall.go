@@ -39,13 +39,13 @@ type firewall struct {
 	// keepsCounters has the families (true: IPv6) whose table of drop counters the loop maintains. A host's agent and gateway
 	// share that table, and only the process that owns it can update it. So a family is never removed: the other process may need
 	// the table even if this one has no more traffic.
-	hasCounted map[bool]bool
+	keepsCounters map[bool]bool
 
-	mu     sync.Mutex
-	needed map[bool]bool         // by family, whether Sallyport's table lets any connection through
-	vips   map[bool][]netip.Addr // by family: netfilter.Table.VIPs
-	inlets map[bool][]string     // by family: devices whose packets the CNI has already filtered
-	losses map[bool]*losses      // by family
+	mu                 sync.Mutex
+	needsAccepts       map[bool]bool         // by family, whether Sallyport's table lets any connection through
+	vips               map[bool][]netip.Addr // by family: netfilter.Table.VIPs
+	prefilteredDevices map[bool][]string     // by family: devices whose packets the CNI has already filtered
+	losses             map[bool]*losses      // by family
 }
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
@@ -56,7 +56,7 @@ type losses struct {
 	counts, countsAtLastPass map[string]netfilter.Counts
 	// arrivedAtLastPass is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has
 	// only the tunnel packets from nodes, and none of a port scan.
-	arrived netfilter.Counts
+	arrivedAtLastPass netfilter.Counts
 }
 
 // The kinds of packet whose losses are counted.
@@ -75,8 +75,8 @@ var lossHooks = [...]netfilter.Hook{
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
-		accepts: accepts, applier: applier, log: log, hasCounted: map[bool]bool{},
-		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
+		accepts: accepts, applier: applier, log: log, keepsCounters: map[bool]bool{},
+		needsAccepts: map[bool]bool{}, vips: map[bool][]netip.Addr{}, prefilteredDevices: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
 	}
 	w.loop = reconcile.New("firewall", log, w.reconcileOnce)
 	w.loop.Resync = firewallEvery
@@ -94,9 +94,9 @@ func (w *firewall) want(table netfilter.Table) {
 	passesTraffic := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
 		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) })
 	w.mu.Lock()
-	before, known := w.needed[table.IPv6]
+	before, known := w.needsAccepts[table.IPv6]
 	same := known && before == passesTraffic && slices.Equal(w.vips[table.IPv6], table.VIPs)
-	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = passesTraffic, table.VIPs, table.PrefilteredDevices
+	w.needsAccepts[table.IPv6], w.vips[table.IPv6], w.prefilteredDevices[table.IPv6] = passesTraffic, table.VIPs, table.PrefilteredDevices
 	w.mu.Unlock()
 	if !same {
 		w.loop.Kick()
@@ -111,24 +111,24 @@ func setsConnMark(r netfilter.Rule) bool {
 // reconcileOnce is the loop's run: it adds missing accept rules, keeps the table of drop counters, and reads the counters.
 func (w *firewall) reconcileOnce(ctx context.Context) error {
 	w.mu.Lock()
-	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
+	needsAccepts, vips, prefilteredDevices := maps.Clone(w.needsAccepts), maps.Clone(w.vips), maps.Clone(w.prefilteredDevices)
 	w.mu.Unlock()
 	var failure error
 	if w.port.Number != 0 {
 		failure = w.port.Keep(ctx)
 	}
-	for ipv6, passesTraffic := range needed {
+	for ipv6, passesTraffic := range needsAccepts {
 		accepts := w.accepts
-		accepts.Inlets = inlets[ipv6]
+		accepts.Inlets = prefilteredDevices[ipv6]
 		err := accepts.Keep(ctx, ipv6, passesTraffic, vips[ipv6]...)
-		w.hasCounted[ipv6] = w.hasCounted[ipv6] || (passesTraffic && !w.skipCounters.Load())
-		if w.hasCounted[ipv6] {
+		w.keepsCounters[ipv6] = w.keepsCounters[ipv6] || (passesTraffic && !w.skipCounters.Load())
+		if w.keepsCounters[ipv6] {
 			err = errors.Join(err, w.keepCounting(ctx, ipv6))
 		}
 		switch {
 		case err != nil:
 			failure = err
-		case ipv6 && !passesTraffic && !w.hasCounted[ipv6]: // most hosts never have an IPv6 route
+		case ipv6 && !passesTraffic && !w.keepsCounters[ipv6]: // most hosts never have an IPv6 route
 			w.forget(ipv6)
 		}
 	}
@@ -155,12 +155,12 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 		found = w.port.Pending(ctx)
 	}
 	w.mu.Lock()
-	needed := w.needed[ipv6]
+	needsAccepts := w.needsAccepts[ipv6]
 	vips := w.vips[ipv6]
 	accepts := w.accepts
-	accepts.Inlets = w.inlets[ipv6]
+	accepts.Inlets = w.prefilteredDevices[ipv6]
 	w.mu.Unlock()
-	if !needed {
+	if !needsAccepts {
 		return found
 	}
 	found = append(found, accepts.Pending(ctx, ipv6, vips...)...)
@@ -175,8 +175,8 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 func (w *firewall) forget(ipv6 bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.needed[ipv6] {
-		delete(w.needed, ipv6)
+	if !w.needsAccepts[ipv6] {
+		delete(w.needsAccepts, ipv6)
 	}
 }
 
@@ -187,7 +187,7 @@ func (w *firewall) problems() []cluster.Problem {
 	if err := w.loop.Err(); err != nil {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: err.Error() + ": will retry"})
 	}
-	if w.needed[true] {
+	if w.needsAccepts[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.describeDrops(func(l *losses, of int) bool {
@@ -206,14 +206,14 @@ func (w *firewall) problems() []cluster.Problem {
 // snat.TableName, has to check. On an agent it is always true, because the agent's own rules have already dropped the tunnel
 // packets of unknown senders.
 func (w *firewall) fromNodes(l *losses) bool {
-	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
+	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrivedAtLastPass
 }
 
 // affectedTraffic returns which traffic is affected by a firewall that drops everything: all of it, or only one address family
 // if the other's packets still pass.
 func (w *firewall) affectedTraffic() cluster.Harm {
 	for ipv6, l := range w.losses {
-		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
+		passes := l.of[received].passCount > 0 && time.Since(l.of[received].lastPassAt) < lossGrace
 		if passes && !l.of[inZone].blocked() && !l.of[fromPods].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
 			return cluster.Firewall.OfFamily(!ipv6)
 		}
@@ -231,11 +231,11 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
 		switch {
 		case (l.of[received].isOutage() && w.fromNodes(l)) || l.of[sent].isOutage():
-			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageStaleAfter
+			o.Stale = min(time.Since(l.of[received].lastDropAt), time.Since(l.of[sent].lastDropAt)) > outageStaleAfter
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
 		// fromPods is checked on its own, because a partner's keepalives may still pass, and count in inZone.
-		case l.of[inZone].steady(time.Now()) || l.of[fromPods].steady(time.Now()):
+		case l.of[inZone].isSteady(time.Now()) || l.of[fromPods].isSteady(time.Now()):
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
 				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.countsAtLastPass[counter] {
@@ -308,7 +308,7 @@ func (w *firewall) count(ctx context.Context) {
 			}
 		}
 		if !l.of[received].blocked() {
-			l.arrived = l.counts[snat.Arrived]
+			l.arrivedAtLastPass = l.counts[snat.Arrived]
 		}
 		if !l.of[inZone].blocked() && !l.of[fromPods].blocked() {
 			l.countsAtLastPass = l.counts
@@ -337,7 +337,7 @@ func (w *firewall) dropped(ctx context.Context, onlyIfAllDropped bool) (found []
 		if of <= fromPods && of != all.forwardKind() {
 			return false // forwarded, inZone and fromPods count the same drops
 		}
-		return l.total != l.baseline && (!onlyIfAllDropped || l.dropsAll()) // drops up to baseline are no longer reported
+		return l.dropCount != l.ignoredDrops && (!onlyIfAllDropped || l.dropsAll()) // drops up to baseline are no longer reported
 	})
 }
 
@@ -348,7 +348,7 @@ func (w *firewall) describeDrops(include func(l *losses, of int) bool) (found []
 		var packets uint64
 		for _, l := range w.losses {
 			if include(l, of) {
-				packets += l.of[of].total - l.of[of].baseline
+				packets += l.of[of].dropCount - l.of[of].ignoredDrops
 			}
 		}
 		if packets == 0 {

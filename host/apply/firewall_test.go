@@ -39,7 +39,7 @@ func TestOnlyWhatWasDroppedLatelyIsToldOf(t *testing.T) {
 	} {
 		now = now.Add(step.later)
 		l.record(step.total, 0, now)
-		if got := l.total - l.baseline; got != step.told {
+		if got := l.dropCount - l.ignoredDrops; got != step.told {
 			t.Errorf("step %d: %d packets are told of, want %d", i+1, got, step.told)
 		}
 	}
@@ -92,7 +92,7 @@ func TestAStrictReversePathFilterIsAProblemForIPv6(t *testing.T) {
 	} {
 		hosttest.Sh(t, "nft 'flush ruleset; table inet firewalld { chain filter_PREROUTING { type filter hook prerouting priority 10; meta nfproto ipv6 fib "+c.lookup+" oif missing drop; }; }'")
 		w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
-		w.needed[c.ipv6] = true
+		w.needsAccepts[c.ipv6] = true
 		got := w.problems()
 		if (len(got) > 0) != c.reported {
 			t.Errorf("fib %s, IPv6 %t: the problems are %v", c.lookup, c.ipv6, got)
@@ -144,7 +144,7 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 				t.Helper()
 				hosttest.Sh(t, script)
 				l := &w.losses[v6].of[received]
-				for _, at := range []*time.Time{&l.first, &l.last, &l.lastPassed, &l.blockedSince} {
+				for _, at := range []*time.Time{&l.firstDropAt, &l.lastDropAt, &l.lastPassAt, &l.blockedSince} {
 					*at = at.Add(-lossGrace)
 				}
 				w.count(t.Context())

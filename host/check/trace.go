@@ -51,17 +51,17 @@ const sampleSize = 5
 //
 // The elements of nftables sets are checked only for setAddrs. routeTo and mark are the destination and the fwmark for which
 // Collect looks up the kernel route.
-func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, routeTo netip.Addr, mark uint32) {
-	note := func(err error) {
+func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Packet, setAddrs []netip.Addr, routeTo netip.Addr, mark uint32) {
+	recordError := func(err error) {
 		if err != nil {
 			c.Errors = append(c.Errors, err.Error())
 		}
 	}
 	var err error
-	c.PendingFilter, err = k.Filter.Pending(ctx, k.Want.Table, about)
-	note(err)
+	c.PendingFilter, err = k.Filter.Pending(ctx, k.Want.Table, setAddrs)
+	recordError(err)
 	c.PendingTunnel, err = k.Tunnel.Pending(k.Want.Tunnel, c.View.Addr)
-	note(err)
+	recordError(err)
 	for _, p := range k.Tunnel.Check() {
 		c.Settings = append(c.Settings, p.Object.String()+" "+p.Message)
 	}
@@ -82,7 +82,7 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 	entries, err := dumpSettled(ctx, func() ([]conntrack.Entry, error) {
 		return conntrack.Filter{Zone: k.Zone, Sources: c.View.Addrs}.Dump(concerns)
 	})
-	note(err)
+	recordError(err)
 	c.Contacted = unansweredFirst(answered)
 	slices.SortFunc(entries, newestFirst)
 	all := make([]trace.Connection, 0, len(entries))

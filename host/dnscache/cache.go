@@ -55,9 +55,9 @@ type Name struct {
 	// Targets are the hostname's CNAME targets, sorted. A pod that learns one may query it directly.
 	Targets []Target `json:"targets,omitempty"`
 
-	inUse   time.Time // when a connection last used one of the addresses
-	dropped bool      // on an agent or standby: the holder's last cache lacks the name
-	next    time.Time // when DNS is asked again
+	lastInUse       time.Time // when a connection last used one of the addresses
+	droppedByHolder bool      // on an agent or standby: the holder's last cache lacks the name
+	next            time.Time // when DNS is asked again
 	// backoffUntil limits the extra lookups that pods cause when their DNS responses have unknown addresses. There is none before
 	// this time. The index is the address Family. See RecordClaimLookup.
 	backoffUntil [3]time.Time
@@ -104,9 +104,9 @@ func (b *Cache) SetHosts(hosts []string) (changed bool) {
 	// recently used of the dropped ones. It never trims those to fewer than 1000.
 	for _, wildcard := range wild {
 		namesUnder := b.namesUnder(wildcard)
-		dropped := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].dropped })
-		atHolder := len(namesUnder) - len(dropped)
-		changed = b.trim(dropped, max(mostOfWildcard, 2*mostOfWildcard-atHolder)) || changed
+		droppedByHolder := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].droppedByHolder })
+		atHolder := len(namesUnder) - len(droppedByHolder)
+		changed = b.trim(droppedByHolder, max(mostOfWildcard, 2*mostOfWildcard-atHolder)) || changed
 	}
 	return changed
 }
@@ -127,7 +127,7 @@ func (b *Cache) trim(names []string, keep int) (changed bool) {
 		return false
 	}
 	lastUse := func(name string) time.Time {
-		return slices.MaxFunc([]time.Time{b.Names[name].LastQueried, b.Names[name].inUse}, time.Time.Compare)
+		return slices.MaxFunc([]time.Time{b.Names[name].LastQueried, b.Names[name].lastInUse}, time.Time.Compare)
 	}
 	slices.SortFunc(names, func(a, c string) int {
 		return cmp.Or(lastUse(c).Compare(lastUse(a)), b.Names[c].LastQueried.Compare(b.Names[a].LastQueried))
@@ -165,7 +165,7 @@ func (b *Cache) Add(name, wildcard string, answer Answer, now time.Time) (change
 
 // TakeDue returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each is
 // returned once.
-func (b *Cache) Due(now time.Time) (due []string, next time.Time) {
+func (b *Cache) TakeDue(now time.Time) (due []string, next time.Time) {
 	next = now.Add(longestRefresh)
 	for name, n := range b.Names {
 		if !n.next.After(now) {
@@ -251,7 +251,7 @@ func (b *Cache) RecordUse(used func(netip.Addr) bool, now time.Time) (changed bo
 			if !used(a.Addr) {
 				continue
 			}
-			n.inUse = now
+			n.lastInUse = now
 			if !a.Current() && now.Sub(a.Last) > touchEvery {
 				a.Last, changed = now, true
 			}
@@ -291,18 +291,18 @@ func (b *Cache) Merge(ofHolder Cache, now time.Time) (changed bool) {
 		b.Names = map[string]*Name{}
 	}
 	for name, n := range b.Names {
-		n.dropped = len(ofHolder.Names) > 0 && ofHolder.Names[name] == nil // an empty cache means that the holder has not answered yet
+		n.droppedByHolder = len(ofHolder.Names) > 0 && ofHolder.Names[name] == nil // an empty cache means that the holder has not answered yet
 	}
-	for name, theirs := range ofHolder.Names {
+	for name, holderEntry := range ofHolder.Names {
 		n := b.Names[name]
 		if n == nil {
 			n = &Name{}
 			b.Names[name] = n
 		}
-		n.inUse = now // only the holder sees connections, so any of its names may be in use
-		changed = changed || !sameTargets(n.Targets, theirs.Targets) || theirs.LastQueried.Sub(n.LastQueried) > touchEvery/2
-		n.TTL, n.Failure, n.Since, n.LastQueried, n.Targets, n.next = theirs.TTL, theirs.Failure, theirs.Since, theirs.LastQueried, slices.Clone(theirs.Targets), time.Time{}
-		merged := slices.Clone(theirs.Addresses)
+		n.lastInUse = now // only the holder sees connections, so any of its names may be in use
+		changed = changed || !sameTargets(n.Targets, holderEntry.Targets) || holderEntry.LastQueried.Sub(n.LastQueried) > touchEvery/2
+		n.TTL, n.Failure, n.Since, n.LastQueried, n.Targets, n.next = holderEntry.TTL, holderEntry.Failure, holderEntry.Since, holderEntry.LastQueried, slices.Clone(holderEntry.Targets), time.Time{}
+		merged := slices.Clone(holderEntry.Addresses)
 		for _, mine := range n.Addresses {
 			if !slices.ContainsFunc(merged, func(a Address) bool { return a.Addr == mine.Addr }) {
 				if mine.Current() {

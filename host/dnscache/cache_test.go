@@ -94,7 +94,7 @@ func TestANameIsAskedForAgain(t *testing.T) {
 	var b Cache
 	b.SetHosts([]string{host, "*.pay.example"})
 	now := time.Now()
-	if due, _ := b.Due(now); len(due) != 1 || due[0] != host {
+	if due, _ := b.TakeDue(now); len(due) != 1 || due[0] != host {
 		t.Fatalf("at first %v is due", due)
 	}
 	for _, c := range []struct {
@@ -102,13 +102,13 @@ func TestANameIsAskedForAgain(t *testing.T) {
 		next time.Duration
 	}{{0, shortestRefresh}, {20, 20 * time.Second}, {86400, longestRefresh}} {
 		b.RecordAnswer(host, Answer{Addrs: addrs("203.0.113.5"), TTL: c.ttl}, now)
-		due, next := b.Due(now)
+		due, next := b.TakeDue(now)
 		if len(due) != 0 || next.Sub(now) != c.next {
 			t.Errorf("TTL %d: %v is due, the next in %v, want %v", c.ttl, due, next.Sub(now), c.next)
 		}
 	}
 	b.RecordFailure(host, "SERVFAIL", now)
-	if _, next := b.Due(now); next.Sub(now) != shortestRefresh {
+	if _, next := b.TakeDue(now); next.Sub(now) != shortestRefresh {
 		t.Errorf("after a failure it is asked for again in %v", next.Sub(now))
 	}
 }

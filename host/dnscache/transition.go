@@ -12,7 +12,7 @@ import (
 
 // podsCacheFor is how long pods usually use an address without asking again: the longest TTL that CoreDNS gives by
 // default, and the time for which a JVM caches.
-const cachedFor = 30 * time.Second
+const podsCacheFor = 30 * time.Second
 
 // Transitions temporarily keep the destinations that an edit of a route has replaced by hostnames. Suppose that an edit replaces
 // 203.0.113.0/24 by api.partner.example. Pods still connect to addresses that they resolved before the edit. Without the CIDR,
@@ -30,26 +30,26 @@ type Transition struct {
 // Next returns the transitions after the routes have changed from before to routes. A transition begins with an edit that removes
 // a destination and adds a hostname. It ends podsCacheFor after its last hostname was resolved.
 func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r cluster.Route, host string) bool, now time.Time) Transitions {
-	earlier := make(map[string][]cluster.Destination, len(before))
+	destinationsBefore := make(map[string][]cluster.Destination, len(before))
 	for _, r := range before {
-		earlier[r.Name] = r.Destinations
+		destinationsBefore[r.Name] = r.Destinations
 	}
 	next := Transitions{}
 	for _, r := range routes {
 		t := ts[r.Name]
 		// If the edit adds hostnames, all earlier destinations count as replaced at first. The next step takes back those that
 		// the route still has.
-		if added := missing(hostsOf(r.Destinations), hostsOf(earlier[r.Name])); len(added) > 0 {
-			t = Transition{Replaced: slices.Concat(t.Replaced, removed(earlier[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
+		if added := without(hostsOf(r.Destinations), hostsOf(destinationsBefore[r.Name])); len(added) > 0 {
+			t = Transition{Replaced: slices.Concat(t.Replaced, withoutDestinations(destinationsBefore[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
 		}
-		if t.Replaced = removed(t.Replaced, r.Destinations); len(t.Replaced) == 0 {
+		if t.Replaced = withoutDestinations(t.Replaced, r.Destinations); len(t.Replaced) == 0 {
 			continue
 		}
 		// Keep only the new hostnames that the route still has.
-		t.Hosts = missing(t.Hosts, missing(t.Hosts, hostsOf(r.Destinations)))
-		waits := func(host string) bool { return host[0] != '*' && !resolved(r, host) } // a wildcard is never resolved
-		if t.Until.IsZero() && !slices.ContainsFunc(t.Hosts, waits) {
-			t.Until = now.Add(cachedFor)
+		t.Hosts = without(t.Hosts, without(t.Hosts, hostsOf(r.Destinations)))
+		isUnresolved := func(host string) bool { return host[0] != '*' && !resolved(r, host) } // a wildcard is never resolved
+		if t.Until.IsZero() && !slices.ContainsFunc(t.Hosts, isUnresolved) {
+			t.Until = now.Add(podsCacheFor)
 		}
 		if len(t.Hosts) > 0 && (t.Until.IsZero() || now.Before(t.Until)) {
 			t.Replaced = t.Replaced[max(0, len(t.Replaced)-maxReplaced):]
@@ -87,7 +87,7 @@ func (ts Transitions) Notes() (notes []cluster.Problem) {
 		notes = append(notes, cluster.Problem{
 			Object: cluster.KindRoute.Named(route), Field: "spec.destinations", Reason: cluster.NotResolved,
 			Message: fmt.Sprintf("the removed destinations %s stay in effect until %v after the new hosts %s have been resolved",
-				strings.Join(replaced, ", "), cachedFor, strings.Join(t.Hosts, ", ")),
+				strings.Join(replaced, ", "), podsCacheFor, strings.Join(t.Hosts, ", ")),
 		})
 	}
 	return cluster.SortProblems(notes)
@@ -103,12 +103,12 @@ func hostsOf(all []cluster.Destination) (hosts []string) {
 }
 
 // without returns the elements of the first list that are not in the second.
-func missing(all, from []string) []string {
+func without(all, from []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(from, s) })
 }
 
 // withoutDestinations returns the destinations of the first list whose CIDR or hostname is not in the second.
-func removed(before, now []cluster.Destination) []cluster.Destination {
+func withoutDestinations(before, now []cluster.Destination) []cluster.Destination {
 	return slices.DeleteFunc(slices.Clone(before), func(d cluster.Destination) bool {
 		return slices.ContainsFunc(now, func(e cluster.Destination) bool { return e.CIDR == d.CIDR && e.Host == d.Host })
 	})

@@ -21,10 +21,10 @@ func TestReplacedDestinationsStayUntilTheNewHostsAreKnown(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"a cidr becomes a host": {
 			{0, cidr, false, cidr}, {0, host, false, host + " " + cidr}, {time.Hour, host, false, host + " " + cidr},
-			{0, host, true, host + " " + cidr}, {cachedFor - 1, host, true, host + " " + cidr}, {1, host, true, host},
+			{0, host, true, host + " " + cidr}, {podsCacheFor - 1, host, true, host + " " + cidr}, {1, host, true, host},
 		},
-		"a cidr becomes a wildcard": {{0, cidr, false, cidr}, {0, wild, false, wild + " " + cidr}, {cachedFor, wild, false, wild}},
-		"a host becomes a wildcard": {{0, host, true, host}, {0, wild, true, wild + " " + host}, {cachedFor, wild, true, wild}},
+		"a cidr becomes a wildcard": {{0, cidr, false, cidr}, {0, wild, false, wild + " " + cidr}, {podsCacheFor, wild, false, wild}},
+		"a host becomes a wildcard": {{0, host, true, host}, {0, wild, true, wild + " " + host}, {podsCacheFor, wild, true, wild}},
 		"a cidr is only removed":    {{0, host + " " + cidr, false, host + " " + cidr}, {0, host, false, host}},
 		"a cidr becomes another":    {{0, cidr, false, cidr}, {0, other, false, other}},
 		"the edit is taken back":    {{0, cidr, false, cidr}, {0, host, false, host + " " + cidr}, {0, cidr, false, cidr}},

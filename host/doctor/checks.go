@@ -114,12 +114,12 @@ func severity(p cluster.Problem) Severity {
 // holders finds the VIPs that have no holder, several holders, or too few gateways for a failover.
 func holders(hosts []Host) []Finding {
 	type tally struct {
-		held             []string // the nodes whose gateways say that they hold the VIP
-		voters, replicas int      // the most gateways that any gateway reaches, and how many there should be
-		ineligible       []string // "node: reason" for each gateway that is not eligible for the VIP
-		elsewhere        bool     // a gateway names a holder that was not asked, or did not answer
-		nodes            string   // the nodes that may hold the VIP, as text, if --vip limits them with node=
-		own              bool     // a gateway on one of those nodes has answered
+		held                []string // the nodes whose gateways say that they hold the VIP
+		voters, replicas    int      // the most gateways that any gateway reaches, and how many there should be
+		ineligible          []string // "node: reason" for each gateway that is not eligible for the VIP
+		holderNotAsked      bool     // a gateway names a holder that was not asked, or did not answer
+		allowedNodes        string   // the nodes that may hold the VIP, as text, if --vip limits them with node=
+		allowedNodeAnswered bool     // a gateway on one of those nodes has answered
 	}
 	seen := map[netip.Addr]tally{}
 	asked := map[string]bool{}
@@ -136,13 +136,13 @@ func holders(hosts []Host) []Finding {
 				s.held = append(s.held, h.Node)
 			}
 			s.voters, s.replicas = max(s.voters, v.Voters), v.Replicas
-			s.own = s.own || !v.ExcludedByNode
+			s.allowedNodeAnswered = s.allowedNodeAnswered || !v.ExcludedByNode
 			if v.ExcludedByNode {
-				s.nodes = v.Nodes
+				s.allowedNodes = v.Nodes
 			} else if v.WhyIneligible != "" && v.WhyIneligible != status.VoteOnly {
 				s.ineligible = append(s.ineligible, h.Node+": "+v.WhyIneligible)
 			}
-			s.elsewhere = s.elsewhere || v.Holder != "" && !asked[v.Holder]
+			s.holderNotAsked = s.holderNotAsked || v.Holder != "" && !asked[v.Holder]
 			seen[v.Addr] = s
 		}
 	}
@@ -150,20 +150,20 @@ func holders(hosts []Host) []Finding {
 	for addr, s := range seen {
 		object := cluster.KindVIP.Named(addr.String())
 		// heldElsewhere: no gateway that answered holds the VIP, but they name another holder, and they have a quorum.
-		heldElsewhere := len(s.held) == 0 && s.elsewhere && s.voters > s.replicas/2
+		heldElsewhere := len(s.held) == 0 && s.holderNotAsked && s.voters > s.replicas/2
 		switch {
 		case s.voters < s.replicas && (len(s.held) == 1 || heldElsewhere):
 			out = append(out, finding(Warning, object, fmt.Sprintf("%d of %d gateways are reachable", s.voters, s.replicas), "bring the others back before another is lost")...)
 		case heldElsewhere:
 			// No finding. The holder is missing from hosts because only one host was asked, or because it did not answer.
-		case len(s.held) == 0 && s.elsewhere:
+		case len(s.held) == 0 && s.holderNotAsked:
 			out = append(out, finding(Error, object, fmt.Sprintf("has no quorum: at most %d of %d gateways reach each other, so its holder cannot be replaced", s.voters, s.replicas),
 				"check the gateways and the network between them")...)
 		case len(s.held) == 0 && s.voters <= s.replicas/2:
 			out = append(out, finding(Error, object, fmt.Sprintf("has no holder and no quorum: at most %d of %d gateways reach each other", s.voters, s.replicas),
 				"check the gateways and the network between them")...)
-		case len(s.held) == 0 && !s.own:
-			out = append(out, finding(Error, object, "has no holder, and may be held "+s.nodes, "start or repair the gateways on those nodes, or let another gateway's node match its node=")...)
+		case len(s.held) == 0 && !s.allowedNodeAnswered:
+			out = append(out, finding(Error, object, "has no holder, and may be held "+s.allowedNodes, "start or repair the gateways on those nodes, or let another gateway's node match its node=")...)
 		case len(s.held) == 0:
 			out = append(out, finding(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.ineligible, "; "), ": "), "see the gateways' logs")...)
 		case len(s.held) > 1:
@@ -281,7 +281,7 @@ const noPingFound = "no ping of any size comes back"
 
 // noPing finds a path on which neither a ping nor a TCP connection to the holder succeeds. It is dead, or both are filtered.
 func noPing(p Path) []Finding {
-	if p.Error != "" || p.Largest > 0 || p.Reached {
+	if p.Error != "" || p.LargestReturned > 0 || p.TCPConnected {
 		return nil
 	}
 	severity := Error
@@ -305,10 +305,10 @@ func unanswered(p Path) []Finding {
 // MTUTooSmall returns a description and a fix if the path MTU is too small: small packets pass, but those of the tunnel's size do
 // not. It returns empty strings if the tunnel's size passes, or if no size is known to pass.
 func (p Path) MTUTooSmall() (found, cure string) {
-	if p.Error != "" || p.Largest == 0 || p.Largest >= p.Size {
+	if p.Error != "" || p.LargestReturned == 0 || p.LargestReturned >= p.Size {
 		return "", ""
 	}
-	return fmt.Sprintf("the path MTU is too small: packets of %d bytes pass, but the tunnel needs %d", p.Largest, p.Size),
+	return fmt.Sprintf("the path MTU is too small: packets of %d bytes pass, but the tunnel needs %d", p.LargestReturned, p.Size),
 		fmt.Sprintf("allow %d bytes on the whole path, or lower the MTU of %s's underlay interface: full-size packets of selected pods are lost", p.Size, p.Device)
 }
 

@@ -23,7 +23,7 @@ func well() []Host {
 		return Host{Program: "gateway", Name: name, Node: node, Version: "v1", Netfilter: "nftables", Priority: "nice -20", Live: true, VIPs: []VIP{v}, Kernel: kernel}
 	}
 	agent := Host{Program: "agent", Node: "n1", Version: "v1", Netfilter: "nftables", Live: true, VIPs: []VIP{{Addr: vip}}, Kernel: kernel,
-		Paths: []Path{{To: vip, Device: "sally0", Size: 1500, Largest: 1500}}}
+		Paths: []Path{{To: vip, Device: "sally0", Size: 1500, LargestReturned: 1500}}}
 	return []Host{gw("gw-0", "n1", held), gw("gw-1", "n2", v), agent}
 }
 
@@ -117,9 +117,9 @@ func TestEachCheck(t *testing.T) {
 			h[0].VIPs[0].Standbys = []Standby{{Name: "gw-1"}, {Name: "gw-2", InSync: true}}
 		}, "replication", Warning, "n1", "gw-1 has not caught up"},
 		{"no standby", func(h []Host) { h[0].VIPs[0].Standbys = nil }, "replication", Warning, "n1", "no standby"},
-		{"MTU", func(h []Host) { h[2].Paths[0].Largest = 1400 }, "mtu", Error, "n1", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
+		{"MTU", func(h []Host) { h[2].Paths[0].LargestReturned = 1400 }, "mtu", Error, "n1", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
 		{"WireGuard", func(h []Host) { h[2].Kernel.BypassedWireGuard = "flannel-wg" }, "encryption", Info, "n1", "does not encrypt"},
-		{"no way", func(h []Host) { h[2].Paths[0].Largest = 0 }, "mtu", Error, "n1", "no ping"},
+		{"no way", func(h []Host) { h[2].Paths[0].LargestReturned = 0 }, "mtu", Error, "n1", "no ping"},
 		{"not probed", func(h []Host) { h[2].Paths[0].Error = "no NET_RAW" }, "mtu", Warning, "n1", "no NET_RAW"},
 		{"marks are reflected", func(h []Host) { h[2].Kernel.FwmarkReflect = true }, "mark", Error, "n1", "fragmentation needed"},
 		{"ARP", func(h []Host) {

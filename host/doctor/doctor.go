@@ -121,13 +121,13 @@ type Dropped struct {
 
 // Path is the result of an agent's pings to a VIP. They find out whether the tunnel's largest packets get there and back.
 type Path struct {
-	To      netip.Addr `json:"to"`
-	Device  string     `json:"device"`
-	Size    int        `json:"size"`    // the largest outer packet that the tunnel sends
-	Largest int        `json:"largest"` // the largest ping that came back; 0: none
-	Error   string     `json:"error,omitempty"`
+	To              netip.Addr `json:"to"`
+	Device          string     `json:"device"`
+	Size            int        `json:"size"`    // the largest outer packet that the tunnel sends
+	LargestReturned int        `json:"largest"` // the largest ping that came back; 0: none
+	Error           string     `json:"error,omitempty"`
 	// TCPConnected is true if no ping came back, but the holder has accepted a TCP connection.
-	Reached bool `json:"reached,omitempty"`
+	TCPConnected bool `json:"reached,omitempty"`
 	// Answered is true if a connection of the node's pods through the VIP has recently had replies.
 	Answered bool `json:"answered,omitempty"`
 	// Unanswered is how many connections the node's pods have recently tried through the VIP. It is 0 if any was answered.

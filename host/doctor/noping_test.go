@@ -3,7 +3,7 @@ package doctor
 import "testing"
 
 func TestLostPingsAreAnErrorOnlyIfNothingElseIsAnswered(t *testing.T) {
-	if found := noPing(Path{Reached: true}); len(found) > 0 {
+	if found := noPing(Path{TCPConnected: true}); len(found) > 0 {
 		t.Errorf("a holder that answers over TCP causes %v", found)
 	}
 	for path, want := range map[Path]Severity{{}: Error, {Answered: true}: Warning} {

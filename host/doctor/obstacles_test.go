@@ -64,7 +64,7 @@ func TestWhatIsNoObstacle(t *testing.T) {
 func TestNotesAreToldByStatusAsByTheChecks(t *testing.T) {
 	agent := well()[2]
 	agent.Kernel.IPVSAddrs = []netip.Addr{netip.MustParseAddr("10.96.0.1")}
-	agent.Paths = []Path{{To: vip, Device: "sally0", Size: 1500, Largest: 1500, Unanswered: 3}}
+	agent.Paths = []Path{{To: vip, Device: "sally0", Size: 1500, LargestReturned: 1500, Unanswered: 3}}
 	notes, found := Notes(true, agent.Paths, nil), Examine([]Host{agent}, nil).Findings
 	if len(notes) != 2 || len(found) != 2 {
 		t.Fatalf("the status notes %v, the doctor says %+v", notes, found)
@@ -81,7 +81,7 @@ func TestNotesAreToldByStatusAsByTheChecks(t *testing.T) {
 
 func TestADeadPathIsANote(t *testing.T) {
 	paths := well()[2].Paths
-	paths[0].Largest = 0
+	paths[0].LargestReturned = 0
 	if notes := Notes(false, paths, nil); len(notes) != 1 || notes[0].Reason != cluster.Unanswered || !strings.Contains(notes[0].Message, "no ping") {
 		t.Errorf("notes %v", notes)
 	}

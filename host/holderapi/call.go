@@ -59,7 +59,7 @@ func (c *Client) call(ctx context.Context, method, path string, payload, result 
 	if response.StatusCode != http.StatusOK {
 		return responseError(response)
 	}
-	return json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(result)
+	return json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(result)
 }
 
 // readBody decodes the JSON request, and reports whether that worked. If not, it has sent an error response.

@@ -32,11 +32,11 @@ const (
 	MaxPollGap = 3 * pollTimeout
 	// maxRequests limits the concurrent requests in total, and maxRequestsPerHost those from one source address. One machine
 	// needs many: its agent and its gateway both poll, and the agent also asks to confirm DNS answers (Server.Confirm).
-	mostWaiting, mostOfOneHost = 8192, 512
+	maxRequests, maxRequestsPerHost = 8192, 512
 	// readTimeout is how long a client may take to send a request or to read a response.
 	readTimeout = 30 * time.Second
 	// maxResponseBytes limits a response. It has room for a thousand hostnames with a thousand addresses each.
-	mostBytes = 128 << 20
+	maxResponseBytes = 128 << 20
 	// maxHeaderBytes limits a request's URL and headers, which carry the arguments of Confirm and an agent's problems.
 	maxHeaderBytes = 32 << 10
 )
@@ -75,7 +75,7 @@ type Server struct {
 	Nodes    Nodes // handles the agents' hellos and their calls about connections
 	Log      *slog.Logger
 
-	waiting         *semaphore.Semaphore // limits concurrent requests
+	requestLimit    *semaphore.Semaphore // limits concurrent requests
 	encoded         encodedCaches        // the encoded DNS caches
 	standbyVersions sync.Map             // by VIP: a *standbyVersions, with the cache version that each standby has
 }
@@ -92,7 +92,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	if err := saveSYNs(listener); err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
-	s.waiting = semaphore.New(mostWaiting, mostOfOneHost)
+	s.requestLimit = semaphore.New(maxRequests, maxRequestsPerHost)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
 	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
@@ -122,7 +122,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _ := netip.ParseAddrPort(r.RemoteAddr)
-		release := s.waiting.Acquire(from.Addr())
+		release := s.requestLimit.Acquire(from.Addr())
 		if release == nil {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)

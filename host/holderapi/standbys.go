@@ -23,20 +23,20 @@ const (
 // standbyVersions tracks which version of one VIP's cache each standby has.
 type standbyVersions struct {
 	standbys func() []string
-	acked    chan struct{} // signalled when a standby acknowledges a version
+	newAck   chan struct{} // signalled when a standby acknowledges a version
 
-	waiter   sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
-	released uint64     // the highest version that agents may get
+	waiter          sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
+	releasedVersion uint64     // the highest version that agents may get
 
-	mu     sync.Mutex
-	has    map[string]uint64 // by standby: the last version that it has acknowledged
-	missed map[string]uint64 // by standby: the last version that it did not acknowledge in time
+	mu            sync.Mutex
+	ackedVersion  map[string]uint64 // by standby: the last version that it has acknowledged
+	missedVersion map[string]uint64 // by standby: the last version that it did not acknowledge in time
 }
 
 func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {
 	c, known := s.standbyVersions.Load(vip)
 	if !known {
-		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, acked: make(chan struct{}, 1), has: map[string]uint64{}, missed: map[string]uint64{}})
+		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, newAck: make(chan struct{}, 1), ackedVersion: map[string]uint64{}, missedVersion: map[string]uint64{}})
 	}
 	return c.(*standbyVersions)
 }
@@ -46,12 +46,12 @@ func (c *standbyVersions) acknowledge(standby string, version uint64) {
 	present := slices.Contains(c.standbys(), standby)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.has[standby]; !known && !present { // ignore unknown names, because a client can send any
+	if _, known := c.ackedVersion[standby]; !known && !present { // ignore unknown names, because a client can send any
 		return
 	}
-	c.has[standby] = version
+	c.ackedVersion[standby] = version
 	select {
-	case c.acked <- struct{}{}:
+	case c.newAck <- struct{}{}:
 	default:
 	}
 }
@@ -61,13 +61,13 @@ func (c *standbyVersions) await(version uint64) {
 	deadline := time.Now().Add(standbyTimeout)
 	c.waiter.Lock()
 	defer c.waiter.Unlock()
-	for version > c.released && c.awaited(version, deadline) {
+	for version > c.releasedVersion && c.shouldKeepWaiting(version, deadline) {
 		select {
-		case <-c.acked:
+		case <-c.newAck:
 		case <-time.After(standbyRecheck):
 		}
 	}
-	c.released = max(c.released, version)
+	c.releasedVersion = max(c.releasedVersion, version)
 }
 
 // shouldKeepWaiting reports whether a standby has yet to acknowledge the version. After the deadline it returns false, and
@@ -75,16 +75,16 @@ func (c *standbyVersions) await(version uint64) {
 //
 // Nobody waits for that standby again until it has caught up. If it has missed version 7, versions 8 and 9 are released without
 // it, unless it acknowledges 7 or a later one first.
-func (c *standbyVersions) awaited(version uint64, deadline time.Time) bool {
+func (c *standbyVersions) shouldKeepWaiting(version uint64, deadline time.Time) bool {
 	standbys := c.standbys()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range standbys {
-		if has := c.has[name]; has < version && has >= c.missed[name] {
+		if ackedVersion := c.ackedVersion[name]; ackedVersion < version && ackedVersion >= c.missedVersion[name] {
 			if time.Now().Before(deadline) {
 				return true
 			}
-			c.missed[name] = version
+			c.missedVersion[name] = version
 		}
 	}
 	return false

@@ -23,7 +23,7 @@ const (
 
 // ForVIP makes the client poll the DNS cache of vip, instead of that of the VIP that it connects to.
 func (c *Client) ForVIP(vip netip.Addr) *Client {
-	c.path = path + "/" + vip.String()
+	c.cachePath = path + "/" + vip.String()
 	return c
 }
 
@@ -34,7 +34,7 @@ func (c *Client) Next(ctx context.Context) (*dnscache.Cache, error) {
 			return cache, nil
 		}
 		c.dismissStandIn()
-		c.tag = "" // the caller has the stand-in's cache, so drop the ETag and fetch the holder's whole cache
+		c.etag = "" // the caller has the stand-in's cache, so drop the ETag and fetch the holder's whole cache
 	}
 	cache, err := c.poll(ctx)
 	if err == nil {

@@ -198,8 +198,8 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 		collectRouteHealth(&s, gauge, counter)
 		collectNames(s.VIPs, s.Names, gauge)
 		for _, r := range s.Routes {
-			counter(descPackets, r.Sent.Packets, r.Name, r.VIP.String())
-			counter(descBytes, r.Sent.Bytes, r.Name, r.VIP.String())
+			counter(descPackets, r.Traffic.Packets, r.Name, r.VIP.String())
+			counter(descBytes, r.Traffic.Bytes, r.Name, r.VIP.String())
 		}
 	}
 	if s.Program == "agent" {

@@ -81,7 +81,7 @@ type Route struct {
 	Pods int          `json:"pods"`
 	// PodsByVIP counts the pods that use each VIP. It is set only if the route has a pool: several VIPs of one address family.
 	PodsByVIP map[netip.Addr]int `json:"podsByVIP,omitempty"`
-	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this gateway
+	Traffic   netfilter.Counts   `json:"traffic"` // both directions, on this gateway
 	// Connections counts the route's conntrack entries on this gateway. Fullest is the destination that uses the most of the
 	// VIP's source ports, or nil. A gateway counts both periodically, as for VIP.Connections.
 	Connections int    `json:"connections"`
@@ -150,7 +150,7 @@ func Distinct(pods []Pod) []Pod {
 }
 
 // SetRoutesAndPods fills in Routes and Pods from the plan, which says which pods use which routes.
-func (s *Status) Describe(plan cluster.Plan) {
+func (s *Status) SetRoutesAndPods(plan cluster.Plan) {
 	s.Routes, s.Pods = []Route{}, []Pod{}
 	for _, r := range plan.Routes {
 		route := Route{Name: r.Name, VIP: r.Sources.Of(r.VIP()), Pods: r.Pods}
@@ -193,7 +193,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 }
 
 // SetRoutesOfVIPs adds to each of the Status's VIPs the routes that use it.
-func (s *Status) DescribeUse(plan cluster.Plan) {
+func (s *Status) SetRoutesOfVIPs(plan cluster.Plan) {
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
 		for _, r := range plan.Routes {

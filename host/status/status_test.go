@@ -15,7 +15,7 @@ func TestARouteAndAPodOfBothFamilies(t *testing.T) {
 		return cluster.PlannedPod{Addr: netip.MustParseAddr(addr), Namespace: "shop", Name: name}
 	}
 	var s Status
-	s.Describe(cluster.Plan{
+	s.SetRoutesAndPods(cluster.Plan{
 		Routes: []cluster.PlannedRoute{{Name: "both", VIPs: []netip.Addr{four, six}}, {Name: "one", VIPs: []netip.Addr{four}}},
 		Pods:   []cluster.PlannedPod{pod("10.244.1.10", "a"), pod("10.244.1.11", "b"), pod("2001:db8:244::10", "a"), pod("2001:db8:244::12", "c")},
 	})

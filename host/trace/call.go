@@ -38,7 +38,7 @@ func (w *walk) hairpin() {
 	}
 	// a.Callers has the pod's address and its node's. Go on with the first that is an allowed caller. If neither is, go on with
 	// the pod's, which serviceAnswers then reports.
-	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(gw.Call.Admitted, caller) })
+	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(gw.Inbound.Admitted, caller) })
 	if !w.serviceAnswers(gw, a.Callers[max(0, allowed)]) {
 		return
 	}
@@ -58,7 +58,7 @@ func (w *walk) callbackFacts() (gw Gateway, known bool) {
 	}
 	gw = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
 	w.beginStep("gateway", gw.Node)
-	if gw.Call == nil {
+	if gw.Inbound == nil {
 		w.add(Unknown, "it reports no information about callbacks", "a gateway that supports callbacks", "check that it has loaded the cluster state, and upgrade it if it runs an older version")
 		return gw, false
 	}
@@ -88,7 +88,7 @@ func (w *walk) call() {
 // the Service has a ready pod.
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	// call.From has the callers that the routes allow, and call.Admitted those of them that the Service allows too.
-	call, to := g.Call, w.Question.Packet
+	call, to := g.Inbound, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")
 	w.beginStep("consent", g.Node)
 	switch {
@@ -99,7 +99,7 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 		w.add(Wrong, fmt.Sprintf("EgressRoute %s has no callback on port %d/%s", routes, to.Port, to.Protocol), "a callback with the port", "add the port and its callers to spec.callbacks")
 		return false
 	}
-	w.ok("EgressRoute %s allows %s to connect to port %d/%s", routes, list(call.From), to.Port, to.Protocol)
+	w.ok("EgressRoute %s allows %s to connect to port %d/%s", routes, commaList(call.From), to.Port, to.Protocol)
 	w.name = "service"
 	if call.Service == "" {
 		found := fmt.Sprintf("no Service uses port %d/%s of %s", to.Port, to.Protocol, to.Dst)
@@ -117,10 +117,10 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	w.name = "caller"
 	switch {
 	case !cidrs.Contain(call.From, from):
-		w.add(Wrong, fmt.Sprintf("%s is not among the allowed callers: %s", from, list(call.From)), "a CIDR that contains the caller", "add it to from in spec.callbacks of EgressRoute "+routes)
+		w.add(Wrong, fmt.Sprintf("%s is not among the allowed callers: %s", from, commaList(call.From)), "a CIDR that contains the caller", "add it to from in spec.callbacks of EgressRoute "+routes)
 		return false
 	case !cidrs.Contain(call.Admitted, from):
-		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, list(call.Admitted)),
+		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, commaList(call.Admitted)),
 			"a CIDR that contains the caller", "add it to spec.loadBalancerSourceRanges of the Service, or name the route that lists it in the Service's annotation")
 		return false
 	}
@@ -131,6 +131,6 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 			"run kubectl describe pod, and check that the Service's selector and targetPort match the pods")
 		return false
 	}
-	w.ok("%s", firstFew(strings.Split(list(call.Pods), ", ")))
+	w.ok("%s", firstFew(strings.Split(commaList(call.Pods), ", ")))
 	return true
 }

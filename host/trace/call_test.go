@@ -18,10 +18,10 @@ func wellCall() Facts {
 	}
 	holder := Gateway{
 		Common: Common{Node: "n1", Live: true}, Name: "gw-0", Configured: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2,
-		Call: &call, AssignedAddrs: []netip.Addr{vip}, FenceOpenFor: map[netip.Addr]time.Duration{vip: time.Second},
+		Inbound: &call, AssignedAddrs: []netip.Addr{vip}, FenceOpenFor: map[netip.Addr]time.Duration{vip: time.Second},
 	}
 	standby := holder
-	standby.Name, standby.Held, standby.Call = "gw-1", false, &cluster.CallbackExplanation{}
+	standby.Name, standby.Held, standby.Inbound = "gw-1", false, &cluster.CallbackExplanation{}
 	return Facts{Question: Question{From: netip.MustParseAddr("198.51.100.7"), Packet: to}, Gateways: []Gateway{standby, holder}}
 }
 
@@ -32,17 +32,17 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 		step, found string // of the first that is wrong
 	}{
 		{"well", func(*Facts, *Gateway) {}, "", ""},
-		{"no route", func(_ *Facts, h *Gateway) { h.Call = &cluster.CallbackExplanation{} }, "consent", "192.0.2.10 is the VIP of no EgressRoute"},
-		{"no consent", func(_ *Facts, h *Gateway) { h.Call.From = nil }, "consent", "payments has no callback on port 443/tcp"},
-		{"no Service", func(_ *Facts, h *Gateway) { h.Call.Service = "" }, "service", "no Service uses port 443/tcp"},
+		{"no route", func(_ *Facts, h *Gateway) { h.Inbound = &cluster.CallbackExplanation{} }, "consent", "192.0.2.10 is the VIP of no EgressRoute"},
+		{"no consent", func(_ *Facts, h *Gateway) { h.Inbound.From = nil }, "consent", "payments has no callback on port 443/tcp"},
+		{"no Service", func(_ *Facts, h *Gateway) { h.Inbound.Service = "" }, "service", "no Service uses port 443/tcp"},
 		{"refused", func(_ *Facts, h *Gateway) {
-			h.Call.Service, h.Call.RefusedServices = "", []string{"Service shop/hooks: the route does not admit it"}
+			h.Inbound.Service, h.Inbound.RefusedServices = "", []string{"Service shop/hooks: the route does not admit it"}
 		}, "service", "does not admit it"},
 		{"not listed", func(f *Facts, _ *Gateway) { f.Question.From = netip.MustParseAddr("203.0.113.1") }, "caller", "203.0.113.1 is not among the allowed callers: 198.51.100.0/24"},
-		{"not listed by the Service", func(_ *Facts, h *Gateway) { h.Call.Admitted = nil }, "caller", "allows fewer callers than the route"},
-		{"nobody ready", func(_ *Facts, h *Gateway) { h.Call.Pods = nil }, "ready pods", "no pod of Service shop/hooks is ready"},
+		{"not listed by the Service", func(_ *Facts, h *Gateway) { h.Inbound.Admitted = nil }, "caller", "allows fewer callers than the route"},
+		{"nobody ready", func(_ *Facts, h *Gateway) { h.Inbound.Pods = nil }, "ready pods", "no pod of Service shop/hooks is ready"},
 		{"nobody holds", func(f *Facts, h *Gateway) {
-			f.Gateways[0].Call = h.Call
+			f.Gateways[0].Inbound = h.Inbound
 			f.Gateways[0].Holder, h.Holder, h.Held = "", "", false
 		}, "holder", "no gateway holds 192.0.2.10"},
 		{"not in the kernel", func(_ *Facts, h *Gateway) { h.PendingFilter = missing(true, "set callers", "element missing") }, "admission", "set callers"},
@@ -71,7 +71,7 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 
 func TestACallThatNobodyTellsOfIsNotWell(t *testing.T) {
 	f := wellCall()
-	f.Gateways[1].Call = nil // of an older version
+	f.Gateways[1].Inbound = nil // of an older version
 	none := wellCall()
 	none.Gateways, none.Silent = nil, []Silent{{"gateway", "n1", "refused"}}
 	for _, f := range []Facts{f, none} {

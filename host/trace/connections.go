@@ -98,7 +98,7 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), remote)
 	// In this case the agent's probes of the tunnel have run without an error, but neither a ping nor a TCP connection got
 	// through.
-	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
+	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.LargestReturned == 0 && !w.Agent.Path.TCPConnected && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
 	// In this case the holder has seen a reply that the pod's node has not.
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):

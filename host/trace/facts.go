@@ -125,13 +125,13 @@ type Gateway struct {
 	Blocks cluster.Blocks `json:"blocks,omitempty"` // each VIP's CIDR of further egress IPs
 	// Inbound is what should happen to an inbound connection according to the gateway's view. It is nil if an outbound packet is
 	// traced, or if the gateway has no view.
-	Call          *cluster.CallbackExplanation `json:"call,omitempty"`
+	Inbound       *cluster.CallbackExplanation `json:"call,omitempty"`
 	Held          bool                         `json:"held"`
 	Holder        string                       `json:"holder"`
 	Voters        []string                     `json:"voters"`
 	Quorum        int                          `json:"quorum"`
 	WhyIneligible string                       `json:"barred,omitempty"` // why it is not eligible to hold the VIP
-	Inside        netip.Addr                   `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
+	TunnelAddr    netip.Addr                   `json:"inside,omitzero"`  // the address that nodes tunnel to, if it is not the VIP
 	// Nodes describes the options node= and prefer= of --vip, which select the nodes that may or should hold the VIP.
 	// ExcludedByNode is true if this gateway's node does not match node=.
 	Nodes          string `json:"nodes,omitempty"`
@@ -157,10 +157,10 @@ type Gateway struct {
 
 // Probe is the result of a real connection from the pod. The server may respond with the address that it saw as the source.
 type Probe struct {
-	Connected bool       `json:"connected"`
-	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
+	Connected  bool       `json:"connected"`
+	SeenSource netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
 	// PossibleSources is set instead of SeenSource if the server's response has several addresses. Any of them may be the source.
-	Listed []netip.Addr `json:"listed,omitempty"`
+	PossibleSources []netip.Addr `json:"listed,omitempty"`
 	// Error says why there was no connection, or how the server refused to serve it.
 	Error string `json:"error,omitempty"`
 	// Address is the address and port that a hostname or a URL was resolved to.
@@ -169,7 +169,7 @@ type Probe struct {
 
 // ReportsSource reports whether the server has named the address as the source, or as one of several addresses.
 func (p Probe) ReportsSource(addr netip.Addr) bool {
-	return addr.IsValid() && (p.Seen == addr || slices.Contains(p.Listed, addr))
+	return addr.IsValid() && (p.SeenSource == addr || slices.Contains(p.PossibleSources, addr))
 }
 
 // Echo is the result of a request to a service that answers with its client's address.

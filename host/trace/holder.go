@@ -43,7 +43,7 @@ func (w *walk) noGatewayAnswered(vip netip.Addr) {
 			found += "; " + s.Why
 		}
 	}
-	w.beginStep("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways"+w.ifNoCluster(", or query their hosts too with --http ssh://HOST,ssh://HOST"))
+	w.beginStep("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways"+w.ifPlainHosts(", or query their hosts too with --http ssh://HOST,ssh://HOST"))
 }
 
 // findHolder returns the VIP's holder. It returns false unless exactly one gateway answered that it holds the VIP.
@@ -132,7 +132,7 @@ func (w *walk) mtu() {
 		w.add(Wrong, found, fmt.Sprintf("%d bytes pass to %s and back", p.Size, p.To), cure)
 	case p.Error != "":
 		w.add(Unknown, "the path to "+p.To.String()+" could not be probed: "+p.Error, "an answer to pings", "see the agent's log")
-	case p.Largest == 0:
+	case p.LargestReturned == 0:
 		w.add(Note, "no ping of any size comes back from "+p.To.String(), fmt.Sprintf("%d bytes pass", p.Size), "check the network path, and whether it drops ICMP: the path MTU is unknown")
 	default:
 		w.ok("packets of %d bytes get to %s and back", p.Size, p.To)
@@ -179,7 +179,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.beginStep("admission", h.Node)
 	switch {
 	case h.View.Disputed:
-		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputeCure)
+		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputedAddrFix)
 	// Source is set if the route is SNATed to an address of the VIP's block.
 	case a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip:
 		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways", "give all gateways and agents the same release and --vip")
@@ -206,8 +206,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	}
 	w.checkPresent("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
 	w.address(h, vip)
-	if a.Remote.IsValid() && h.Inside.IsValid() && a.Remote != h.Inside {
-		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s", a.Node, a.Remote, h.Inside),
+	if a.Remote.IsValid() && h.TunnelAddr.IsValid() && a.Remote != h.TunnelAddr {
+		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s", a.Node, a.Remote, h.TunnelAddr),
 			"one address", "give the agents and the gateways a --vip with the same via=")
 	}
 	w.name = "way out"
@@ -245,7 +245,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 // lease expires, must be open. h.Inside, the address that nodes tunnel to, is checked in the same way.
 func (w *walk) address(h Gateway, vip netip.Addr) {
 	w.name = "address"
-	for _, addr := range slices.Compact([]netip.Addr{vip, h.Inside}) {
+	for _, addr := range slices.Compact([]netip.Addr{vip, h.TunnelAddr}) {
 		switch {
 		case !addr.IsValid():
 		case !slices.Contains(h.AssignedAddrs, addr):

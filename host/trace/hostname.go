@@ -13,24 +13,24 @@ import (
 // another VIP. If a CDN gives both names the same address, the route with precedence gets the traffic of both. That can begin
 // without any edit.
 func (w *walk) hostnameShadowed() {
-	view, name := w.Agent.View, w.Question.Host
+	explanation, name := w.Agent.View, w.Question.Host
 	// In the agent's explanation, Route is the route that wins the packet, and Candidates has a verdict for each route. Keep the
 	// routes that list the hostname and that match the packet too.
-	routesWithName := slices.DeleteFunc(slices.Clone(view.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
+	routesWithName := slices.DeleteFunc(slices.Clone(explanation.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.WhyNoMatch != "" || !c.ListsHostname(name) })
 	// All is well if one of them has the same egress IP as the winner.
-	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
+	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, explanation.EgressIP()) }) {
 		return
 	}
-	meant := routesWithName[0]
-	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s", meant.Route, name, view.Route, w.Question.Packet.Dst, view.EgressIP()),
-		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
+	intended := routesWithName[0]
+	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s", intended.Route, name, explanation.Route, w.Question.Packet.Dst, explanation.EgressIP()),
+		commaList(intended.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }
 
 // unknownAddress returns advice if the pod resolves the hostname differently from the gateways, and otherwise "". That shows with
 // `sallyport trace --probe`: a route lists the hostname, but lacks the address that the pod has dialled.
 func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
 	name := w.Question.Host
-	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.Lists(name) && c.LacksAddress() }) {
+	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.ListsHostname(name) && c.LacksAddress() }) {
 		return ""
 	}
 	return fmt.Sprintf("the pod resolves %s differently from the gateways: remove the name from its hostAliases or /etc/hosts, "+

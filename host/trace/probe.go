@@ -32,11 +32,11 @@ func (w *walk) probe() {
 	}
 	switch {
 	case !p.Connected:
-		w.failed(*p, vip)
+		w.reportFailedProbe(*p, vip)
 	case p.Error != "":
 		w.add(Note, "the pod connected, but "+p.Error, "a server that waits for a request", "check that the partner's server allows "+sourceText(vip))
-	case p.Seen.IsValid():
-		w.source("the server", p.Seen, vip)
+	case p.SeenSource.IsValid():
+		w.checkSeenSource("the server", p.SeenSource, vip)
 	case w.Echo != nil:
 		w.ok("the pod connected to the destination")
 	default:
@@ -44,63 +44,63 @@ func (w *walk) probe() {
 			"probe a host that runs sallyport reflect, or give --echo-url with a service that the route matches too")
 	}
 	if w.Echo != nil {
-		w.echo(*w.Echo, vip)
+		w.checkEcho(*w.Echo, vip)
 	}
 }
 
 // reportFailedProbe adds the step for a probe that could not connect.
-func (w *walk) failed(p Probe, vip netip.Addr) {
+func (w *walk) reportFailedProbe(p Probe, vip netip.Addr) {
 	found := "the pod's connection failed: " + p.Error
-	allowed := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
+	fixFirewall := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
 	switch protocol := w.Question.Packet.Protocol; {
 	case protocol == cluster.SCTP:
 		w.add(Unknown, "the probe cannot open SCTP associations", "a connection", "let the application connect, and trace without --probe")
 	case w.Question.Host != "" && !p.Address.IsValid():
-		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.ifNoCluster("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
+		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.ifPlainHosts("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
 	case protocol == cluster.UDP && strings.HasSuffix(p.Error, "i/o timeout"): // most servers ignore the probe's datagram
 		w.add(Unknown, "the probe's datagram got no answer", "an answer, if the destination runs sallyport reflect",
-			"for another server, let the application send, and trace without --probe; otherwise "+allowed)
+			"for another server, let the application send, and trace without --probe; otherwise "+fixFirewall)
 	default:
-		w.add(Wrong, found, "a connection", "see the steps above; if they pass, "+allowed)
+		w.add(Wrong, found, "a connection", "see the steps above; if they pass, "+fixFirewall)
 	}
 }
 
 // checkEcho evaluates the request to the echo service. That service is not the partner, so its own faults are only notes. The
 // source that it saw (e.Seen) counts only if the pod reaches it through the same VIP as the destination.
-func (w *walk) echo(e Echo, vip netip.Addr) {
-	const other = "give --echo-url a service that answers with its client's address"
+func (w *walk) checkEcho(e Echo, vip netip.Addr) {
+	const fixService = "give --echo-url a service that answers with its client's address"
 	// e.EgressIP is the source that the pod's routes give to the request. If the answer has several addresses, they are in
 	// e.Listed, and e.Seen is zero. If e.EgressIP is among them, assume that the service saw that one.
 	if e.ReportsSource(e.EgressIP) {
-		e.Seen = e.EgressIP
+		e.SeenSource = e.EgressIP
 	}
-	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.Seen)
-	sameVIP := "add " + e.Address.Addr().String() + " to the route's destinations for this test, or probe a host of the route that runs sallyport reflect"
+	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.SeenSource)
+	fixRoute := "add " + e.Address.Addr().String() + " to the route's destinations for this test, or probe a host of the route that runs sallyport reflect"
 	switch {
 	case !e.Connected || e.Error != "":
-		w.add(Note, "the request to the echo service failed: "+e.Error, "an answer", other)
-	case !e.Seen.IsValid() && len(e.Listed) > 0 && vip.IsValid() && e.EgressIP == vip:
-		w.add(Note, fmt.Sprintf("the echo service's answer has the addresses %v, but not the VIP", e.Listed), vip.String(),
+		w.add(Note, "the request to the echo service failed: "+e.Error, "an answer", fixService)
+	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0 && vip.IsValid() && e.EgressIP == vip:
+		w.add(Note, fmt.Sprintf("the echo service's answer has the addresses %v, but not the VIP", e.PossibleSources), vip.String(),
 			"look for another NAT between the gateway and the service, or give --echo-url a service that answers with only its client's address")
-	case !e.Seen.IsValid() && len(e.Listed) > 0:
-		w.add(Note, fmt.Sprintf("the echo service at %s does not count: the pod's routes do not give it the same VIP", e.Address.Addr()), sourceText(vip), sameVIP)
-	case !e.Seen.IsValid():
-		w.add(Note, "the echo service's answer has no address", "an address", other)
+	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0:
+		w.add(Note, fmt.Sprintf("the echo service at %s does not count: the pod's routes do not give it the same VIP", e.Address.Addr()), sourceText(vip), fixRoute)
+	case !e.SeenSource.IsValid():
+		w.add(Note, "the echo service's answer has no address", "an address", fixService)
 	case !e.Address.IsValid():
-		w.add(Note, fmt.Sprintf("the echo service saw %s, but the probe's image does not report the service's address", e.Seen), sourceText(vip), "give the current release with --probe-image")
+		w.add(Note, fmt.Sprintf("the echo service saw %s, but the probe's image does not report the service's address", e.SeenSource), sourceText(vip), "give the current release with --probe-image")
 	case !vip.IsValid():
 		w.add(Note, saw, "", "")
 	case !e.EgressIP.IsValid():
-		w.add(Note, saw+": no route of the pod matches that service", "a service with VIP "+vip.String(), sameVIP)
+		w.add(Note, saw+": no route of the pod matches that service", "a service with VIP "+vip.String(), fixRoute)
 	case e.EgressIP != vip:
-		w.add(Note, saw+": its route has VIP "+e.EgressIP.String(), "a service with VIP "+vip.String(), sameVIP)
+		w.add(Note, saw+": its route has VIP "+e.EgressIP.String(), "a service with VIP "+vip.String(), fixRoute)
 	default:
-		w.source("the echo service", e.Seen, vip)
+		w.checkSeenSource("the echo service", e.SeenSource, vip)
 	}
 }
 
 // checkSeenSource compares the source address that a server saw with the VIP.
-func (w *walk) source(server string, seen, vip netip.Addr) {
+func (w *walk) checkSeenSource(server string, seen, vip netip.Addr) {
 	found := server + " saw " + seen.String()
 	const cure = "see the steps above; if they pass, look for another NAT between the gateway and the destination"
 	wrongBefore := slices.ContainsFunc(w.steps, func(s Step) bool { return s.Verdict == Wrong })

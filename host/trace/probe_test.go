@@ -23,8 +23,8 @@ func answered(f *Facts) {
 
 // echoes makes the destination an ordinary partner, and adds an echo service whose route has the egress IP.
 func echoes(f *Facts, seen, egressIP netip.Addr) {
-	f.Probe.Seen = netip.Addr{}
-	f.Echo = &Echo{Probe: Probe{Connected: true, Seen: seen, Address: echoService}, EgressIP: egressIP}
+	f.Probe.SeenSource = netip.Addr{}
+	f.Echo = &Echo{Probe: Probe{Connected: true, SeenSource: seen, Address: echoService}, EgressIP: egressIP}
 }
 
 // privateSource gives the route a private egress IP.
@@ -33,14 +33,14 @@ func privateSource(f *Facts, seen netip.Addr) {
 	f.Agent.View.Source = source
 	f.Gateways[0].View.Source = source
 	f.Gateways[0].Blocks = cluster.Blocks{vip: netip.MustParsePrefix("10.9.0.0/24")}
-	f.Probe.Seen = seen
+	f.Probe.SeenSource = seen
 }
 
 // withHostname asks about a hostname that the route bank lists, with another VIP.
 func withHostname(f *Facts) *cluster.RouteVerdict {
 	f.Question.Host = "api.bank.example"
 	f.Probe.Address = netip.AddrPortFrom(packet.Dst, packet.Port)
-	bank := cluster.RouteVerdict{Route: "bank", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Hosts: []string{"*.bank.example"}, EgressIPs: []netip.Addr{vip.Next()}}
+	bank := cluster.RouteVerdict{Route: "bank", SelectedBy: cluster.ByAnnotation, Exists: true, AdmitsNamespace: true, Hosts: []string{"*.bank.example"}, EgressIPs: []netip.Addr{vip.Next()}}
 	f.Agent.View.Candidates = append(f.Agent.View.Candidates, bank)
 	return &f.Agent.View.Candidates[1]
 }
@@ -58,11 +58,11 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 		"it is down":                        {func(f *Facts) { f.Echo = &Echo{Probe: Probe{Error: "refused"}} }, Note, "echo service failed: refused"},
 		"its page has the VIP among other addresses": {func(f *Facts) {
 			echoes(f, netip.Addr{}, vip)
-			f.Echo.Listed = []netip.Addr{publicAddr, vip}
+			f.Echo.PossibleSources = []netip.Addr{publicAddr, vip}
 		}, OK, "the echo service saw 192.0.2.10, the VIP"},
 		"its page has only other addresses": {func(f *Facts) {
 			echoes(f, netip.Addr{}, vip)
-			f.Echo.Listed = []netip.Addr{publicAddr, nodeEnd}
+			f.Echo.PossibleSources = []netip.Addr{publicAddr, nodeEnd}
 		}, Note, "but not the VIP"},
 		"its page is an error":                      {func(f *Facts) { f.Echo = &Echo{Probe: Probe{Connected: true, Error: "HTTP status 503"}} }, Note, "failed: HTTP status 503"},
 		"the partner closes the connection at once": {func(f *Facts) { f.Probe = &Probe{Connected: true, Error: "the server closed it"} }, Note, "connected, but the server closed it"},
@@ -109,7 +109,7 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 		"the pod has pinned the name": {func(f *Facts) {
 			bank, probe := withHostname(f), f.Probe
 			route := cluster.Route{Name: "bank", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{Host: bank.Hosts[0]}}}
-			bank.Refuses = cluster.Verdicts(cluster.Snapshot{Routes: []cluster.Route{route}}, &cluster.Pod{}, packet)[0].Refuses
+			bank.WhyNoMatch = cluster.Verdicts(cluster.Snapshot{Routes: []cluster.Route{route}}, &cluster.Pod{}, packet)[0].WhyNoMatch
 			unselected(f, *bank)
 			f.Probe = probe
 		}, Wrong, "have not found this address for *.bank.example a destination of one of the pod's routes the pod resolves api.bank.example differently"},

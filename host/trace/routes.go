@@ -46,9 +46,9 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 		switch {
 		case !verdict.Exists:
 			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", verdict.SelectedBy, verdict.Route), "", "correct the annotation sallyport.dev/egress-routes")
-		case !verdict.Admits && verdict.SelectedBy != "":
+		case !verdict.AdmitsNamespace && verdict.SelectedBy != "":
 			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", verdict.SelectedBy, verdict.Route, pod.Namespace), "", "remove the route from the annotation")
-		case !verdict.Admits:
+		case !verdict.AdmitsNamespace:
 			notAllowing = append(notAllowing, verdict.Route)
 		case verdict.SelectedBy == "":
 			w.missedBy(routes[verdict.Route], pod)
@@ -72,14 +72,14 @@ func (w *walk) selectedBy(r cluster.Route, by string) {
 	for _, d := range r.Destinations {
 		text := cmp.Or(d.Host, d.CIDR.String())
 		if len(d.Ports) > 0 {
-			text += " (" + list(d.Ports) + ")"
+			text += " (" + commaList(d.Ports) + ")"
 		}
 		if len(d.Except) > 0 {
-			text += " except " + list(d.Except)
+			text += " except " + commaList(d.Except)
 		}
 		destinations = append(destinations, text)
 	}
-	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s", r.Name, by, list(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
+	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s", r.Name, by, commaList(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
 	if r.Reported.Pending { // Reported is the route's status, as the gateways wrote it
 		w.add(Note, "no gateway has reported on the current spec of EgressRoute "+r.Name, "", "if this lasts, tell the platform team")
 	}

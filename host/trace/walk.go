@@ -23,15 +23,15 @@ type walk struct {
 }
 
 // add appends a result for the current step: what was found, what was expected, and how to fix it.
-func (w *walk) add(v Verdict, found, expected, cure string) {
-	w.steps = append(w.steps, Step{Name: w.name, Where: w.where, Verdict: v, Found: found, Expected: expected, Cure: cure})
+func (w *walk) add(v Verdict, found, expected, fix string) {
+	w.steps = append(w.steps, Step{Name: w.name, Where: w.where, Verdict: v, Found: found, Expected: expected, Cure: fix})
 }
 
 // ok appends a passed result for the current step.
 func (w *walk) ok(format string, args ...any) { w.add(OK, fmt.Sprintf(format, args...), "", "") }
 
 // ifPlainHosts returns the advice on hosts without Kubernetes, and "" in a cluster.
-func (w *walk) ifNoCluster(advice string) string {
+func (w *walk) ifPlainHosts(advice string) string {
 	if w.API != nil {
 		return ""
 	}
@@ -106,7 +106,7 @@ func (w *walk) pod() bool {
 			w.add(Wrong, fmt.Sprintf("Pod %s is %s and has no address yet", name, api.Phase), "a running pod", "wait for it, or see kubectl describe pod")
 			return false
 		}
-		w.ok("Pod %s is on node %s with address %s", name, api.Node, list(api.Addrs))
+		w.ok("Pod %s is on node %s with address %s", name, api.Node, commaList(api.Addrs))
 	}
 	if w.Agent == nil {
 		w.beginStep("agent", "")
@@ -116,7 +116,7 @@ func (w *walk) pod() bool {
 				w.where, why = s.Where, "it does not answer: "+s.Why
 			}
 		}
-		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.ifNoCluster(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
+		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.ifPlainHosts(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
 		return false
 	}
 	w.beginStep("agent's view", w.Agent.Node)
@@ -140,14 +140,14 @@ func (w *walk) pod() bool {
 	case len(view.Addrs) == 0:
 		w.add(Wrong, "the pod has no address", "an address", "wait for it, or see the CNI's log")
 	case w.API != nil && !slices.Contains(w.API.Addrs, view.Addrs[0]):
-		w.add(Wrong, fmt.Sprintf("the agent has address %s for the pod, but the API server has %s", list(view.Addrs), list(w.API.Addrs)),
+		w.add(Wrong, fmt.Sprintf("the agent has address %s for the pod, but the API server has %s", commaList(view.Addrs), commaList(w.API.Addrs)),
 			"the API server's address", "read the agent's log to see why its cluster state is stale")
 	case view.Disputed:
-		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", view.Addr), "an address that only one pod has", disputeCure)
+		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", view.Addr), "an address that only one pod has", disputedAddrFix)
 	default:
-		addrs := list(view.Addrs)
+		addrs := commaList(view.Addrs)
 		if len(view.Subnets) > 0 {
-			addrs += ", as part of " + list(view.Subnets)
+			addrs += ", as part of " + commaList(view.Subnets)
 		}
 		w.ok("Pod %s has address %s", name, addrs)
 		if !w.Agent.Live {
@@ -158,7 +158,7 @@ func (w *walk) pod() bool {
 	return false
 }
 
-const disputeCure = "delete the pod that no longer runs; on plain hosts, give each host its own subnet"
+const disputedAddrFix = "delete the pod that no longer runs; on plain hosts, give each host its own subnet"
 
 // ftpPort is the port of FTP's control connections.
 const ftpPort = 21
@@ -200,30 +200,30 @@ func (w *walk) selection() bool {
 	//   - selecting: routes that select the pod and allow its namespace, but lack the destination;
 	//   - badlyAnnotated: routes that an annotation names, but that do not exist or do not allow the namespace;
 	//   - alternatives: routes that allow the namespace and have the destination, but do not select the pod.
-	var annotated, admitted []cluster.RouteVerdict
-	var usable []string
+	var badlyAnnotated, selecting []cluster.RouteVerdict
+	var alternatives []string
 	for _, c := range view.Candidates {
 		switch {
-		case c.SelectedBy != "" && c.Exists && c.Admits:
-			admitted = append(admitted, c)
+		case c.SelectedBy != "" && c.Exists && c.AdmitsNamespace:
+			selecting = append(selecting, c)
 		// Older agents report a matching podSelector even if the route is for another namespace. Ignore those routes.
 		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector:
-			annotated = append(annotated, c)
-		case c.Admits:
-			usable = append(usable, c.Route)
+			badlyAnnotated = append(badlyAnnotated, c)
+		case c.AdmitsNamespace:
+			alternatives = append(alternatives, c.Route)
 		}
 	}
 	// A route that does not allow the namespace has another team's egress IP, so no advice may lead to it.
-	instead := "ask the platform team for a route that allows namespace " + w.Question.Namespace + " and has the destination"
-	if len(usable) > 0 {
-		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(usable, ", ")
+	otherRouteAdvice := "ask the platform team for a route that allows namespace " + w.Question.Namespace + " and has the destination"
+	if len(alternatives) > 0 {
+		otherRouteAdvice = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(alternatives, ", ")
 	}
 	// Put first the route that the annotation most likely meant for this packet.
-	slices.SortStableFunc(annotated, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(badlyAnnotated, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
 	switch {
 	// Blame the annotation if no usable route selects the pod, or if the annotated route has the destination.
-	case len(annotated) > 0 && (len(admitted) == 0 || annotated[0].Exists && annotated[0].Refuses == ""):
-		c := annotated[0]
+	case len(badlyAnnotated) > 0 && (len(selecting) == 0 || badlyAnnotated[0].Exists && badlyAnnotated[0].WhyNoMatch == ""):
+		c := badlyAnnotated[0]
 		if !c.Exists {
 			w.beginStep("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route),
 				"the name of an existing route", "create it, or correct the annotation sallyport.dev/egress-routes")
@@ -231,25 +231,25 @@ func (w *walk) selection() bool {
 		}
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.SelectedBy)
 		w.beginStep("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
-			"a route that allows the namespace", "remove the route from the annotation; "+instead)
-	case len(admitted) > 0 && admitted[0].Excluded(): // the destination is one of the cluster's own addresses
-		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
-		w.beginStep("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", admitted[0].Route, admitted[0].Refuses), "an address that a route can match",
+			"a route that allows the namespace", "remove the route from the annotation; "+otherRouteAdvice)
+	case len(selecting) > 0 && selecting[0].Excluded(): // the destination is one of the cluster's own addresses
+		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", selecting[0].Route, selecting[0].SelectedBy)
+		w.beginStep("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", selecting[0].Route, selecting[0].WhyNoMatch), "an address that a route can match",
 			"trace the partner's own address: no route can match this one (for a Service, connect from a pod first, so that the node knows the endpoint)")
-	case len(admitted) > 0:
+	case len(selecting) > 0:
 		var why []string
-		for _, c := range admitted {
-			why = append(why, fmt.Sprintf("EgressRoute %s: %s", c.Route, c.Refuses))
+		for _, c := range selecting {
+			why = append(why, fmt.Sprintf("EgressRoute %s: %s", c.Route, c.WhyNoMatch))
 		}
-		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].SelectedBy)
-		cure := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + instead
-		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(admitted), cure))
-	case len(usable) == 0:
+		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", selecting[0].Route, selecting[0].SelectedBy)
+		fix := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + otherRouteAdvice
+		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(selecting), fix))
+	case len(alternatives) == 0:
 		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
-			"a route that selects the pod", instead)
+			"a route that selects the pod", otherRouteAdvice)
 	default:
 		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: neither it nor its namespace has the annotation, and no podSelector matches",
-			"a route that selects the pod", instead)
+			"a route that selects the pod", otherRouteAdvice)
 	}
 	return false
 }
@@ -258,7 +258,7 @@ func (w *walk) selection() bool {
 // c.Refuses says why none of the route's destinations matches, so "" means that one does.
 func rank(c cluster.RouteVerdict) int {
 	switch {
-	case c.Exists && c.Refuses == "":
+	case c.Exists && c.WhyNoMatch == "":
 		return 0
 	case !c.Exists:
 		return 1
@@ -266,7 +266,7 @@ func rank(c cluster.RouteVerdict) int {
 	return 2
 }
 
-func list[T fmt.Stringer](all []T) string {
+func commaList[T fmt.Stringer](all []T) string {
 	texts := make([]string, 0, len(all))
 	for _, v := range all {
 		texts = append(texts, v.String())

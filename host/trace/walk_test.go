@@ -26,22 +26,22 @@ var (
 func wellFacts() Facts {
 	view := cluster.Explanation{
 		Found: true, Node: "n2", Addrs: []netip.Addr{podAddr}, Route: "payments", VIP: vip, Addr: podAddr,
-		Candidates: []cluster.RouteVerdict{{Route: "payments", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true}},
+		Candidates: []cluster.RouteVerdict{{Route: "payments", SelectedBy: cluster.ByAnnotation, Exists: true, AdmitsNamespace: true}},
 	}
 	return Facts{
 		Question: Question{Namespace: "shop", Pod: "bank", Packet: packet},
 		API:      &Pod{Found: true, Node: "n2", Phase: "Running", Addrs: []netip.Addr{podAddr}},
 		Agent: &Agent{
 			Common: Common{Node: "n2", Live: true, View: view, Device: "sally0", KernelRoute: tunnel.Lookup{Device: "sally0", Table: 5321, Remote: vip}},
-			Mark:   0x1500, Remote: vip, Path: &doctor.Path{To: vip, Device: "sally0", Size: 1500, Largest: 1500},
+			Mark:   0x1500, Remote: vip, Path: &doctor.Path{To: vip, Device: "sally0", Size: 1500, LargestReturned: 1500},
 		},
 		Gateways: []Gateway{
 			{Common: Common{Node: "n1", Live: true, View: view, Device: "sally0", KernelRoute: tunnel.Lookup{Device: "sally0", Table: 5331, Remote: nodeEnd}},
-				Name: "gw-0", Configured: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2, Inside: vip,
+				Name: "gw-0", Configured: true, Held: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2, TunnelAddr: vip,
 				AssignedAddrs: []netip.Addr{vip}, FenceOpenFor: map[netip.Addr]time.Duration{vip: time.Second}, PartnerRoute: tunnel.Lookup{Device: "eth0", Table: 254}, ReplyTunnelEnd: nodeEnd},
 			{Common: Common{Node: "n2", Live: true, View: view}, Name: "gw-1", Configured: true, Holder: "gw-0", Voters: []string{"gw-0", "gw-1"}, Quorum: 2},
 		},
-		Probe: &Probe{Connected: true, Seen: vip},
+		Probe: &Probe{Connected: true, SeenSource: vip},
 	}
 }
 
@@ -130,10 +130,10 @@ var wrongs = []struct {
 	}, "access", "x does not allow namespace shop"},
 	{"not admitted, and another route of the pod's does not have it", func(f *Facts) {
 		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true},
-			cluster.RouteVerdict{Route: "y", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "elsewhere"})
+			cluster.RouteVerdict{Route: "y", SelectedBy: cluster.ByAnnotation, Exists: true, AdmitsNamespace: true, WhyNoMatch: "elsewhere"})
 	}, "access", "x does not allow namespace shop"},
 	{"excepted", func(f *Facts) {
-		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "it is in except"})
+		unselected(f, cluster.RouteVerdict{Route: "x", SelectedBy: cluster.ByAnnotation, Exists: true, AdmitsNamespace: true, WhyNoMatch: "it is in except"})
 	}, "destination", "EgressRoute x: it is in except"},
 	{"not applied", func(f *Facts) { f.Agent.ApplyError = "no room" }, "agent", "no room"},
 	{"set", func(f *Facts) { f.Agent.PendingFilter = missing(true, "set routes-sources", "element missing") }, "sets", "routes-sources"},
@@ -163,7 +163,7 @@ var wrongs = []struct {
 		}
 	}, "holder", "no gateway holds 192.0.2.10: gw-0 has a quorum, and an election is in progress"},
 	{"two hold", func(f *Facts) { f.Gateways[1].Held = true }, "holder", "gw-0 and gw-1 hold"},
-	{"large packets do not pass", func(f *Facts) { f.Agent.Path.Largest = 1400 }, "mtu", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
+	{"large packets do not pass", func(f *Facts) { f.Agent.Path.LargestReturned = 1400 }, "mtu", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
 	{"not applied by the holder", func(f *Facts) { f.Gateways[0].ApplyError = "no room" }, "gateway", "the latest rules could not be applied: no room"},
 	{"gateway's view is older", func(f *Facts) { f.Gateways[0].View.Route = "" }, "admission", "matches no route"},
 	{"a pod of another node has the address", func(f *Facts) { f.Gateways[0].View.Disputed = true }, "admission", "another pod has address 10.244.2.10, too"},
@@ -175,9 +175,9 @@ var wrongs = []struct {
 	{"address", func(f *Facts) { f.Gateways[0].AssignedAddrs = nil }, "address", "no interface of the holder has 192.0.2.10"},
 	{"an agent without via=", func(f *Facts) {
 		h := &f.Gateways[0]
-		h.Inside = vip.Next()
-		h.AssignedAddrs = append(h.AssignedAddrs, h.Inside)
-		h.FenceOpenFor[h.Inside] = time.Second
+		h.TunnelAddr = vip.Next()
+		h.AssignedAddrs = append(h.AssignedAddrs, h.TunnelAddr)
+		h.FenceOpenFor[h.TunnelAddr] = time.Second
 	}, "address", "the holder accepts the tunnel only at 192.0.2.11"},
 	{"fence", func(f *Facts) { f.Gateways[0].FenceOpenFor = nil }, "address", "the fence is closed"},
 	{"conflict", func(f *Facts) { f.Gateways[0].Conflict = "another host claims it" }, "address", "another host"},
@@ -201,13 +201,13 @@ var wrongs = []struct {
 		unanswered(f)
 		f.Gateways[0].Connections = []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(vip, 7), Answered: true}}
 	}, "connections", "replies went into the tunnel to 192.0.2.2, and none came out of it"},
-	{"nothing of any size passes", func(f *Facts) { f.Agent.Path.Largest = 0 }, "connections", "no ping of any size comes back from 192.0.2.10"},
+	{"nothing of any size passes", func(f *Facts) { f.Agent.Path.LargestReturned = 0 }, "connections", "no ping of any size comes back from 192.0.2.10"},
 	{"a Service by kube-proxy's mode ipvs", func(f *Facts) {
 		f.Dialled = cluster.Packet{Dst: netip.MustParseAddr("10.96.0.7"), Protocol: cluster.TCP, Port: 443}
 		f.Agent.IPVS, f.Agent.Connections = true, []Connection{{From: netip.AddrPortFrom(podAddr, 7), Translated: netip.AddrPortFrom(nodeEnd, 8)}}
 	}, "connections", "the connection from port 7 is not steered"},
 	{"no connection", func(f *Facts) { f.Probe = &Probe{Error: "timeout"} }, "probe", "timeout"},
-	{"seen as the node", func(f *Facts) { f.Probe.Seen = nodeEnd }, "probe", "the server saw 192.0.2.2"},
+	{"seen as the node", func(f *Facts) { f.Probe.SeenSource = nodeEnd }, "probe", "the server saw 192.0.2.2"},
 }
 
 // unasked are faults of those that were asked.
@@ -219,7 +219,7 @@ var unasked = map[string]func(f *Facts){
 	},
 	"holder":                        func(f *Facts) { f.Gateways = f.Gateways[1:] },
 	"holder, which does not answer": func(f *Facts) { f.Gateways, f.Silent = f.Gateways[1:], []Silent{{"gateway", "n1", "refused"}} },
-	"mtu":                           func(f *Facts) { f.Agent.Path.Largest, f.Agent.Path.Error = 0, "not allowed" },
+	"mtu":                           func(f *Facts) { f.Agent.Path.LargestReturned, f.Agent.Path.Error = 0, "not allowed" },
 	"kernel":                        func(f *Facts) { f.Agent.Errors = []string{"no answer"} },
 }
 
@@ -294,7 +294,7 @@ func TestWhatMayBeWell(t *testing.T) {
 	for name, spoil := range map[string]func(f *Facts){
 		"pings are dropped, connections are answered": func(f *Facts) {
 			unanswered(f)
-			f.Agent.Path.Largest, f.Agent.Connections[0].Answered = 0, true
+			f.Agent.Path.LargestReturned, f.Agent.Connections[0].Answered = 0, true
 		},
 		"the partner is away": func(f *Facts) {
 			unanswered(f)
@@ -361,7 +361,7 @@ func TestNoAdviceAddsAnAddressThatNoRouteCanMatch(t *testing.T) {
 	for dst, want := range map[string]bool{"169.254.10.1": false, "fe80::1": false, "224.0.0.9": false, "198.51.100.1": true} {
 		view := cluster.Snapshot{Routes: []cluster.Route{{Name: "x", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}}
 		verdict := cluster.Verdicts(view, &cluster.Pod{Annotated: true, Annotation: "x"}, cluster.Packet{Dst: netip.MustParseAddr(dst)})[0]
-		verdict.Admits = true
+		verdict.AdmitsNamespace = true
 		f := wellFacts()
 		unselected(&f, verdict)
 		if said := fmt.Sprint(Walk(f).Steps); strings.Contains(said, "add it to the route") != want {

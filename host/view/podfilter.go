@@ -27,8 +27,8 @@ func (v *View) UseRoster(pods *podstore.Store) {
 // UpdatePods picks from the roster the pods that a gateway needs for the routes, namespaces and nodes of s. It makes them the
 // view's pods, and returns them. It also picks the pods at claimedAddrs: the addresses of new pods that agents have reported
 // ahead of the API server. It requires UseRoster.
-func (v *View) Pods(s cluster.Snapshot, extra []netip.Addr) []cluster.Pod {
-	pods := v.roster.View(s, extra)
+func (v *View) UpdatePods(s cluster.Snapshot, claimedAddrs []netip.Addr) []cluster.Pod {
+	pods := v.roster.UpdateView(s, claimedAddrs)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	// Schedule a save to disk if the pods may have changed. Skip that while the view is still the one read from disk (!v.live).

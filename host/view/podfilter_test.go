@@ -22,7 +22,7 @@ func TestANarrowViewAppliesAndSavesOnlySelectedPods(t *testing.T) {
 			v.UseRoster(podstore.New("n1"))
 			v.changed = func() {
 				s, _ := v.Snapshot()
-				pods = v.Pods(s, nil)
+				pods = v.UpdatePods(s, nil)
 				applies++
 			}
 		})

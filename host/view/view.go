@@ -136,7 +136,7 @@ func (v *View) Problems() []cluster.Problem {
 
 // Run follows the source until the context ends.
 func (v *View) Run(ctx context.Context) error {
-	v.open()
+	v.loadSaved()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return v.source.Run(ctx, func(s cluster.Snapshot) {
@@ -145,8 +145,8 @@ func (v *View) Run(ctx context.Context) error {
 			}
 		})
 	})
-	g.Go(func() error { return v.restore(ctx) })
-	g.Go(func() error { return v.save(ctx) })
+	g.Go(func() error { return v.fallBackToSaved(ctx) })
+	g.Go(func() error { return v.runSaves(ctx) })
 	g.Go(func() error { return v.trackAge(ctx) })
 	return g.Wait()
 }
@@ -184,7 +184,7 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 }
 
 // loadSaved reads the saved view into savedRemainder, before the source is asked.
-func (v *View) open() {
+func (v *View) loadSaved() {
 	s, err := savedview.Restore(v.file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -205,19 +205,19 @@ func (v *View) open() {
 }
 
 // fallBackToSaved uses the saved view if the source has delivered nothing in time.
-func (v *View) restore(ctx context.Context) error {
+func (v *View) fallBackToSaved(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-time.After(sourceTimeout):
 	}
 	v.mu.Lock()
-	take := !v.hasSnapshot && v.savedRemainder != nil
-	if take {
+	useSaved := !v.hasSnapshot && v.savedRemainder != nil
+	if useSaved {
 		v.snap, v.hasSnapshot = *v.savedRemainder, true
 	}
 	v.mu.Unlock()
-	if take {
+	if useSaved {
 		v.log.Warn("--source is not available yet: using the saved cluster state", "file", v.file)
 		v.changed()
 	} else if !v.Live() {
@@ -235,7 +235,7 @@ func (v *View) markDirty() {
 }
 
 // runSaves writes the view to disk a while after each change. Saving immediately would take the CPU from applying the change.
-func (v *View) save(ctx context.Context) error {
+func (v *View) runSaves(ctx context.Context) error {
 	pause := saveAfter
 	for {
 		select {

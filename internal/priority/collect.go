@@ -16,16 +16,16 @@ import (
 const (
 	// fastestGrowth is the fastest that the heap is expected to grow, in bytes per millisecond. Collect sleeps until the heap
 	// could have reached the size for the next collection at that rate, but at least for minCheckInterval.
-	fastestGrowth = 256 << 10
-	soonestCheck  = 20 * time.Millisecond
+	fastestGrowth    = 256 << 10
+	minCheckInterval = 20 * time.Millisecond
 	// minHeap is the size that the heap reaches before any collection: twenty times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeap        = 20 * runtimeMinHeap
 	runtimeMinHeap = 4 << 20
 	// A collection keeps real-time priority only if the live heap is at most maxRealTimeHeap, and the lease at least
 	// minRealTimeLease. A collection takes about a millisecond for each live MB.
-	smallHeap     = 32 << 20
-	tolerantLease = 100 * time.Millisecond
+	maxRealTimeHeap  = 32 << 20
+	minRealTimeLease = 100 * time.Millisecond
 	// maxGCInterval is the longest time between two collections. It pre-empts the one that the runtime forces after two minutes
 	// (runtime.forcegcperiod).
 	maxGCInterval = 100 * time.Second
@@ -68,7 +68,7 @@ func Collect(ctx context.Context, lease time.Duration) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(max(soonestCheck, time.Duration(c.headroom()/fastestGrowth)*time.Millisecond)):
+			case <-time.After(max(minCheckInterval, time.Duration(c.headroom()/fastestGrowth)*time.Millisecond)):
 				c.collectIfDue(lease)
 			}
 		}
@@ -142,7 +142,7 @@ func (c *collector) collectIfDue(lease time.Duration) {
 
 // collectionSettings returns the scheduling class and the number of Ps for a collection. See Collect.
 func collectionSettings(live uint64, lease time.Duration) (level schedClass, procs int) {
-	if live <= smallHeap && lease >= tolerantLease {
+	if live <= maxRealTimeHeap && lease >= minRealTimeLease {
 		return realtime, 1
 	}
 	// Each P gets a GC worker, which competes with the election. So leave out the realTimeProcs extra Ps that a real-time process

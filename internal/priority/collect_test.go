@@ -31,7 +31,7 @@ func collectChild() string {
 	c := newCollector(gogc)
 	for i := range 1024 { // 1 GB: by its own pace the runtime would collect each 4 MB
 		garbage = make([]byte, 1<<20)
-		c.collectIfDue(time.Duration(i/512) * tolerantLease) // in both ways
+		c.collectIfDue(time.Duration(i/512) * minRealTimeLease) // in both ways
 	}
 	if f, o := cycles(); f-forced < 8 || f-forced > 17 || o != own {
 		return fmt.Sprintf("it collected %d times, the runtime %d times", f-forced, o-own)
@@ -122,7 +122,7 @@ func endedChild() string {
 	}
 	over, end := context.WithCancel(context.Background())
 	end()
-	Collect(over, tolerantLease)
+	Collect(over, minRealTimeLease)
 	_, before := cycles()
 	for range 96 { // 6 MB: by its own pace it would at 4
 		garbage = make([]byte, 64<<10)

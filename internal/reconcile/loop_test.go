@@ -112,20 +112,20 @@ func TestRepairsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		l.Repair("ip rule 95")
 		time.Sleep(50 * time.Millisecond)
 		synctest.Wait()
-		if len(*runs) != immediateRepairs || l.Undone() != "" {
-			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), immediateRepairs, l.Undone())
+		if len(*runs) != immediateRepairs || l.ContestedObject() != "" {
+			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), immediateRepairs, l.ContestedObject())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most := immediateRepairs + 6 + int(time.Minute/maxRepairDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
-			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.Undone())
+		if most := immediateRepairs + 6 + int(time.Minute/maxRepairDelay); len(*runs) > most || l.ContestedObject() != "ip rule 95" {
+			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.ContestedObject())
 		}
 		peace.Store(true)
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		before := len(*runs)
-		if l.Undone() != "" {
-			t.Errorf("%q is still named", l.Undone())
+		if l.ContestedObject() != "" {
+			t.Errorf("%q is still named", l.ContestedObject())
 		}
 		l.Repair("ip rule 95")
 		time.Sleep(100 * time.Millisecond)

@@ -33,7 +33,7 @@ func (l *Loop) Repair(what string) {
 }
 
 // ContestedObject returns the name of the object that another program keeps changing, or "" if there is none.
-func (l *Loop) Undone() string {
+func (l *Loop) ContestedObject() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.repairDelay() < fightDelay {

@@ -38,10 +38,10 @@ func (s *Server) openTarget(to proxy.Target) (_ *net.TCPConn, route string, refu
 	if err != nil {
 		return nil, "", proxy.Refuse(proxy.NotReady, "%v", err)
 	}
-	if s.open.Add(1) > int64(s.cfg.Tunnels) {
-		refusal = proxy.Refuse(proxy.Full, "%d tunnels are open: try again, or raise the proxy's limit of tunnels", s.cfg.Tunnels)
+	if s.open.Add(1) > int64(s.cfg.MaxTunnels) {
+		refusal = proxy.Refuse(proxy.Full, "%d tunnels are open: try again, or raise the proxy's limit of tunnels", s.cfg.MaxTunnels)
 	} else {
-		ctx, cancel := context.WithTimeout(s.ended, connectTimeout)
+		ctx, cancel := context.WithTimeout(s.tunnelsCtx, connectTimeout)
 		defer cancel()
 		var conn *net.TCPConn
 		if conn, refusal = dial(ctx, to, allowed); refusal == nil {

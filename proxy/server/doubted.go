@@ -64,7 +64,7 @@ func (d *delayedClients) forget(allowed *proxy.Allowed) {
 func (s *Server) awaitView(client netip.Addr) {
 	for {
 		allowed, err := s.cfg.Allowed()
-		if err != nil || !allowed.MayBeDeniedPod(client) || time.Now().After(s.delayed.until(client)) || !reconcile.Pause(s.ended, viewPollEvery) {
+		if err != nil || !allowed.MayBeDeniedPod(client) || time.Now().After(s.delayed.until(client)) || !reconcile.Pause(s.tunnelsCtx, viewPollEvery) {
 			return
 		}
 	}

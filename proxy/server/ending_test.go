@@ -51,7 +51,7 @@ func eachTransport(t *testing.T, change func(*Config), test func(t *testing.T, b
 	for _, transport := range []string{"TCP", "TLS"} {
 		t.Run(transport, func(t *testing.T) {
 			b := start(t, func(c *Config) {
-				c.TLS, c.Admits = certificate.TLS, nil
+				c.TLS, c.CheckPassword = certificate.TLS, nil
 				if change != nil {
 					change(c)
 				}

@@ -75,7 +75,7 @@ func (s *Server) readRequest(c *pendingClient) error {
 // authenticate checks a client's credentials. A wrong password costs a second, and one address gets only maxPasswordChecks
 // checks at a time, so that guessing over many connections is no faster.
 func (s *Server) authenticate(client netip.Addr, user, password string) *proxy.Refusal {
-	if s.cfg.Admits == nil {
+	if s.cfg.CheckPassword == nil {
 		return nil
 	}
 	if user == "" && password == "" {
@@ -83,19 +83,19 @@ func (s *Server) authenticate(client netip.Addr, user, password string) *proxy.R
 	}
 	release := s.passwordChecks.Acquire(client)
 	if release == nil {
-		ctx, cancel := context.WithTimeout(s.ended, requestTimeout/2)
+		ctx, cancel := context.WithTimeout(s.tunnelsCtx, requestTimeout/2)
 		defer cancel()
 		if release = s.passwordChecks.Wait(ctx, client); release == nil {
 			return proxy.Refuse(proxy.BadCredentials, "too many wrong passwords come from %s: correct that client's credentials", client)
 		}
 	}
 	defer release()
-	if s.cfg.Admits(user, password) {
+	if s.cfg.CheckPassword(user, password) {
 		return nil
 	}
 	select {
 	case <-time.After(time.Second):
-	case <-s.ended.Done():
+	case <-s.tunnelsCtx.Done():
 	}
 	return proxy.Refuse(proxy.BadCredentials, "the name or the password is wrong: use the credentials of one of this proxy's users")
 }

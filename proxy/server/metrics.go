@@ -24,7 +24,7 @@ func newMetrics(s *Server) *metrics {
 		}, func() float64 { return float64(s.open.Load()) }),
 		limit: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "sallyport_proxy_tunnels_limit", Help: "Maximum number of open tunnels (--tunnels).",
-		}, func() float64 { return float64(s.cfg.Tunnels) }),
+		}, func() float64 { return float64(s.cfg.MaxTunnels) }),
 		tunnels: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "sallyport_proxy_tunnels_total", Help: "Tunnels that were opened.",
 		}),

@@ -22,11 +22,11 @@ type Config struct {
 	// Allowed returns the targets that clients may reach, or why they may reach none.
 	Allowed func() (*proxy.Allowed, error)
 	// CheckPassword checks a name and password; nil: anyone who reaches the proxy may use it.
-	Admits func(user, password string) bool
+	CheckPassword func(user, password string) bool
 	// TLS is for the clients that begin a TLS handshake; nil: they are refused.
 	TLS *tls.Config
 	// MaxTunnels is how many tunnels may be open at a time.
-	Tunnels int
+	MaxTunnels int
 	// Idle is how long a tunnel may carry nothing before it is closed.
 	Idle time.Duration
 	// Linger is how long new clients are still accepted after Run's context ends, because load balancers learn of the
@@ -82,8 +82,8 @@ type Server struct {
 	// Bytes to and from partners.
 	sent, received atomic.Int64
 	// Calling end cancels tunnelsCtx, which closes all tunnels that are still open.
-	ended context.Context
-	end   context.CancelFunc
+	tunnelsCtx context.Context
+	end        context.CancelFunc
 }
 
 // New returns a proxy. It starts nothing.
@@ -93,7 +93,7 @@ func New(cfg Config) *Server {
 		pending: semaphore.New(maxPending, maxPendingPerAddr), passwordChecks: semaphore.New(maxPending, maxPasswordChecks),
 	}
 	s.metrics = newMetrics(s)
-	s.ended, s.end = context.WithCancel(context.Background())
+	s.tunnelsCtx, s.end = context.WithCancel(context.Background())
 	return s
 }
 

@@ -75,9 +75,9 @@ func start(t *testing.T, change func(*Config), forwards ...proxy.Target) *bench 
 		CIDR: netip.MustParsePrefix("127.0.0.0/8"), Ports: []cluster.Port{{Protocol: cluster.TCP, First: port, Last: port}},
 	}}}
 	cfg := Config{
-		Allowed: func() (*proxy.Allowed, error) { return allowed, nil },
-		Admits:  func(user, password string) bool { return user == "shop" && password == "secret" },
-		Tunnels: 100, Idle: time.Hour, Drain: time.Minute, Records: &b.records, Log: slog.New(slog.NewTextHandler(&b.log, nil)),
+		Allowed:       func() (*proxy.Allowed, error) { return allowed, nil },
+		CheckPassword: func(user, password string) bool { return user == "shop" && password == "secret" },
+		MaxTunnels:    100, Idle: time.Hour, Drain: time.Minute, Records: &b.records, Log: slog.New(slog.NewTextHandler(&b.log, nil)),
 	}
 	if change != nil {
 		change(&cfg)
@@ -223,7 +223,7 @@ func TestABrokenHalfBreaksTheOther(t *testing.T) {
 }
 
 func TestRefusalsAreSentences(t *testing.T) {
-	b := start(t, func(c *Config) { c.Tunnels = 1 })
+	b := start(t, func(c *Config) { c.MaxTunnels = 1 })
 	b.tunnel()
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -320,7 +320,7 @@ func TestAStoppingProxyLetsTunnelsEnd(t *testing.T) {
 // waits a second at most.
 func TestWrongPasswordsAreSlowedDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{Admits: func(_, password string) bool { return password == "secret" }})
+		s := New(Config{CheckPassword: func(_, password string) bool { return password == "secret" }})
 		from := netip.MustParseAddr("198.51.100.7")
 		began := time.Now()
 		var answered sync.WaitGroup
@@ -344,7 +344,7 @@ func TestWrongPasswordsAreSlowedDown(t *testing.T) {
 }
 
 func TestManyAtOnce(t *testing.T) {
-	b := start(t, func(c *Config) { c.Tunnels = 300 })
+	b := start(t, func(c *Config) { c.MaxTunnels = 300 })
 	go func() {
 		for {
 			conn, err := b.partner.Accept()

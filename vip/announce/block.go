@@ -85,13 +85,13 @@ func (b *Block) SetRouteAddrs(addrs []netip.Addr) {
 
 // RecordConnected records which addresses of the block have connections. sources are the source addresses of all connections.
 func (b *Block) RecordConnected(sources []netip.Addr) {
-	own := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
+	inBlock := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slices.ContainsFunc(own, func(a netip.Addr) bool { return !b.use.Has(a) }) {
+	if slices.ContainsFunc(inBlock, func(a netip.Addr) bool { return !b.use.Has(a) }) {
 		b.loop.Kick()
 	}
-	b.use.RecordConnected(own, boottime.Now())
+	b.use.RecordConnected(inBlock, boottime.Now())
 }
 
 // OnLink reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
@@ -115,13 +115,13 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 	b.mu.Lock()
 	interfaceAddr, claimedAt := b.interfaceAddr, b.claimedAt
-	contested := slices.SortedFunc(maps.Keys(b.conflicts), netip.Addr.Compare)
+	conflicting := slices.SortedFunc(maps.Keys(b.conflicts), netip.Addr.Compare)
 	b.mu.Unlock()
 	if interfaceAddr == nil || time.Since(claimedAt) <= conflictGrace {
 		return
 	}
 	addrs := slices.DeleteFunc(slices.Clone(sample), func(a netip.Addr) bool { return b.probed[a] })
-	addrs = append(addrs, contested[:min(1, len(contested))]...)
+	addrs = append(addrs, conflicting[:min(1, len(conflicting))]...)
 	if suspect.IsValid() {
 		addrs = append(addrs, suspect)
 	}

@@ -81,8 +81,8 @@ func TestWithoutAnIPv6VIPNothingIsMadeForIPv6(t *testing.T) {
 	}
 	next := a.open(t) // a gateway with other VIPs
 	ethernet.Must(t, next.fence.Install(t.Context(), only, time.Minute))
-	if tables := a.Sh(t, "nft list tables"); strings.Contains(tables, "ip6") || len(next.fence.raw) != 1 {
-		t.Errorf("there are %d sockets and the tables\n%s", len(next.fence.raw), tables)
+	if tables := a.Sh(t, "nft list tables"); strings.Contains(tables, "ip6") || len(next.fence.renewalSockets) != 1 {
+		t.Errorf("there are %d sockets and the tables\n%s", len(next.fence.renewalSockets), tables)
 	}
 }
 

@@ -182,7 +182,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	for range 100 {
 		asked := boottime.Now() + a.fence.rungs[0] + renewSlack + 100*time.Microsecond
 		ethernet.Must(t, a.fence.RenewUntil(only, asked))
-		if a.fence.until[addr] < asked-a.fence.rungs[0]/100 { // not the longest rung, which it was begun with
+		if a.fence.openUntil[addr] < asked-a.fence.rungs[0]/100 { // not the longest rung, which it was begun with
 			again++
 		}
 	}

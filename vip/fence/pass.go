@@ -54,7 +54,7 @@ func (f *Fence) updateBypass(addr netip.Addr) error {
 	}
 	until := time.Duration(0)
 	if f.bypassAllowed[addr] {
-		until = f.sureUntil[addr]
+		until = f.surelyOpenUntil[addr]
 	}
 	return f.bypass.Until(addr, until)
 }

@@ -59,7 +59,7 @@ func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 // missingFrom is closedEarly for one set.
 func (f *Fence) missingFrom(t wire.Table, set string) (found []netfilter.Pending) {
 	f.mu.Lock()
-	expected := maps.Clone(f.sureUntil) // until when each address's element must exist
+	expected := maps.Clone(f.surelyOpenUntil) // until when each address's element must exist
 	f.mu.Unlock()
 	if f.nft.Elements(t, set, func(e wire.Element) {
 		a, _ := netip.AddrFromSlice([]byte(e.Key))
@@ -115,9 +115,9 @@ func (f *Fence) writeAndReopen(family *layer2.Family, tx *wire.Transaction, writ
 	defer f.mu.Unlock()
 	var errs []error
 	for _, a := range family.Of(f.addrs) {
-		delete(f.until, a)
-		delete(f.sureUntil, a)
-		if until, is := f.leased[a]; is {
+		delete(f.openUntil, a)
+		delete(f.surelyOpenUntil, a)
+		if until, is := f.requestedUntil[a]; is {
 			_ = f.renew(a, until) // the holder's next renewal reports a failure
 		}
 		errs = append(errs, f.updateBypass(a)) // tell the BPF fast path how long it may use the address

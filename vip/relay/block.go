@@ -35,10 +35,10 @@ func (l Layout) relayBlocks(r rules, chain, kind string) {
 		if !v.Block.IsValid() {
 			continue
 		}
-		toHolder := wire.All(wire.Count(v.name(sent)), wire.Forward(v.Addr, l.Segment))
+		toHolder := wire.All(wire.Count(v.name(sent)), wire.Forward(v.Addr, l.SegmentIndex))
 		// Relay while this host is about to remove the VIP, and while it does not have the VIP. Count what other gateways relay
 		// here.
-		r.add(chain, toBlock(v.Block), leavingOf(v.Addr).Has(v.ip().Dst().Constant(v.Addr)), toHolder)
+		r.add(chain, toBlock(v.Block), leavingSetOf(v.Addr).Has(v.ip().Dst().Constant(v.Addr)), toHolder)
 		r.add(chain, toBlock(v.Block), wire.AddrNotLocal(v.Addr), toHolder)
 		if kind == fromSegment {
 			r.add(chain, toBlock(v.Block), wire.Count(v.name(received)))

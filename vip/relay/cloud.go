@@ -152,12 +152,12 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
 					r.add(segmentOut, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode)
 				} else {
-					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
+					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.SegmentIndex))
 				}
 			}
 			// Copy to the other gateways, if there are any, until the VIP is "settled": the cloud delivers it to this holder.
-			if len(copied) > 0 && !l.Alone {
-				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
+			if len(copied) > 0 && !l.NoOtherGateway {
+				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.SegmentIndex))
 			}
 		}
 	}
@@ -172,9 +172,9 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 // entry of the broadcast or all-nodes address needs no ARP or NDP, and a rule on the segment then writes the node's MAC.
 func (l Layout) forwardWithHeader(ip wire.Family) wire.Statement {
 	if ip == wire.IPv6 {
-		return wire.Forward(netip.IPv6LinkLocalAllNodes(), l.Segment)
+		return wire.Forward(netip.IPv6LinkLocalAllNodes(), l.SegmentIndex)
 	}
-	return wire.Forward(netip.AddrFrom4([4]byte{255, 255, 255, 255}), l.Segment)
+	return wire.Forward(netip.AddrFrom4([4]byte{255, 255, 255, 255}), l.SegmentIndex)
 }
 
 // redirectICMP sends the host's own ICMP from an anchor, such as "fragmentation needed", out by the anchor's interface.

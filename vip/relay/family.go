@@ -72,7 +72,7 @@ func (f *familyRelay) close() error {
 
 // install creates the table for a handover of addr, and enlarges the neighbour queues. otherGateways may become the next
 // holder.
-func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
+func (f *familyRelay) install(addr netip.Addr, otherGateways []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	movingAddrs, err := f.movingAddrs(addr)
@@ -85,7 +85,7 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	}
 	// For a queue that is enlarged already, keep its original size instead of the one just read.
 	maps.Copy(sizes, f.savedSizes)
-	gateways := slices.Concat(f.gateways, f.family.Of(others))
+	gateways := slices.Concat(f.gateways, f.family.Of(otherGateways))
 	if _, err := f.nft.Keep(f.buildTable(movingAddrs, gateways, sizes)); err != nil {
 		return fmt.Errorf("install the relay (table %s; needs CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV): %w", f.name, err)
 	}
@@ -104,7 +104,7 @@ type movingAddr struct {
 
 // movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
 // or has no address. That is an error only for the VIP handedOver.
-func (f *familyRelay) movingAddrs(needed netip.Addr) (all []movingAddr, err error) {
+func (f *familyRelay) movingAddrs(handedOver netip.Addr) (all []movingAddr, err error) {
 	ifaces, err := f.host.Interfaces()
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (f *familyRelay) movingAddrs(needed netip.Addr) (all []movingAddr, err erro
 			continue
 		}
 		movingAddrs, err := f.movingAddrsOf(v, ifaces)
-		if err != nil && v.Addr == needed {
+		if err != nil && v.Addr == handedOver {
 			return nil, err
 		}
 		all = append(all, movingAddrs...)
@@ -167,7 +167,7 @@ func (f *familyRelay) stopRelaying(addr netip.Addr) error {
 }
 
 // release undoes one call of install.
-func (f *familyRelay) down() error {
+func (f *familyRelay) release() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users--
@@ -180,7 +180,7 @@ func (f *familyRelay) removeIfUnused() error {
 	if f.inUse() {
 		return nil
 	}
-	if !f.packetsAreQueued() {
+	if !f.nfqueueHasPackets() {
 		return f.remove()
 	}
 	if f.removeNow == nil {
@@ -192,7 +192,7 @@ func (f *familyRelay) removeIfUnused() error {
 // The kernel drops all packets in NFQUEUEs when a netfilter hook is removed, and an agent on this host queues DNS responses
 // there. So the removal of the table waits for a moment at which the NFQUEUEs are empty.
 const (
-	queuesPollEvery     = 10 * time.Millisecond
+	nfqueuePollEvery    = 10 * time.Millisecond
 	longestPostponement = 30 * time.Second
 )
 
@@ -202,8 +202,8 @@ func (f *familyRelay) postponeRemoval() {
 	f.removeNow = cancel
 	f.removal.Go(func() {
 		defer cancel()
-		reconcile.Every(ctx, queuesPollEvery, func(context.Context) {
-			if !f.packetsAreQueued() {
+		reconcile.Every(ctx, nfqueuePollEvery, func(context.Context) {
+			if !f.nfqueueHasPackets() {
 				cancel()
 			}
 		})
@@ -219,7 +219,7 @@ func (f *familyRelay) postponeRemoval() {
 	})
 }
 
-func (f *familyRelay) packetsAreQueued() (queued bool) {
+func (f *familyRelay) nfqueueHasPackets() (queued bool) {
 	_ = f.host.InNamespace(func() error { // if that fails, so does the removal
 		queued = nft.PacketsAreQueued()
 		return nil
@@ -247,7 +247,7 @@ func (f *familyRelay) remove() error {
 
 func (f *familyRelay) table() wire.Table { return wire.Table{Family: wire.Netdev, Name: f.name} }
 
-func (f *familyRelay) forwarded() (uint64, error) {
+func (f *familyRelay) relayedPackets() (uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counters, err := f.nft.Counters(f.table())

@@ -70,7 +70,7 @@ func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 	ethernet.Must(t, err)
 	id := await.From(t, held)
 	ethernet.Must(t, r.Down(addr))
-	if !r.of(addr).packetsAreQueued() {
+	if !r.of(addr).nfqueueHasPackets() {
 		t.Fatal("the queued packet was dropped")
 	}
 	ethernet.Must(t, queue.SetVerdict(id, nfqueue.NfAccept))

@@ -17,10 +17,10 @@ import (
 // moves, so the network may deliver its packets to any gateway. The rules forward them to the holder over the "segment", the
 // VXLAN network between the gateways.
 type Layout struct {
-	VIPs      []Routed
-	Device    string   // the segment's VXLAN device
-	Segment   int      // the interface index of Device
-	Underlays []string // the interfaces by which packets may arrive
+	VIPs         []Routed
+	Device       string   // the segment's VXLAN device
+	SegmentIndex int      // the interface index of Device
+	Underlays    []string // the interfaces by which packets may arrive
 	// HealthPort is a TCP port at the VIPs that is never relayed, so that only the holder answers there; 0: none.
 	HealthPort uint16
 	TunnelPort uint16
@@ -31,7 +31,7 @@ type Layout struct {
 	Headerless       []string                        // the underlays without Ethernet headers
 	// NoOtherGateway is true without another gateway. The rules must then send nothing to AllGateways: the device has no FDB
 	// entry for that MAC, and would flood the packet to every node.
-	Alone bool
+	NoOtherGateway bool
 }
 
 // Routed is a routed VIP.
@@ -71,7 +71,7 @@ func setOf(name string, ip wire.Family) wire.Set {
 
 // leavingSetOf returns the nftables set of the VIPs that this host still has but is about to give up. Their packets are relayed
 // to the next holder already. a only selects the address family.
-func leavingOf(a netip.Addr) wire.Set {
+func leavingSetOf(a netip.Addr) wire.Set {
 	set := setOf(leavingSet, wire.IP(a.Is6()))
 	set.Expires = true
 	return set
@@ -79,14 +79,14 @@ func leavingOf(a netip.Addr) wire.Set {
 
 // settledSetOf returns the nftables set that ends the copying of outgoing packets (see Routed.Exit). A VIP's SNAT address is
 // added once the cloud delivers the VIP to this holder. a only selects the address family.
-func settledOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
+func settledSetOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
 
 func (l Layout) hasCloud() bool {
 	return slices.ContainsFunc(l.VIPs, func(v Routed) bool { return v.Cloud })
 }
 
 // kernelRequirements names the kernel features that the rules need, for error messages.
-func (l Layout) needs() string {
+func (l Layout) kernelRequirements() string {
 	const always = "CONFIG_NF_TABLES_NETDEV, CONFIG_NFT_FWD_NETDEV and CONFIG_NFT_FIB_NETDEV"
 	if l.hasCloud() {
 		return "Linux 5.16 with CONFIG_NETFILTER_EGRESS, CONFIG_NFT_DUP_NETDEV, " + always
@@ -111,8 +111,8 @@ func (l Layout) buildTable(tx *wire.Transaction) {
 	r := rules{tx}
 	tx.ReplaceTable(routedRelayTable)
 	for _, a := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-		tx.AddSet(routedRelayTable, leavingOf(a))
-		tx.AddSet(routedRelayTable, settledOf(a))
+		tx.AddSet(routedRelayTable, leavingSetOf(a))
+		tx.AddSet(routedRelayTable, settledSetOf(a))
 	}
 	if l.hasCloud() {
 		l.addNodes(tx)
@@ -161,11 +161,11 @@ func (l Layout) relayInbound(r rules, v Routed) {
 	// Tunnel packets first take a detour that undoes GRO (merged.go), and return in splitChain. The detour overwrites the skb
 	// priority. In a cloud, a partner's packet has a tag in that field (cloud.go), so a tagged packet skips the detour.
 	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort))
-	r.add(toHolder, wire.Forward(v.Addr, l.Segment))
-	r.add(splitChain, fromSplit(v.Addr, l.Segment))
+	r.add(toHolder, wire.Forward(v.Addr, l.SegmentIndex))
+	r.add(splitChain, fromSplit(v.Addr, l.SegmentIndex))
 	// unlessHolder adds rules that apply the statement if this host is giving up the VIP, or does not have it.
 	unlessHolder := func(chain string, then wire.Statement) {
-		r.add(chain, ip, leavingOf(v.Addr).Has(v.ip().Dst()), then)
+		r.add(chain, ip, leavingSetOf(v.Addr).Has(v.ip().Dst()), then)
 		r.add(chain, wire.DstNotLocal, then)
 	}
 	network, segment := r.chain(v.name(fromNetwork), wire.Hook{}), r.chain(v.name(fromSegment), wire.Hook{})

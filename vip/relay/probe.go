@@ -19,7 +19,7 @@ func Probe(v vip.VIP) error {
 	// The kernel only checks the rules, so lo, whose index is 1, and a zero MAC stand in for the real interfaces.
 	const lo = 1
 	mac := make(net.HardwareAddr, 6)
-	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", Segment: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
+	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", SegmentIndex: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
 	if v.Cloud {
 		// A cloud VIP has further rules, which send packets to partners by an Exit. Any address will do as its router.
 		l.VIPs[0].Exit = &Exit{Interface: "lo", Index: lo, Router: v.Addr.Next()}
@@ -27,7 +27,7 @@ func Probe(v vip.VIP) error {
 	var tx wire.Transaction
 	l.buildTable(&tx)
 	if err := nft.Check(&tx); err != nil {
-		return fmt.Errorf("the kernel refuses the relay, which needs %s: %w", l.needs(), err)
+		return fmt.Errorf("the kernel refuses the relay, which needs %s: %w", l.kernelRequirements(), err)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()
 // Up installs the relay for the VIP until Down has been called as often as Up. No packet is relayed before StartRelaying.
 // others are the addresses of all hosts that may become the VIP's next holder.
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
-	return r.of(addr).up(addr, others)
+	return r.of(addr).install(addr, others)
 }
 
 // StartRelaying starts relaying an address's packets. It does nothing unless Up has installed the relay. Call it just before
@@ -75,10 +75,10 @@ func (r *Relay) StopRelaying(addr netip.Addr) error {
 }
 
 // Down removes the relay when no VIP of the family needs it any more.
-func (r *Relay) Down(addr netip.Addr) error { return r.of(addr).down() }
+func (r *Relay) Down(addr netip.Addr) error { return r.of(addr).release() }
 
 // Remove removes a relay that an earlier process left. It is no error if there is none.
 func (r *Relay) Remove() error { return errors.Join(r.ipv4.clear(), r.ipv6.clear()) }
 
 // Forwarded returns how many packets of the VIP's family were forwarded since the relay was installed.
-func (r *Relay) Forwarded(addr netip.Addr) (uint64, error) { return r.of(addr).forwarded() }
+func (r *Relay) Forwarded(addr netip.Addr) (uint64, error) { return r.of(addr).relayedPackets() }

@@ -94,8 +94,8 @@ func (s *RoutedRelay) Apply(l Layout) error {
 	}
 	// Enlarge the segment's neighbour queues, in which relayed packets wait until a new holder answers ARP or NDP. The error
 	// for IPv6 is ignored, because a kernel without IPv6 has no such queue.
-	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
-	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
+	_ = setQueue(s.host, layer2.IPv6, l.SegmentIndex, handoverQueueBytes)
+	return setQueue(s.host, layer2.IPv4, l.SegmentIndex, handoverQueueBytes)
 }
 
 // compareIntervalPerNode, times the number of nodes, is how often Apply compares an unchanged Layout with the kernel. The
@@ -108,14 +108,14 @@ func (s *RoutedRelay) syncTable(l Layout) error {
 	l.buildTable(&tx)
 	for addr, expires := range s.leaving {
 		if left := time.Until(expires); left > time.Millisecond {
-			tx.AddElements(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
+			tx.AddElements(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
 		}
 	}
 	for addr := range s.settled {
-		tx.AddElements(routedRelayTable, settledOf(addr), wire.Element{Key: wire.Addr(addr)})
+		tx.AddElements(routedRelayTable, settledSetOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
 	if _, err := s.nft.Keep(&tx); err != nil {
-		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", routedRelayTable, l.needs(), err)
+		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", routedRelayTable, l.kernelRequirements(), err)
 	}
 	s.applied = l
 	s.compared = time.Now()
@@ -132,7 +132,7 @@ const leavingFor = 2 * time.Second
 func (s *RoutedRelay) StartRelaying(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.nft.SetElement(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingFor}, true)
+	err := s.nft.SetElement(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingFor}, true)
 	s.leaving[addr] = time.Now().Add(leavingFor)
 	return err
 }
@@ -142,7 +142,7 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Now().Before(s.leaving[addr]) {
-		if err := s.nft.SetElement(routedRelayTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr)}, false); err != nil {
+		if err := s.nft.SetElement(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr)}, false); err != nil {
 			return err
 		}
 	}
@@ -153,14 +153,14 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 // SetSettled records whether the cloud delivers a VIP to this host, its holder. Until it does, the cloud accepts the VIP's
 // outgoing packets only from another gateway, so the holder copies them to all others. settled stops that copying, and false
 // restarts it. source is the address that this host SNATs to.
-func (s *RoutedRelay) Settle(source netip.Addr, settled bool) error {
+func (s *RoutedRelay) SetSettled(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.settled[source] = true
 	if !settled {
 		delete(s.settled, source)
 	}
-	return s.nft.SetElement(routedRelayTable, settledOf(source), wire.Element{Key: wire.Addr(source)}, settled)
+	return s.nft.SetElement(routedRelayTable, settledSetOf(source), wire.Element{Key: wire.Addr(source)}, settled)
 }
 
 // Counts are the numbers of relayed packets of one VIP.

@@ -24,7 +24,7 @@ func TestARoutedRelayRestoresLostRules(t *testing.T) {
 		routedRelay.nft, err = nft.NewTableReconciler()
 		return err
 	}))
-	layout := Layout{VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true}}}, Device: "seg", Segment: s.NS.Link(t, "seg").Index, Underlays: []string{"eth0"}}
+	layout := Layout{VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true}}}, Device: "seg", SegmentIndex: s.NS.Link(t, "seg").Index, Underlays: []string{"eth0"}}
 	apply := func() string {
 		ethernet.Must(t, routedRelay.Apply(layout))
 		return s.Sh(t, "nft --handle list table netdev sally_routed")
@@ -56,7 +56,7 @@ func TestACloudVIPAnswersANodeBehindAVPN(t *testing.T) {
 		t.Cleanup(func() { _ = routedRelay.Stop() })
 		link := holder.NS.Link(t, "eth0")
 		ethernet.Must(t, routedRelay.Apply(Layout{
-			VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true, Cloud: true}}}, Device: "eth0", Segment: link.Index, Underlays: []string{"vpn"}, Headerless: []string{"vpn"},
+			VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true, Cloud: true}}}, Device: "eth0", SegmentIndex: link.Index, Underlays: []string{"vpn"}, Headerless: []string{"vpn"},
 			MAC: link.HardwareAddr, AllGateways: net.HardwareAddr{3, 5: 1}, Nodes: map[netip.Addr]net.HardwareAddr{to: node.NS.Link(t, "eth0").HardwareAddr},
 		}))
 		listener := node.UDP(t, to, 7966)

@@ -161,11 +161,11 @@ func (s *Segment) toleratesMTU(mtu int) bool {
 // placeholderAddr is on every host's device, so that a VIP is never the device's only IPv4 address. When a device loses its last
 // IPv4 address, the kernel flushes its neighbours, and the packets that wait for them. The address has link scope, so that no CNI
 // or kubelet takes it for one of the node's.
-var linkAddr = netip.MustParsePrefix("169.254.83.1/32")
+var placeholderAddr = netip.MustParsePrefix("169.254.83.1/32")
 
 // missingAddresses returns the addresses that the device needs to resolve neighbours, and does not have.
 func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
-	want := []netip.Prefix{linkAddr}
+	want := []netip.Prefix{placeholderAddr}
 	if slices.ContainsFunc(s.cfg.VIPs, func(v vip.VIP) bool { return v.Addr.Is6() }) {
 		// A link-local address that ends in the device's MAC.
 		local := [16]byte{0xfe, 0x80}

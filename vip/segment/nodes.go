@@ -15,8 +15,8 @@ import (
 //   - sources: this node's own IPv4 and IPv6 tunnel addresses, for Members.Sources.
 //   - endpointOf: the endpoint for each tunnel address of another node. If local is IPv4, and a node has 10.0.0.2 and fd00::2,
 //     both map to 10.0.0.2.
-func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, endpoints map[netip.Addr]netip.Addr) {
-	endpoints = map[netip.Addr]netip.Addr{}
+func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, endpointOf map[netip.Addr]netip.Addr) {
+	endpointOf = map[netip.Addr]netip.Addr{}
 	for _, n := range snap.Nodes {
 		// TunnelAddr searches a Snapshot's nodes, so give it only this one. With the zero Addr it returns the node's first
 		// address of the family.
@@ -25,11 +25,11 @@ func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sourc
 		if n.Name == name || endpoint == local || !endpoint.IsValid() {
 			continue
 		}
-		nodes, endpoints[endpoint] = append(nodes, endpoint), endpoint
-		if other := node.TunnelAddr(n.Name, netip.Addr{}, !local.Is6()); other.IsValid() {
-			endpoints[other] = endpoint
+		nodes, endpointOf[endpoint] = append(nodes, endpoint), endpoint
+		if otherFamily := node.TunnelAddr(n.Name, netip.Addr{}, !local.Is6()); otherFamily.IsValid() {
+			endpointOf[otherFamily] = endpoint
 		}
 	}
 	slices.SortFunc(nodes, netip.Addr.Compare)
-	return slices.Compact(nodes), []netip.Addr{snap.TunnelAddr(name, local, false), snap.TunnelAddr(name, local, true)}, endpoints
+	return slices.Compact(nodes), []netip.Addr{snap.TunnelAddr(name, local, false), snap.TunnelAddr(name, local, true)}, endpointOf
 }

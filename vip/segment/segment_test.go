@@ -87,7 +87,7 @@ func TestEveryInterfaceWithADefaultRouteIsAnUnderlay(t *testing.T) {
 func TestTheLinksAreListedAgainOnlyAfterAChange(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
 	later := func() []string {
-		h.segment.underlays.scanned = time.Time{}
+		h.segment.underlays.lastDefaultScan = time.Time{}
 		return h.apply().Underlays
 	}
 	h.apply()

@@ -21,11 +21,11 @@ import (
 // which the segment's packets, or partners' packets, may arrive. Once found, it stays an underlay for as long as it exists,
 // because packets keep arriving on it while its routes are withdrawn.
 type underlays struct {
-	links   *netlink.Handle
-	known   map[int]bool // the indexes of the interfaces found so far
-	scanned time.Time    // when all interfaces were last checked for a default route
+	links           *netlink.Handle
+	found           map[int]bool // the indexes of the interfaces found so far
+	lastDefaultScan time.Time    // when all interfaces were last checked for a default route
 	// scanIsCurrent is true from that check until a link or a default route changes.
-	unchanged atomic.Bool
+	scanIsCurrent atomic.Bool
 
 	headerless []string // the underlays without Ethernet headers, as of the last find
 }
@@ -35,7 +35,7 @@ type underlays struct {
 //   - the interfaces that --vip names, such as eth0 in 192.0.2.10@eth0,routed
 //   - the interfaces of the default routes, and of the routes to the gateways
 func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu int, err error) {
-	if len(u.known) == 0 {
+	if len(u.found) == 0 {
 		if err := u.addInterfaceOf(cfg.Local); err != nil {
 			return nil, 0, err
 		}
@@ -46,34 +46,34 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		if v.Uplink == "" || cfg.Program == Agent {
 			destinations = append(destinations, uplink.DefaultRouteProbe(v.Addr.Is6()))
 		} else if link, err := u.links.LinkByName(v.Uplink); err == nil {
-			u.known[link.Attrs().Index] = true
+			u.found[link.Attrs().Index] = true
 		}
 	}
 	// Listing all default routes is costly. Do it at most once in verifyEvery, and only after a change.
-	scan := time.Since(u.scanned) >= verifyEvery && !u.unchanged.Swap(true)
+	scanDefaults := time.Since(u.lastDefaultScan) >= verifyEvery && !u.scanIsCurrent.Swap(true)
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
 		for _, hop := range uplink.Hops(to, 0) {
-			u.known[hop.Index] = true
+			u.found[hop.Index] = true
 		}
-		if scan && to == uplink.DefaultRouteProbe(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
+		if scanDefaults && to == uplink.DefaultRouteProbe(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
 			indexes, err := uplink.WithDefault(u.links, to.Is6())
 			if err != nil {
-				u.unchanged.Store(false)
+				u.scanIsCurrent.Store(false)
 				return nil, 0, err
 			}
 			for _, index := range indexes {
-				u.known[index] = true
+				u.found[index] = true
 			}
-			u.scanned = time.Now()
+			u.lastDefaultScan = time.Now()
 		}
 	}
 	mtu = math.MaxInt
 	u.headerless = nil
-	for _, index := range slices.Sorted(maps.Keys(u.known)) {
+	for _, index := range slices.Sorted(maps.Keys(u.found)) {
 		link, err := u.links.LinkByIndex(index)
 		switch {
 		case errors.As(err, &netlink.LinkNotFoundError{}):
-			delete(u.known, index)
+			delete(u.found, index)
 		case err != nil:
 			return nil, 0, fmt.Errorf("read interface %d: %w", index, err)
 		case link.Attrs().Flags&net.FlagLoopback == 0 && link.Type() != "dummy" && !uplink.IsOurs(link):
@@ -94,10 +94,10 @@ func (u *underlays) addInterfaceOf(local netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("list addresses: %w", err)
 	}
-	u.known = map[int]bool{}
+	u.found = map[int]bool{}
 	for _, a := range addrs {
 		if addrOf(a.IP) == local {
-			u.known[a.LinkIndex] = true
+			u.found[a.LinkIndex] = true
 		}
 	}
 	return nil

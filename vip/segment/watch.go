@@ -26,7 +26,7 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 	watchers.Go(func() {
 		for range h.Changes(ctx, layer2.Links|layer2.DefaultRoutes) {
 			// Make the next Apply look again for the interfaces that carry the segment's packets.
-			s.underlays.unchanged.Store(false)
+			s.underlays.scanIsCurrent.Store(false)
 		}
 	})
 	return s.nft.Watch(ctx, log, func(string) {

@@ -32,17 +32,17 @@ func (h Host) exit(vip netip.Addr) exit {
 
 // soleConfiguredRouter returns the router that gateway= names for an interface's VIPs, or the zero Addr if they have none or
 // several.
-func (h Host) soleConfiguredRouter(iface string) (only netip.Addr) {
+func (h Host) soleConfiguredRouter(iface string) (sole netip.Addr) {
 	for vip, router := range h.ConfiguredRouters {
 		if iface == "" || h.Interfaces[vip] != iface {
 			continue
 		}
-		if only.IsValid() && only != router {
+		if sole.IsValid() && sole != router {
 			return netip.Addr{}
 		}
-		only = router
+		sole = router
 	}
-	return only
+	return sole
 }
 
 // NeedVIPTables reports whether each VIP needs its own routing table, because the shared table cannot serve all VIPs. shared has
@@ -73,7 +73,7 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	//   - the interface is the default route's, and only the router differs;
 	//   - the shared table leaves some partners to the host's own routes.
 	for e := range exits {
-		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || leavesOutPartners(plan)) {
+		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || sharedTableOmitsPartners(plan)) {
 			return true
 		}
 	}
@@ -92,7 +92,7 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 // for them. That happens when a connection lasts after its destination has been removed from the EgressRoute, and when the VIP's
 // interface goes down. A table for each VIP costs every packet of the host some ip rules, so a host with a single uplink does
 // without them.
-func MayStray(shared []Route, h Host) bool {
+func MayLeaveByWrongInterface(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
 		// The host's routes can go wrong for a VIP with gateway=, for one that is not on the default route's interface, and if
 		// several interfaces have a router.
@@ -124,7 +124,7 @@ func (h Host) configuredExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
 // sharedTableOmitsPartners reports whether the shared table leaves a partner to the host's own routes. It does so in two cases:
 //   - A CIDR that may connect to a VIP (a callback's From) contains addresses of the cluster.
 //   - One destination excepts a CIDR that another contains. An example is 10.0.0.0/8 except 10.1.0.0/16, beside 10.0.0.0/12.
-func leavesOutPartners(plan cluster.Plan) bool {
+func sharedTableOmitsPartners(plan cluster.Plan) bool {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, c := range lists {
 		if slices.ContainsFunc(c.From, func(from netip.Prefix) bool { return containsClusterAddr(plan, from) }) {
@@ -161,9 +161,9 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
 		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.soleConfiguredRouter(e.iface), e.router)}
 	}
-	alone := h
-	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
-	t, strays := planDestinations(plan, alone)
+	hostWithOneVIP := h
+	hostWithOneVIP.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
+	t, strays := planDestinations(plan, hostWithOneVIP)
 	e := h.exit(vip)
 	if !e.router.IsValid() {
 		return nil, strays

@@ -96,7 +96,7 @@ func TestOnlyAVIPOnTheHostsOnlyWayOutCannotStray(t *testing.T) {
 		if c.routers == 1 {
 			delete(h.Routers, "eth1")
 		}
-		if got := MayStray(nil, h); got != c.want {
+		if got := MayLeaveByWrongInterface(nil, h); got != c.want {
 			t.Errorf("%s beside %d default routes: may stray: %t, want %t", c.flag, c.routers, got, c.want)
 		}
 	}

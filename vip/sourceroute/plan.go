@@ -54,8 +54,8 @@ type Stray struct {
 	OutInterface string
 	// The next two concern a Dst to which the host has no route. PartlyRoutable is true if the host does have routes to a part of
 	// Dst, and to other destinations of the EgressRoute. The gap may then be intended.
-	Partly bool
-	Total  bool // the host has no route to any part of any destination of the EgressRoute
+	PartlyRoutable bool
+	NoneRoutable   bool // the host has no route to any part of any destination of the EgressRoute
 }
 
 // Plan returns the shared table's kernel routes to the EgressRoutes' destinations in one address family. If two EgressRoutes
@@ -74,30 +74,30 @@ func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 
 // table collects the first kernel route to each destination.
 type table struct {
-	routes []Route
-	by     map[netip.Prefix]string // the interface that each destination leaves by
-	except []netip.Prefix          // the CIDRs that the destinations exclude
+	routes    []Route
+	outIfaces map[netip.Prefix]string // the interface that each destination leaves by
+	except    []netip.Prefix          // the CIDRs that the destinations exclude
 }
 
 // add adds a route unless its destination has one. outIface is the interface that its packets use.
 func (t *table) add(w Route, outIface string) {
-	if _, taken := t.by[w.Dst]; !taken {
-		t.by[w.Dst] = outIface
+	if _, alreadyPlanned := t.outIfaces[w.Dst]; !alreadyPlanned {
+		t.outIfaces[w.Dst] = outIface
 		t.routes = append(t.routes, w)
 	}
 }
 
 // planDestinations plans the routes to the destinations, and to the inbound clients, of the VIPs in h.Interfaces.
 func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
-	t = &table{by: map[netip.Prefix]string{}}
+	t = &table{outIfaces: map[netip.Prefix]string{}}
 	routes := plan.RoutesByVIP()
 	for i, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
 		iface, holdable := h.Interfaces[r.VIP()]
 		if !holdable {
 			continue
 		}
-		router, configured := h.ConfiguredRouters[r.VIP()]
-		if !configured {
+		router, hasConfiguredRouter := h.ConfiguredRouters[r.VIP()]
+		if !hasConfiguredRouter {
 			router = h.Routers[iface]
 		}
 		var unroutable []netip.Prefix
@@ -106,20 +106,20 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			if iface != "" {
 				t.except = append(t.except, d.Except...)
 			}
-			outIface, taken := t.by[dst] // by an earlier EgressRoute
+			outIface, alreadyPlanned := t.outIfaces[dst] // by an earlier EgressRoute
 			for _, sample := range d.Samples() {
-				if !taken && outIface == "" {
+				if !alreadyPlanned && outIface == "" {
 					outIface = h.OutInterface(sample)
 				}
 			}
 			switch {
-			case outIface == "" && !configured: // neither the host nor gateway= of --vip gives a route
+			case outIface == "" && !hasConfiguredRouter: // neither the host nor gateway= of --vip gives a route
 				unroutable = append(unroutable, dst)
 			case iface == "": // the VIP may use any interface, so the host's own routes decide
-			case outIface == iface && (taken || !configured):
+			case outIface == iface && (alreadyPlanned || !hasConfiguredRouter):
 				// dst already leaves by the right interface. This entry only keeps our route to a wider CIDR from diverting it.
 				t.add(Route{Dst: dst}, outIface)
-			case taken || !router.IsValid(): // the wrong interface, and no route of ours can correct that
+			case alreadyPlanned || !router.IsValid(): // the wrong interface, and no route of ours can correct that
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, OutInterface: outIface})
 				t.add(Route{Dst: dst}, outIface)
 			case h.inSubnet(iface, dst): // not via the router: it would miss the replies, and may be stateful
@@ -136,11 +136,11 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 		}
 		// An EgressRoute is NoneRoutable if the host has no route even to a part of any of its destinations. The pseudo routes of
 		// callerRoutes, which come after len(routes), never are.
-		total := i < len(routes) && len(unroutable) == len(r.Destinations) &&
+		noneRoutable := i < len(routes) && len(unroutable) == len(r.Destinations) &&
 			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
 		for _, dst := range unroutable {
-			partly := len(unroutable) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.HasRouteWithin(dst)
-			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly, Total: total})
+			partlyRoutable := len(unroutable) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.HasRouteWithin(dst)
+			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, PartlyRoutable: partlyRoutable, NoneRoutable: noneRoutable})
 		}
 	}
 	return t, strays
@@ -152,14 +152,14 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 //
 // It also leaves out a CIDR that contains a pod or a node. Packets for this host's own pods come out of the tunnel too, and such
 // a route would send them out of the VIP's interface.
-func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
+func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (replyRoutes []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
 	for _, r := range routes {
 		covered := map[netip.Prefix]bool{}
 		for _, d := range r.Destinations {
 			covered[d.CIDR.Masked()] = true
 		}
-		answer := cluster.PlannedRoute{Name: r.Name, VIPs: r.VIPs}
+		replyRoute := cluster.PlannedRoute{Name: r.Name, VIPs: r.VIPs}
 		for _, c := range lists {
 			if c.VIP != r.VIP() {
 				continue
@@ -167,15 +167,15 @@ func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []c
 			for _, from := range c.From {
 				if c.RouteAllowing(from) == r.ID && !covered[from.Masked()] && !containsClusterAddr(plan, from) {
 					covered[from.Masked()] = true
-					answer.Destinations = append(answer.Destinations, cluster.Destination{CIDR: from})
+					replyRoute.Destinations = append(replyRoute.Destinations, cluster.Destination{CIDR: from})
 				}
 			}
 		}
-		if len(answer.Destinations) > 0 {
-			answers = append(answers, answer)
+		if len(replyRoute.Destinations) > 0 {
+			replyRoutes = append(replyRoutes, replyRoute)
 		}
 	}
-	return answers
+	return replyRoutes
 }
 
 func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {

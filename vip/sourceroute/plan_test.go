@@ -87,15 +87,15 @@ func TestPlan(t *testing.T) {
 	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route("reached", "192.0.2.10", one, two, wide, narrow), route("lost", "192.0.2.10", two)}}, h); !slices.Equal(strays,
 		[]Stray{
 			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR},
-			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: wide.CIDR, Partly: true},
+			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: wide.CIDR, PartlyRoutable: true},
 			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: narrow.CIDR},
-			{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR, Total: true},
+			{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR, NoneRoutable: true},
 		}) {
 		t.Errorf("strays %v, want each destination without a route, and only the wide one partly", strays)
 	}
 	h.HasRouteWithin = func(netip.Prefix) bool { return true }
 	everywhere := route("all", "192.0.2.10", cluster.Destination{CIDR: prefix("0.0.0.0/0")})
-	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{everywhere}}, h); len(strays) != 1 || strays[0].Total {
+	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{everywhere}}, h); len(strays) != 1 || strays[0].NoneRoutable {
 		t.Errorf("strays %v, want one that is not total, because some partners have a route", strays)
 	}
 	// What a VIP is given comes before the host's own routes, on the same interface, too.

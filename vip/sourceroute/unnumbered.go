@@ -19,20 +19,20 @@ import (
 func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
 	// The first route to a destination wins, so the first VIP gets the default route. The VIPs of EgressRoutes to 0.0.0.0/0 go
 	// first.
-	var order []netip.Addr
+	var defaultRouteVIPs []netip.Addr
 	for _, r := range plan.Routes {
 		if slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Bits() == 0 }) {
-			order = append(order, r.VIPs...)
+			defaultRouteVIPs = append(defaultRouteVIPs, r.VIPs...)
 		}
 	}
-	t := &table{by: map[netip.Prefix]string{}}
-	for _, vip := range slices.Concat(order, plan.VIPs, slices.SortedFunc(maps.Keys(h.Interfaces), netip.Addr.Compare)) {
+	t := &table{outIfaces: map[netip.Prefix]string{}}
+	for _, vip := range slices.Concat(defaultRouteVIPs, plan.VIPs, slices.SortedFunc(maps.Keys(h.Interfaces), netip.Addr.Compare)) {
 		if !slices.Contains(unnumbered, h.Interfaces[vip]) || slices.Contains(vips, vip) {
 			continue
 		}
 		vips = append(vips, vip)
-		own, _ := PlanVIPTable(vip, plan, h)
-		for _, w := range own {
+		vipRoutes, _ := PlanVIPTable(vip, plan, h)
+		for _, w := range vipRoutes {
 			t.add(w, w.Interface)
 		}
 	}
@@ -46,5 +46,5 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 		}
 	}
 	// t.by has the interface of each destination. Keep only the VIPs on the default route's interface.
-	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[defaultPrefix(vip)] })
+	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.outIfaces[defaultPrefix(vip)] })
 }

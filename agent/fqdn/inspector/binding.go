@@ -46,11 +46,11 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 //     response's CNAME chain do not count as other names.
 //   - One of its hints is an address that the node's rules neither steer nor block.
 func (c *inspection) correctBindings(set *addressSet) {
-	steered, chain, signed := c.steered(set.matches), c.chainFromQuestion(), c.signed(set.owner, set.kind)
+	isSafe, chain, signed := c.safeToOffer(set.matches), c.chainFromQuestion(), c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		target, hints := bindingOf(rr)
-		elsewhere := target != "" && target != set.matches[0].name && !slices.Contains(chain, target)
-		if elsewhere || slices.ContainsFunc(hints, func(a netip.Addr) bool { return !steered(a) }) {
+		leadsToOtherName := target != "" && target != set.matches[0].name && !slices.Contains(chain, target)
+		if leadsToOtherName || slices.ContainsFunc(hints, func(a netip.Addr) bool { return !isSafe(a) }) {
 			c.unsafe = true // the response must not be delivered unchanged
 			return nil
 		}

@@ -20,7 +20,7 @@ import (
 // that the response belongs to. An addressSet is the response's A or AAAA records of one DNS name, their owner.
 
 // safeToOffer returns a function that reports whether an address is safe for all of the matches.
-func (c *inspection) steered(matches []match) func(netip.Addr) bool {
+func (c *inspection) safeToOffer(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*dnscache.Name, len(matches))
 	for i, m := range matches {
@@ -29,14 +29,14 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	return func(addr netip.Addr) bool {
 		// Routes with different VIPs may list the same hostname. If the holder of one of them has found the address, the rules
 		// of all those routes have it.
-		var found []string
+		var namesWithAddr []string
 		for i, m := range matches {
 			if records[i].MayOffer(addr, now) {
-				found = append(found, m.name)
+				namesWithAddr = append(namesWithAddr, m.name)
 			}
 		}
 		// Every match must have the address, by its hostname or by a CIDR of its route.
-		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(found, m.name) && !m.coveredByCIDR(addr) })
+		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(namesWithAddr, m.name) && !m.coveredByCIDR(addr) })
 	}
 }
 
@@ -49,11 +49,11 @@ func (c *inspection) hasVIPForFamily(matches []match, addr netip.Addr) bool {
 // rewriteAddresses edits the set's records. It replaces unsafe addresses with safe ones of the same hostname, and removes those
 // whose family has no VIP.
 func (c *inspection) rewriteAddresses(set *addressSet) {
-	steered, first := c.steered(set.matches), set.matches[0]
+	safeToOffer, first := c.safeToOffer(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
-	steeredAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.hasVIPForFamily(set.matches, a) })
+	safeAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !safeToOffer(a) || !c.hasVIPForFamily(set.matches, a) })
 	// A replacement must have the set's family, and must not be in the response already.
-	replacements := slices.DeleteFunc(slices.Clone(steeredAddrs), func(a netip.Addr) bool {
+	replacements := slices.DeleteFunc(slices.Clone(safeAddrs), func(a netip.Addr) bool {
 		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)
 	})
 	if len(set.addrs) == 0 {
@@ -63,22 +63,22 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 	// unconfirmed is the last address that was unsafe. inVIPFamily counts the records that are not removed for their family, and
 	// kept counts those that stay or are replaced.
 	var unconfirmed netip.Addr
-	var kept, usable int
+	var kept, inVIPFamily int
 	signed := c.signed(set.owner, set.kind)
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		addr, _ := lookup.AddressOf(rr)
-		c.unsafe = c.unsafe || !steered(addr) // if set, the original response must not be delivered
+		c.unsafe = c.unsafe || !safeToOffer(addr) // if set, the original response must not be delivered
 		// Remove an address whose family has no VIP. Keep it if it is safe and has a DNSSEC signature, because a validating
 		// resolver fails if records are missing. The node then rejects connections to the address instead.
-		if !c.hasVIPForFamily(set.matches, addr) && !(signed && steered(addr)) {
+		if !c.hasVIPForFamily(set.matches, addr) && !(signed && safeToOffer(addr)) {
 			return nil
 		}
-		usable++
+		inVIPFamily++
 		if longest := uint32(dnscache.LongestTTL / time.Second); rr.Header().Ttl > longest {
 			rr.Header().Ttl, c.changed = longest, true // a signature stays valid (RFC 4035, 5.3.3)
 		}
 		switch {
-		case steered(addr):
+		case safeToOffer(addr):
 			kept++
 			return rr
 		case len(replacements) == 0:
@@ -90,17 +90,17 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		kept++
 		return addressRecord(*rr.Header(), addr)
 	})
-	if usable == 0 {
+	if inVIPFamily == 0 {
 		return
 	}
 	// If no address is left for the queried name in either family, answer SERVFAIL. If the other family has addresses, leave
 	// the answer empty instead, because musl fails the whole lookup if one family gets SERVFAIL.
-	if kept == 0 && len(steeredAddrs) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
+	if kept == 0 && len(safeAddrs) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
 		c.fail()
 	}
 	if c.known {
 		// Record the outcome for the status.
-		c.Findings.record(first, c.from, outcome{unconfirmed: unconfirmed, withheld: kept == 0, record: record, err: c.failed})
+		c.Findings.record(first, c.from, outcome{unconfirmed: unconfirmed, gotNoAddress: kept == 0, record: record, err: c.confirmErr})
 	}
 }
 
@@ -116,12 +116,12 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 	// If the cache has no address for the name, the chain stays in two cases:
 	//   - The holder has answered the lookup (!c.unanswered). The name then really has no address, like that of a DKIM key.
 	//   - A cidr of the route covers one of the response's addresses.
-	unresolved := len(record.Current(dnscache.BothFamilies)) == 0
-	if unresolved && (!c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches))) {
+	noCachedAddrs := len(record.Current(dnscache.BothFamilies)) == 0
+	if noCachedAddrs && (!c.resultUnknown || slices.ContainsFunc(set.addrs, c.safeToOffer(set.matches))) {
 		return
 	}
 	c.unsafe = true
-	if kind := c.Question[0].Qtype; unresolved && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
+	if kind := c.Question[0].Qtype; noCachedAddrs && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
 		c.fail() // an empty answer would keep the resolver from asking again
 		return
 	}

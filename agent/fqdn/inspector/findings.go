@@ -48,10 +48,10 @@ type finding struct {
 
 // outcome is what became of the addresses of one response.
 type outcome struct {
-	unconfirmed netip.Addr     // an address that was withheld from the pod; zero if the holder confirmed all
-	withheld    bool           // the response was left without any address
-	record      *dnscache.Name // the holder's addresses for the name; may be nil
-	err         error          // why the holder did not confirm the address
+	unconfirmed  netip.Addr     // an address that was withheld from the pod; zero if the holder confirmed all
+	gotNoAddress bool           // the response was left without any address
+	record       *dnscache.Name // the holder's addresses for the name; may be nil
+	err          error          // why the holder did not confirm the address
 }
 
 // record stores a finding if the response had an unconfirmed address. Otherwise it clears the finding for that name and server. m
@@ -61,9 +61,9 @@ func (f *Findings) record(m match, from source, o outcome) {
 	defer f.mu.Unlock()
 	key, now := hostKey{m.route.Name, m.Host}, time.Now()
 	before, found := f.unconfirmed[key]
-	same := found && before.name == m.name && before.from.server == from.server && now.Sub(before.last) < reportedFor
+	seenBefore := found && before.name == m.name && before.from.server == from.server && now.Sub(before.last) < reportedFor
 	if !o.unconfirmed.IsValid() {
-		if same {
+		if seenBefore {
 			delete(f.unconfirmed, key)
 		}
 		return
@@ -72,7 +72,7 @@ func (f *Findings) record(m match, from source, o outcome) {
 	// If the same server disagreed about this name before, keep the earlier start time. But start anew if the holder has found
 	// new addresses since then. Such a name, like a CDN's, merely has other addresses in each answer, and the servers do not
 	// disagree.
-	if same && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
+	if seenBefore && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
 		next.first = before.first
 	}
 	if f.unconfirmed == nil {
@@ -100,9 +100,9 @@ func (f *Findings) noteTooDeep(hosts []fqdnDestination, name string) {
 
 // Problems report the names for which a pod's DNS server and the gateways' disagree.
 func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problems []cluster.Problem) {
-	for key, found := range f.recent(&f.unconfirmed, routes) {
+	for key, found := range f.pruneAndCopy(&f.unconfirmed, routes) {
 		result := "so the pod got no address"
-		if !found.withheld {
+		if !found.gotNoAddress {
 			if result = "so the pod got the gateways' addresses instead"; found.last.Sub(found.first) < disagreeFor {
 				continue
 			}
@@ -120,7 +120,7 @@ func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problem
 
 // Notes report the names that pods resolve, and that have too many labels for a route's * wildcard.
 func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cluster.Problem) {
-	for key, found := range f.recent(&f.tooDeep, routes) {
+	for key, found := range f.pruneAndCopy(&f.tooDeep, routes) {
 		note := key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
 			node, found.name, key.host))
 		note.Effect = cluster.Bypass
@@ -130,7 +130,7 @@ func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cl
 }
 
 // pruneAndCopy drops the findings that are old or whose route no longer has the hostname, and returns a copy of the others.
-func (f *Findings) recent(all *map[hostKey]finding, routes []cluster.PlannedRoute) map[hostKey]finding {
+func (f *Findings) pruneAndCopy(all *map[hostKey]finding, routes []cluster.PlannedRoute) map[hostKey]finding {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(*all, func(key hostKey, found finding) bool {

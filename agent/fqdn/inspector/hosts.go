@@ -16,19 +16,19 @@ type fqdnDestination struct {
 }
 
 // podDestinations lists the FQDN destinations of each pod, in the order of their routes' precedence.
-type view struct {
+type podDestinations struct {
 	all  []fqdnDestination                // those of all routes
 	pods map[netip.Addr][]fqdnDestination // has an entry for each known pod of the node, even if it has none
 }
 
 // newPodDestinations builds the lists. The plan says which pod has which routes, and routes are those from which it was built.
 // known has the addresses of all pods of the node.
-func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *view {
+func newPodDestinations(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *podDestinations {
 	byName := make(map[string]*cluster.Route, len(routes))
 	for i := range routes {
 		byName[routes[i].Name] = &routes[i]
 	}
-	v := &view{pods: make(map[netip.Addr][]fqdnDestination, len(known))}
+	v := &podDestinations{pods: make(map[netip.Addr][]fqdnDestination, len(known))}
 	ofRoute := make([][]fqdnDestination, len(plan.Routes))
 	for i, planned := range plan.Routes {
 		for _, d := range byName[planned.Name].Destinations {
@@ -55,7 +55,7 @@ func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *vie
 }
 
 // hostsOf returns the FQDN destinations of a pod's routes. If the pod is not known yet, it returns those of all routes.
-func (v *view) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
+func (v *podDestinations) hostsOf(pod netip.Addr) (hosts []fqdnDestination, known bool) {
 	if hosts, known = v.pods[pod]; known {
 		return hosts, true
 	}

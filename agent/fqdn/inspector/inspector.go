@@ -38,23 +38,23 @@ type Names interface {
 // Inspector decides whether a DNS response may reach a pod unchanged. It delays a response about a route's hostname until the
 // VIP's holder has confirmed the addresses by its own lookup, and the node steers them.
 type Inspector struct {
-	names    Names
-	view     atomic.Pointer[view] // each pod's FQDN destinations, as of the last SetRoutes
-	held     *semaphore.Semaphore // limits the responses that wait for a holder
-	Aliases  *Aliases             // the DNS names that no route lists, but whose CNAME chain leads to a route's hostname
-	Findings *Findings            // the misconfigurations that responses have revealed
+	names        Names
+	view         atomic.Pointer[podDestinations] // each pod's FQDN destinations, as of the last SetRoutes
+	waitingSlots *semaphore.Semaphore            // limits the responses that wait for a holder
+	Aliases      *Aliases                        // the DNS names that no route lists, but whose CNAME chain leads to a route's hostname
+	Findings     *Findings                       // the misconfigurations that responses have revealed
 }
 
 // New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
 func New(names Names, newAlias func()) *Inspector {
-	in := &Inspector{names: names, held: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
-	in.view.Store(&view{})
+	in := &Inspector{names: names, waitingSlots: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
+	in.view.Store(&podDestinations{})
 	return in
 }
 
 // SetRoutes sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
 func (in *Inspector) SetRoutes(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
-	in.view.Store(newView(routes, plan, known))
+	in.view.Store(newPodDestinations(routes, plan, known))
 }
 
 // Verdict is what becomes of a response. The zero value passes it unchanged.
@@ -78,8 +78,8 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	}
 	c := inspection{Inspector: in, response: r, hosts: hosts, known: known, from: source{pod, server}}
 	sets := c.addressSets()
-	if claims := c.unconfirmed(sets); len(claims) > 0 {
-		release := in.held.Acquire(pod)
+	if claims := c.neededLookups(sets); len(claims) > 0 {
+		release := in.waitingSlots.Acquire(pod)
 		if release == nil {
 			return Verdict{Unsafe: true} // the pod will ask again
 		}
@@ -107,7 +107,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 	if !r.changed {
 		return Verdict{}
 	}
-	return Verdict{Replacement: r.pack(), Unsafe: c.unsafe, Late: c.late && r.Rcode == dns.RcodeServerFailure}
+	return Verdict{Replacement: r.pack(), Unsafe: c.unsafe, Late: c.timedOut && r.Rcode == dns.RcodeServerFailure}
 }
 
 // inspection is the state of Inspect for one response.
@@ -118,10 +118,10 @@ type inspection struct {
 	known bool              // the last SetRoutes has listed the pod
 	from  source
 
-	failed     error // why the holder did not confirm the response's addresses
-	late       bool  // holdTimeout has expired
-	unanswered bool  // the holder's result for a lookup is unknown
-	unsafe     bool  // see Verdict.Unsafe
+	confirmErr    error // why the holder did not confirm the response's addresses
+	timedOut      bool  // holdTimeout has expired
+	resultUnknown bool  // the holder's result for a lookup is unknown
+	unsafe        bool  // see Verdict.Unsafe
 }
 
 // match is a route's FQDN destination, and the DNS name that it matches.
@@ -203,7 +203,7 @@ type pendingLookup struct {
 
 // neededLookups returns the lookups to ask of the holders. A lookup is needed for addresses or CNAME targets that the holder has
 // not confirmed yet. A name that matches a wildcard also needs one from time to time, to tell the holder that pods still use it.
-func (c *inspection) unconfirmed(sets []*addressSet) (claims []pendingLookup) {
+func (c *inspection) neededLookups(sets []*addressSet) (claims []pendingLookup) {
 	now := time.Now()
 	for _, set := range sets {
 		for _, m := range set.matches {
@@ -231,8 +231,8 @@ func (c *inspection) confirm(ctx context.Context, claims []pendingLookup) {
 	defer cancel()
 	for _, claim := range claims {
 		if err := c.names.Confirm(ctx, claim.vip, claim.Claim); err != nil {
-			c.failed, c.late = errors.Join(c.failed, err), ctx.Err() != nil
-			c.unanswered = c.unanswered || !errors.As(err, new(dnscache.LookupError))
+			c.confirmErr, c.timedOut = errors.Join(c.confirmErr, err), ctx.Err() != nil
+			c.resultUnknown = c.resultUnknown || !errors.As(err, new(dnscache.LookupError))
 		}
 	}
 }

@@ -115,7 +115,7 @@ func (l *Listener) receive(raw []byte) func(context.Context, deliver) {
 		return l.Inspect(ctx, p.dst.Addr(), p.src.Addr(), message)
 	}
 	if p.protocol == unix.IPPROTO_TCP {
-		return l.streams.of(p).receive(p, inspect)
+		return l.streams.streamOf(p).receive(p, inspect)
 	}
 	return func(ctx context.Context, verdict deliver) {
 		// A Late replacement is a SERVFAIL after a timeout. Over UDP it is not sent, because the resolver asks again after a

@@ -44,10 +44,10 @@ type streamKey struct {
 // stream is the server's direction of one connection.
 type stream struct {
 	// These fields belong to the goroutine that receives packets, which cuts the stream into messages.
-	used     time.Time       // when the last segment arrived
+	lastUsed time.Time       // when the last segment arrived
 	synSeq   uint32          // sequence number of the SYN, to tell a new connection with the same ports
 	synced   bool            // the message boundaries are known, so nextSeq and partial are valid
-	next     uint32          // sequence number of the first byte that has not arrived
+	nextSeq  uint32          // sequence number of the first byte that has not arrived
 	partial  []byte          // the start of an incomplete message, from its length field on
 	lastDone <-chan struct{} // closed when the last segment has its verdict
 
@@ -56,41 +56,41 @@ type stream struct {
 	//
 	// oldestSeq is the lowest sequence number that may still be retransmitted. Earlier bytes were not inspected, or their
 	// replacement is forgotten, so a segment with such bytes resets the connection.
-	first   uint32
-	patches []patch
-	broken  bool // an unsafe message could not be replaced
+	oldestSeq uint32
+	patches   []patch
+	broken    bool // an unsafe message could not be replaced
 }
 
 // message is a DNS message in a stream.
 type message struct {
-	seq   uint32
-	data  []byte
-	whole bool // no byte of it was in an earlier segment
+	seq          uint32
+	data         []byte
+	inOneSegment bool // no byte of it was in an earlier segment
 }
 
 // patch is a replaced message. A retransmission must have the same bytes.
 type patch = message
 
 // streamOf returns the stream of a segment.
-func (all *streams) of(p packet) *stream {
+func (all *streams) streamOf(p packet) *stream {
 	now, pod, key := time.Now(), p.dst.Addr(), streamKey{p.src, p.dst.Port()}
 	all.sweep(now)
-	own := all.ofPod[pod]
-	if own == nil {
-		own = map[streamKey]*stream{}
-		all.ofPod[pod] = own
+	podStreams := all.ofPod[pod]
+	if podStreams == nil {
+		podStreams = map[streamKey]*stream{}
+		all.ofPod[pod] = podStreams
 	}
-	s := own[key]
-	if s == nil && len(own) >= mostStreamsOfPod {
-		delete(own, slices.MinFunc(slices.Collect(maps.Keys(own)), func(a, b streamKey) int { return own[a].used.Compare(own[b].used) }))
+	s := podStreams[key]
+	if s == nil && len(podStreams) >= mostStreamsOfPod {
+		delete(podStreams, slices.MinFunc(slices.Collect(maps.Keys(podStreams)), func(a, b streamKey) int { return podStreams[a].lastUsed.Compare(podStreams[b].lastUsed) }))
 	}
 	if s == nil || p.syn() && p.seq() != s.synSeq {
 		alreadyDone := make(chan struct{})
 		close(alreadyDone)
-		s = &stream{lastDone: alreadyDone, synSeq: p.seq(), next: p.dataSeq(), first: p.dataSeq(), synced: p.syn()}
-		own[key] = s
+		s = &stream{lastDone: alreadyDone, synSeq: p.seq(), nextSeq: p.dataSeq(), oldestSeq: p.dataSeq(), synced: p.syn()}
+		podStreams[key] = s
 	}
-	s.used = now
+	s.lastUsed = now
 	return s
 }
 
@@ -102,9 +102,9 @@ func (all *streams) sweep(now time.Time) {
 		return
 	}
 	all.swept = now
-	maps.DeleteFunc(all.ofPod, func(_ netip.Addr, own map[streamKey]*stream) bool {
-		maps.DeleteFunc(own, func(_ streamKey, s *stream) bool { return now.Sub(s.used) > streamIdle })
-		return len(own) == 0
+	maps.DeleteFunc(all.ofPod, func(_ netip.Addr, podStreams map[streamKey]*stream) bool {
+		maps.DeleteFunc(podStreams, func(_ streamKey, s *stream) bool { return now.Sub(s.lastUsed) > streamIdle })
+		return len(podStreams) == 0
 	})
 }
 
@@ -115,14 +115,14 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 	// synchronises at a segment that looks like the start of a response.
 	resyncs := !s.synced && beginsResponse(p.payload())
 	if resyncs {
-		s.next, s.synced = p.dataSeq(), true
+		s.nextSeq, s.synced = p.dataSeq(), true
 	}
-	synced, inOrder := s.synced, int32(s.next-p.dataSeq()) >= 0
+	synced, inOrder := s.synced, int32(s.nextSeq-p.dataSeq()) >= 0
 	var messages []message
 	if synced && inOrder {
 		messages = s.splitMessages(p)
 	}
-	earlier, done := s.lastDone, make(chan struct{})
+	previousDone, done := s.lastDone, make(chan struct{})
 	s.lastDone = done
 	return func(ctx context.Context, verdict deliver) {
 		defer close(done)
@@ -132,9 +132,9 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 			all.Go(func() { verdicts[i] = inspect(ctx, m.data) })
 		}
 		all.Wait()
-		<-earlier
+		<-previousDone
 		if resyncs {
-			s.first = p.dataSeq()
+			s.oldestSeq = p.dataSeq()
 		}
 		// verdict takes whether to accept the packet, and a packet to deliver in its place.
 		switch {
@@ -152,14 +152,14 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 
 // splitMessages returns the messages that a segment completes.
 func (s *stream) splitMessages(p packet) (messages []message) {
-	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):] // without retransmitted bytes
+	fresh := p.payload()[min(int(s.nextSeq-p.dataSeq()), len(p.payload())):] // without retransmitted bytes
 	data, at := slices.Concat(s.partial, fresh), 0
 	for at+lengthSize <= len(data) && at+lengthSize+int(be.Uint16(data[at:])) <= len(data) {
 		begins := at + lengthSize
 		at = begins + int(be.Uint16(data[at:]))
-		messages = append(messages, message{s.next + uint32(begins-len(s.partial)), data[begins:at], begins >= len(s.partial)})
+		messages = append(messages, message{s.nextSeq + uint32(begins-len(s.partial)), data[begins:at], begins >= len(s.partial)})
 	}
-	s.next, s.partial = s.next+uint32(len(fresh)), slices.Clone(data[at:])
+	s.nextSeq, s.partial = s.nextSeq+uint32(len(fresh)), slices.Clone(data[at:])
 	return messages
 }
 
@@ -167,13 +167,13 @@ func (s *stream) splitMessages(p packet) (messages []message) {
 // only if it lies within one segment. If an unsafe message does not, the segment becomes a reset.
 func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verdict) []byte {
 	for i, m := range messages {
-		if m.data = pad(verdicts[i].Replacement, len(m.data)); m.data != nil && m.whole {
+		if m.data = pad(verdicts[i].Replacement, len(m.data)); m.data != nil && m.inOneSegment {
 			s.patches = append(s.patches, m)
 		} else if verdicts[i].Unsafe {
 			s.broken = true
 		}
 	}
-	if s.broken || int32(p.dataSeq()-s.first) < 0 {
+	if s.broken || int32(p.dataSeq()-s.oldestSeq) < 0 {
 		return p.reset()
 	}
 	var payload []byte
@@ -187,11 +187,11 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 		}
 	}
 	for ; len(s.patches) > maxPatches; s.patches = s.patches[1:] {
-		s.first = s.patches[0].seq + uint32(len(s.patches[0].data))
+		s.oldestSeq = s.patches[0].seq + uint32(len(s.patches[0].data))
 	}
-	if p.dataSeq()-s.first > maxTCPWindow { // keeps the comparison right after the sequence numbers wrap
-		s.first += maxTCPWindow / 2
-		s.patches = slices.DeleteFunc(s.patches, func(old patch) bool { return int32(old.seq-s.first) < 0 })
+	if p.dataSeq()-s.oldestSeq > maxTCPWindow { // keeps the comparison right after the sequence numbers wrap
+		s.oldestSeq += maxTCPWindow / 2
+		s.patches = slices.DeleteFunc(s.patches, func(old patch) bool { return int32(old.seq-s.oldestSeq) < 0 })
 	}
 	if payload == nil {
 		return nil

@@ -46,11 +46,11 @@ type Config struct {
 	leaks.Config
 	// OlderConnectionsFile passes unfinished work on to the next agent. When a route gains a hostname, a pod may already have
 	// connections to it, which bypass the VIP. The file exists until those are dealt with. It may be "".
-	UnsettledFile string
-	Marks         tunnel.Marks
-	MarkOf        ctmark.Reader                     // reads the agent's ct mark of an entry
-	PodOf         func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
-	EventsHidden  func() bool                       // reports whether other software keeps conntrack events from showing leaks
+	OlderConnectionsFile string
+	Marks                tunnel.Marks
+	MarkOf               ctmark.Reader                     // reads the agent's ct mark of an entry
+	PodOf                func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
+	EventsHidden         func() bool                       // reports whether other software keeps conntrack events from showing leaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catcher // the BPF programs for Cilium; may be nil
@@ -64,9 +64,9 @@ type Searcher struct {
 	catch *cilium.Catcher // may be nil
 	log   *slog.Logger
 
-	running   sync.Mutex
-	unsettled marker    // see Config.OlderConnectionsFile
-	suspects  *suspects // collects the conntrack entries that may be leaks
+	searchMu               sync.Mutex
+	olderConnectionsMarker marker    // see Config.OlderConnectionsFile
+	suspects               *suspects // collects the conntrack entries that may be leaks
 	// RulesWereMissing is set if the agent's nftables rules may have been missing. The agent must then search when it next
 	// applies them.
 	RulesWereMissing atomic.Bool
@@ -74,10 +74,10 @@ type Searcher struct {
 
 // New returns a Searcher that knows no cluster state yet.
 func New(cfg Config) *Searcher {
-	unsettled := newMarker(cfg.UnsettledFile)
-	cfg.Interrupted = unsettled.exists
+	olderConnectionsMarker := newMarker(cfg.OlderConnectionsFile)
+	cfg.OlderConnectionsLeft = olderConnectionsMarker.exists
 	return &Searcher{
-		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg), unsettled: unsettled,
+		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg), olderConnectionsMarker: olderConnectionsMarker,
 		marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log,
 	}
 }
@@ -94,42 +94,42 @@ func (l *Searcher) Expect(plan cluster.Plan) {
 func (l *Searcher) Close() { _ = l.suspects.subscribe(cluster.Plan{}) }
 
 func (l *Searcher) drain() {
-	l.running.Lock()
-	defer l.running.Unlock()
+	l.searchMu.Lock()
+	defer l.searchMu.Unlock()
 	l.suspects.drain(sync.OnceValue(l.Begin))
 }
 
 // Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack can do a sweep: it
 // deletes the entries that alsoSweep.Stale reports. The zero Scope deletes nothing.
-func (l *Searcher) Search(also sweep.Scope) error {
-	l.running.Lock()
-	defer l.running.Unlock()
+func (l *Searcher) Search(alsoSweep sweep.Scope) error {
+	l.searchMu.Lock()
+	defer l.searchMu.Unlock()
 	defer func() {
-		if err := l.unsettled.set(l.MayHaveOlderConnections(time.Now())); err != nil {
+		if err := l.olderConnectionsMarker.set(l.MayHaveOlderConnections(time.Now())); err != nil {
 			l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
 		}
 	}()
 	search := l.Begin()
 	// Read the pending conntrack events, and check ct marks. Skip that during a sweep, because new pods are waiting for the
 	// sweep to end. Also skip it if the node has no selected pod (Idle).
-	if also.Stale == nil && !search.Idle() {
+	if alsoSweep.Stale == nil && !search.Idle() {
 		l.suspects.drain(func() *leaks.Search { return search })
 		l.suspects.checkMarks()
 	}
 	// alreadyEnded has the connections that have begun and ended since the last search.
-	entries, gone, err := l.suspects.read(search, also)
+	entries, alreadyEnded, err := l.suspects.read(search, alsoSweep)
 	if err != nil {
 		return err
 	}
-	bypassing, err := l.bypassing(search)
+	pastNetfilter, err := l.pastNetfilter(search)
 	if err != nil {
 		return err
 	}
 	suspects := connectionsOf(entries)
-	for i := range gone {
-		suspects = append(suspects, connectionOf(&gone[i]))
+	for i := range alreadyEnded {
+		suspects = append(suspects, connectionOf(&alreadyEnded[i]))
 	}
-	for _, b := range bypassing {
+	for _, b := range pastNetfilter {
 		suspects = append(suspects, connectionPastNetfilter(b))
 	}
 	var local map[netip.Addr]bool
@@ -142,13 +142,13 @@ func (l *Searcher) Search(also sweep.Scope) error {
 	for _, r := range l.NewReports() {
 		// Make the next search dump all entries. Whatever caused this leak may have cleared the ct mark of older connections
 		// too.
-		l.suspects.incomplete = true
+		l.suspects.mustDumpAll = true
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
 	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !toEnd[uint64(e.ID())] })
 	// Open TCP connections get a reset, and the other entries are deleted.
 	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
-	for _, b := range bypassing {
+	for _, b := range pastNetfilter {
 		if err == nil && toEnd[b.Opened] { // the opening time is such a connection's ID
 			err = l.catch.Divert(b)
 		}
@@ -157,7 +157,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 }
 
 // pastNetfilter returns the suspect connections that Cilium routes past netfilter, and that conntrack may therefore lack.
-func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
+func (l *Searcher) pastNetfilter(search *leaks.Search) ([]cilium.Bypassing, error) {
 	if l.catch == nil || search.Idle() {
 		return nil, nil
 	}
@@ -236,7 +236,7 @@ func (l *Searcher) KeepIndex(ctx context.Context) { l.suspects.index.Run(ctx) }
 func (l *Searcher) Run(ctx context.Context, changed func()) {
 	ticks := 0
 	reconcile.Every(ctx, drainEvery, func(context.Context) {
-		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !l.Due(time.Now()) {
+		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !l.SearchDue(time.Now()) {
 			l.drain()
 			return
 		}

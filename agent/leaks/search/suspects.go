@@ -31,23 +31,23 @@ const (
 
 // suspects keeps the suspects between searches. Only subscribe may be called while another method runs.
 type suspects struct {
-	markOf    ctmark.Reader
-	hidden    func() bool // whether other software's rules may suppress events or clear ct marks
-	observers []func(*conntrack.Entry)
-	index     conntrack.Index // finds a pod's entries without a dump of the whole table
-	hasPods   atomic.Bool     // the plan selects a pod
+	markOf           ctmark.Reader
+	eventsUnreliable func() bool // whether other software's rules may suppress events or clear ct marks
+	observers        []func(*conntrack.Entry)
+	index            conntrack.Index // finds a pod's entries without a dump of the whole table
+	hasPods          atomic.Bool     // the plan selects a pod
 
 	mu         sync.Mutex // guards newEntries
 	newEntries conntrack.SourceWatcher
 
-	known      map[uint32]conntrack.Entry // the suspects that the last search found, by conntrack ID
-	opened     map[uint32]conntrack.Entry // the suspects that events have reported since, by conntrack ID
-	steered    map[conntrack.Tuple]bool   // some connections that have the agent's ct mark
-	incomplete bool                       // the next search must dump the entries of all selected pods
+	fromLastSearch  map[uint32]conntrack.Entry // the suspects that the last search found, by conntrack ID
+	sinceLastSearch map[uint32]conntrack.Entry // the suspects that events have reported since, by conntrack ID
+	markedSample    map[conntrack.Tuple]bool   // some connections that have the agent's ct mark
+	mustDumpAll     bool                       // the next search must dump the entries of all selected pods
 }
 
 func newSuspects(cfg Config) *suspects {
-	s := &suspects{markOf: cfg.MarkOf, hidden: cfg.EventsHidden, observers: cfg.Observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+	s := &suspects{markOf: cfg.MarkOf, eventsUnreliable: cfg.EventsHidden, observers: cfg.Observers, sinceLastSearch: map[uint32]conntrack.Entry{}, markedSample: map[conntrack.Tuple]bool{}}
 	s.index = conntrack.Index{
 		PodOf: cfg.PodOf, EventsSuppressed: cfg.EventsHidden,
 		MayDelete: func(e *conntrack.Entry) bool { return cfg.MarkOf(e) != 0 },
@@ -70,18 +70,18 @@ func (s *suspects) drain(search func() *leaks.Search) {
 	defer s.mu.Unlock()
 	complete := s.newEntries.Drain(func(e *conntrack.Entry) {
 		s.observe(e)
-		if s.markOf(e) == 0 && len(s.opened) < mostSuspects && search().MaySuspect(connectionOf(e)) {
-			s.opened[e.ID()] = *e
+		if s.markOf(e) == 0 && len(s.sinceLastSearch) < mostSuspects && search().MaySuspect(connectionOf(e)) {
+			s.sinceLastSearch[e.ID()] = *e
 		}
 	})
 	// A suspect may have been missed if events were lost or suppressed, or if there was no room for it.
-	s.incomplete = s.incomplete || !complete || s.hidden() || len(s.opened) == mostSuspects
+	s.mustDumpAll = s.mustDumpAll || !complete || s.eventsUnreliable() || len(s.sinceLastSearch) == mostSuspects
 }
 
 // observe adds a marked entry to the sample, and shows every entry to the observers.
 func (s *suspects) observe(e *conntrack.Entry) {
-	if s.markOf(e) != 0 && !e.Over() && len(s.steered) < mostSampled {
-		s.steered[e.Original] = true
+	if s.markOf(e) != 0 && !e.Over() && len(s.markedSample) < mostSampled {
+		s.markedSample[e.Original] = true
 	}
 	for _, see := range s.observers {
 		see(e)
@@ -90,16 +90,16 @@ func (s *suspects) observe(e *conntrack.Entry) {
 
 // checkMarks looks up the connections of markedSample. If other software has cleared the ct mark of one, the next search dumps.
 func (s *suspects) checkMarks() {
-	sample := slices.Collect(maps.Keys(s.steered))
-	clear(s.steered)
+	sample := slices.Collect(maps.Keys(s.markedSample))
+	clear(s.markedSample)
 	err := conntrack.LookUp(sample, func(e *conntrack.Entry) {
 		if s.markOf(e) == 0 {
-			s.incomplete = true
+			s.mustDumpAll = true
 		} else {
 			s.observe(e)
 		}
 	})
-	s.incomplete = s.incomplete || err != nil
+	s.mustDumpAll = s.mustDumpAll || err != nil
 }
 
 // read returns the search's suspects. present are in the table now, and gone have come and gone since the last search.
@@ -113,21 +113,21 @@ func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, 
 		if s.markOf(e) == 0 && search.MaySuspect(connectionOf(e)) {
 			found[e.ID()] = *e
 		} else {
-			delete(s.opened, e.ID())
+			delete(s.sinceLastSearch, e.ID())
 		}
 	}
 	var tuples []conntrack.Tuple
-	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.known)), maps.Values(s.opened)) {
+	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.fromLastSearch)), maps.Values(s.sinceLastSearch)) {
 		tuples = append(tuples, e.Original)
 	}
 	// Look up the known suspects, and dump only the pods that have changed. If suspects may be missing, or the look-up fails,
 	// dump all selected pods.
-	sources := search.PodsToScan()
-	if s.incomplete || conntrack.LookUp(tuples, keepIfSuspect) != nil {
-		sources = search.Selected()
+	podsToDump := search.PodsToScan()
+	if s.mustDumpAll || conntrack.LookUp(tuples, keepIfSuspect) != nil {
+		podsToDump = search.Selected()
 	}
 	// visit gets each dumped entry, and returns true to have Forget delete it. Other zones than 0 are not the agent's.
-	stale := func(e *conntrack.Entry) bool {
+	visit := func(e *conntrack.Entry) bool {
 		if e.Zone != 0 {
 			return false
 		}
@@ -142,22 +142,22 @@ func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, 
 		s.index.ExpectCallbacks()
 	}
 	if sweepScope.Everything {
-		_, err = conntrack.Filter{}.Forget(stale)
+		_, err = conntrack.Filter{}.Forget(visit)
 	} else {
-		_, err = s.index.Forget(slices.Concat(sources, sweepScope.Pods), stale)
+		_, err = s.index.Forget(slices.Concat(podsToDump, sweepScope.Pods), visit)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	for id, e := range s.opened {
+	for id, e := range s.sinceLastSearch {
 		if _, there := found[id]; !there {
 			gone = append(gone, e)
 		}
 	}
-	clear(s.opened)
-	s.known = found
-	if s.incomplete = len(found) > mostSuspects; s.incomplete {
-		s.known = nil
+	clear(s.sinceLastSearch)
+	s.fromLastSearch = found
+	if s.mustDumpAll = len(found) > mostSuspects; s.mustDumpAll {
+		s.fromLastSearch = nil
 	}
 	matchesNoRoute := func(e conntrack.Entry) bool { return !search.ShouldBeSteered(connectionOf(&e)) }
 	return slices.DeleteFunc(slices.Collect(maps.Values(found)), matchesNoRoute), slices.DeleteFunc(gone, matchesNoRoute), nil

@@ -70,7 +70,7 @@ func (n *watchedNode) route(cidr string) {
 	}
 	plan, _ := cluster.Build(snap, nil)
 	n.Expect(plan)
-	n.Follow(leaks.View{Snapshot: snap, Plan: plan, Live: true, Applied: true}, time.Now())
+	n.RecordView(leaks.View{Snapshot: snap, Plan: plan, Live: true, Applied: true}, time.Now())
 }
 
 // open creates the entry of a connection that has been idle for days.
@@ -139,7 +139,7 @@ func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
 	if present, _, err := n.suspects.read(n.Begin(), sweep.Scope{}); err != nil || len(present) != 1 {
 		t.Errorf("the next search gets %d suspects, so the verdict is forgotten: %v", len(present), err)
 	}
-	n.suspects.incomplete = true
+	n.suspects.mustDumpAll = true
 	n.finds("a later dump", 0, 1)
 }
 

@@ -49,7 +49,7 @@ func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
 
 // Follow records the next plan, which has the current routes and the pods that they select. It reports whether a DeletionGrace
 // has begun, because a route was deleted or has returned.
-func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
+func (d *History) Follow(plan cluster.Plan, now time.Time) (graceBegun bool) {
 	if d.routesOfPod == nil {
 		d.routesOfPod = map[netip.Addr][]string{}
 		d.routes = map[string]*routeHistory{}
@@ -78,7 +78,7 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 		if h.missing || replaced {
 			h.missing = false
 			h.deleted = now
-			begun = true
+			graceBegun = true
 		}
 		current := versionOf(r)
 		h.versions = append(slices.DeleteFunc(h.versions, current.equal), current)
@@ -88,10 +88,10 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 		if !h.missing {
 			h.missing = true
 			h.deleted = now
-			begun = true
+			graceBegun = true
 		}
 	}
-	return begun
+	return graceBegun
 }
 
 // Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that its connections must be checked.
@@ -117,10 +117,10 @@ func (d *History) isGone(name string) bool {
 // routes of the pod that have had the connection's VIP and destination. There may be none, because the history is bounded, and
 // begins when the agent starts.
 type routeCandidates struct {
-	deleted     bool // a candidate was deleted and its grace is over, even if it has returned since
-	mayReturn   bool // a candidate is missing, and its grace is not over
-	existing    bool // a candidate exists, and has no deletion whose grace is over
-	podLostSome bool // like deleted, but for any route of the pod, candidate or not
+	deleted         bool // a candidate was deleted and its grace is over, even if it has returned since
+	mayReturn       bool // a candidate is missing, and its grace is not over
+	existing        bool // a candidate exists, and has no deletion whose grace is over
+	anyRouteDeleted bool // like deleted, but for any route of the pod, candidate or not
 }
 
 // candidatesFor returns the candidates of a connection through the VIP. All fields are false if no route of the pod was deleted.
@@ -130,7 +130,7 @@ func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCand
 		return o
 	}
 	for _, name := range names {
-		o.podLostSome = o.podLostSome || d.graceIsOver(name)
+		o.anyRouteDeleted = o.anyRouteDeleted || d.graceIsOver(name)
 		switch h := d.routes[name]; {
 		case !h.admitted(e, vip):
 		case d.graceIsOver(name):

@@ -72,32 +72,32 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	case mark == c.ResetMark:
 		return Keep
 	case !hasPolicyRoute && outbound: // the node no longer knows the connection's VIP
-		return end(e)
+		return resetOrDelete(e)
 	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
 		return Delete
 	case outbound && c.revoked(e, policyRoute.VIP):
-		return end(e)
+		return resetOrDelete(e)
 	case !outbound, from.mayReturn: // an inbound connection, or its route is missing and may return in a moment
 		return Keep
 	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP: // a new attempt would use another VIP, or none
-		return end(e)
-	case !from.deleted && (from.existing || !from.podLostSome):
+		return resetOrDelete(e)
+	case !from.deleted && (from.existing || !from.anyRouteDeleted):
 		// No deleted route is known to match. The history may be incomplete, so either an existing route must match, or the pod
 		// must have lost no route at all. Then no deletion can have removed the holder's entry.
 		return Keep
 	}
 	// From here on, the holder may have deleted its entry together with a route. It surely has if only deleted routes match.
 	// planAdmits means that the new plan accepts the connection at the same VIP, so the holder would create the entry again.
-	certain := from.deleted && !from.existing
-	switch admitted := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
-	case admitted && !e.Open(): // not an established TCP connection
+	onlyDeletedRoutes := from.deleted && !from.existing
+	switch planAdmits := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
+	case planAdmits && !e.Open(): // not an established TCP connection
 		return Keep
-	case admitted && e.Promptable():
+	case planAdmits && e.Promptable():
 		return Prompt
-	case admitted, e.Open() && !certain: // a further prompt could do harm (see IfLost), or the holder may still have the entry
+	case planAdmits, e.Open() && !onlyDeletedRoutes: // a further prompt could do harm (see IfLost), or the holder may still have the entry
 		return Ask
 	}
-	return end(e) // no route admits it: reset TCP, and let any other flow start again
+	return resetOrDelete(e) // no route admits it: reset TCP, and let any other flow start again
 }
 
 // DependsOnHolderEntry reports whether a pod's outbound connection would hang if the holder lost its entry, because the plan
@@ -132,15 +132,15 @@ func IfLost(c *Change, e *conntrack.Entry) Verdict {
 
 // revoked reports whether the pod's namespace has lost its permission: some route may have admitted the connection, and each such
 // route now excludes the namespace.
-func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
+func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (excluded bool) {
 	for _, name := range c.Routes.routesOfPod[e.Original.Src] {
 		if c.Routes.routes[name].admitted(e, vip) {
-			if is = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !is {
+			if excluded = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !excluded {
 				return false
 			}
 		}
 	}
-	return is
+	return excluded
 }
 
 // ofUnsteered returns the verdict on a connection that does not go through a VIP.
@@ -159,7 +159,7 @@ func ofUnsteered(c *Change, e *conntrack.Entry) Verdict {
 }
 
 // resetOrDelete resets a TCP connection, and lets any other flow start again.
-func end(e *conntrack.Entry) Verdict {
+func resetOrDelete(e *conntrack.Entry) Verdict {
 	if isTCP(e) && !e.Over() {
 		return Reset
 	}

@@ -93,7 +93,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // restore loads the saved list, so that a restart continues with it even if the cluster is unreachable.
 func (k *Keeper) restore() {
-	text, err := safefile.Read(k.cfg.File, savedview.Most) // the second argument is a size limit
+	text, err := safefile.Read(k.cfg.File, savedview.MaxSize) // the second argument is a size limit
 	if errors.Is(err, fs.ErrNotExist) {
 		k.log.Info("no saved list: leaving the sets unchanged until a list arrives", "file", k.cfg.File)
 		return

@@ -49,9 +49,9 @@ func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 	// global unicast, but always keep this host's own.
 	sources := slices.DeleteFunc(addressesIn(string(body)), func(a netip.Addr) bool { return a != localAddr && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
 	if len(sources) == 1 {
-		p.Seen = sources[0]
+		p.SeenSource = sources[0]
 	} else {
-		p.Listed = sources
+		p.PossibleSources = sources
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	deadline, _ := ctx.Deadline()
 	if c.To.Protocol == cluster.TCP {
 		p.Connected = true
-		p.Seen, err = reflector.ReadSource(conn, min(greetingTimeout, time.Until(deadline)))
+		p.SeenSource, err = reflector.ReadSource(conn, min(greetingTimeout, time.Until(deadline)))
 		return err
 	}
 	if err := conn.SetDeadline(deadline); err != nil {
@@ -78,7 +78,7 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 		return fmt.Errorf("no answer: %w", err)
 	}
 	p.Connected = true
-	p.Seen = reflector.ParseSource(line).Addr()
+	p.SeenSource = reflector.ParseSource(line).Addr()
 	return nil
 }
 

@@ -40,7 +40,7 @@ func TestAReflectorSaysWhoAsked(t *testing.T) {
 	go func() { done <- s.Run(ctx) }()
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP} {
 		to := cluster.Packet{Dst: local, Protocol: protocol, Port: s.Addr().Port()}
-		if p := ask(Config{To: to}); !p.Connected || p.Seen != local || p.Error != "" {
+		if p := ask(Config{To: to}); !p.Connected || p.SeenSource != local || p.Error != "" {
 			t.Errorf("%s: %+v", to, p)
 		}
 	}
@@ -90,7 +90,7 @@ func TestAServerThatEchoesAddresses(t *testing.T) {
 	}))
 	defer server.Close()
 	defer http.DefaultClient.CloseIdleConnections()
-	if p := ask(Config{EchoURL: server.URL}); !p.Connected || p.Seen != local || p.Address.String() != server.Listener.Addr().String() {
+	if p := ask(Config{EchoURL: server.URL}); !p.Connected || p.SeenSource != local || p.Address.String() != server.Listener.Addr().String() {
 		t.Errorf("%+v", p)
 	}
 }
@@ -145,7 +145,7 @@ func TestAnEchoPageHasOtherAddressesToo(t *testing.T) {
 		}))
 		p := ask(Config{EchoURL: server.URL})
 		server.Close()
-		if got := fmt.Sprintf("%v %v %s", p.Seen, p.Listed, p.Error); got != c.want {
+		if got := fmt.Sprintf("%v %v %s", p.SeenSource, p.PossibleSources, p.Error); got != c.want {
 			t.Errorf("%q gives %q, want %q", c.page, got, c.want)
 		}
 	}

@@ -37,7 +37,7 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	c.askAll(ctx, gateways, forwarder)
 	helmRelease := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
 	// The routes that select pods on nodes without an agent are problems of the whole cluster, which no host reports.
-	r := examine(ctx, c, targets, helmRelease.unsteered()...)
+	r := examine(ctx, c, targets, helmRelease.routesWithoutAgent()...)
 	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
 		// All gateways are known to be down. So the agents' MTU probes of the VIPs fail too, and would blame the network.
 		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })

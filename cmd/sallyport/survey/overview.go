@@ -69,7 +69,7 @@ type Route struct {
 
 // overview merges the members' statuses and the EgressRoutes. A member is one gateway or agent. extraProblems are added to those
 // that the members report.
-func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
+func overview(members []Member, routes []v1alpha1.EgressRoute, extraProblems ...cluster.Problem) Overview {
 	o := Overview{
 		Routes: []Route{}, Pods: []status.Pod{}, Dropped: map[string]uint64{},
 		Gateways: []Member{}, Agents: []Member{}, Problems: []cluster.Problem{},
@@ -99,7 +99,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 			o.Pods = append(o.Pods, m.Status.Pods...)
 		}
 	}
-	o.Problems = append(o.Problems, ofCluster...)
+	o.Problems = append(o.Problems, extraProblems...)
 	o.Problems, o.Notes = cluster.SortProblems(o.Problems), cluster.SortProblems(o.Notes)
 	slices.SortFunc(o.Pods, func(a, b status.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
@@ -138,8 +138,8 @@ func partnersOf(gateways []Member) map[string]string {
 
 // addRelease adds the expected numbers of gateways and agents, and the findings about the Helm release.
 func (o *Overview) addRelease(r release) {
-	o.ExpectedGateways = r.expected("gateway")
-	o.ExpectedAgents = r.expected("agent")
+	o.ExpectedGateways = r.expectedCount("gateway")
+	o.ExpectedAgents = r.expectedCount("agent")
 	for _, f := range slices.Backward(r.findings()) {
 		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
 		if f.Severity == doctor.Info {

@@ -78,15 +78,15 @@ func TestSelectedPodsOnNodesWithoutAnAgentAreNamed(t *testing.T) {
 	gateway.Status.Pods = []status.Pod{pod("a", "n1", "10.244.1.1"), pod("b", "n2", "10.244.2.1"), pod("c", "n3", "10.244.3.1"), pod("b", "n2", "2001:db8:244::1"), pod("d", "n2", "2001:db8:244::2")}
 	agents := []Member{{Program: "agent", Node: "n1"}, {Program: "agent", Node: "n3", Problem: "does not answer"}}
 	r := release{members: append(agents, gateway, gateway)}
-	o := overview(r.members, nil, r.unsteered()...)
+	o := overview(r.members, nil, r.routesWithoutAgent()...)
 	if len(o.Problems) != 1 || !strings.HasPrefix(o.Problems[0].String(), "EgressRoute payments: selected pods use the node's IP because no agent steers them: 2 on Node n2; run an agent there") {
 		t.Errorf("%v", o.Problems)
 	}
-	if found := (release{members: append(agents, gateway, Member{Program: "agent", Node: "n2"})}).unsteered(); len(found) > 0 {
+	if found := (release{members: append(agents, gateway, Member{Program: "agent", Node: "n2"})}).routesWithoutAgent(); len(found) > 0 {
 		t.Errorf("with an agent on each node: %v", found)
 	}
 	r.DaemonSets = append(r.DaemonSets, daemonSet("agent", 3))
-	if found := r.unsteered(); len(found) > 0 {
+	if found := r.routesWithoutAgent(); len(found) > 0 {
 		t.Errorf("while an agent's pod is replaced: %v", found)
 	}
 }

@@ -70,7 +70,7 @@ func (r release) noGateway() []doctor.Finding {
 		return nil
 	case slices.ContainsFunc(gateways, func(m Member) bool { return m.err != nil }):
 		return finding(doctor.Warning, "no gateway answers, so the state of all routes is unknown", "see each gateway's error")
-	case r.expected("gateway") == 0:
+	case r.expectedCount("gateway") == 0:
 		return finding(doctor.Error, "no gateway runs, so no route works", "run helm upgrade --install to restore the gateways' StatefulSet, or correct --selector")
 	}
 	return finding(doctor.Error, "no gateway runs, so no route works", "correct what keeps the gateways from starting, and repeat the helm command")
@@ -78,7 +78,7 @@ func (r release) noGateway() []doctor.Finding {
 
 // noAgent returns an error finding if no agent exists or is scheduled.
 func (r release) noAgent() []doctor.Finding {
-	if r.expected("agent") > 0 {
+	if r.expectedCount("agent") > 0 {
 		return nil
 	}
 	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
@@ -87,7 +87,7 @@ func (r release) noAgent() []doctor.Finding {
 // routesWithoutAgent returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet
 // lacks some of its pods. A node whose agent is only missing for now may still have its rules, and only the gateways, which probe
 // the nodes, can tell.
-func (r release) unsteered() []cluster.Problem {
+func (r release) routesWithoutAgent() []cluster.Problem {
 	if len(r.missingPods("agent")) > 0 {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (r release) workload(component string) (_ *metav1.ObjectMeta, pods int) {
 //   - how many exist
 //   - how many the workload asks for, plus the gateways outside the cluster
 //   - the number of voters, as the gateways report it
-func (r release) expected(program string) int {
+func (r release) expectedCount(program string) int {
 	members := r.membersOf(program)
 	_, wanted := r.workload(program)
 	voters := 0
@@ -130,12 +130,12 @@ func (r release) expected(program string) int {
 
 // missingPods returns a finding if fewer gateways or agents exist than expected, with the cause if it is known.
 func (r release) missingPods(program string) []doctor.Finding {
-	expected := r.expected(program)
-	missing := expected - len(r.membersOf(program))
+	expectedCount := r.expectedCount(program)
+	missing := expectedCount - len(r.membersOf(program))
 	if missing == 0 {
 		return nil
 	}
-	found := fmt.Sprintf("no pod exists for %d of %d %ss", missing, expected, program)
+	found := fmt.Sprintf("no pod exists for %d of %d %ss", missing, expectedCount, program)
 	if scale := r.scaledDown(); program == "gateway" && scale != "" {
 		return finding(doctor.Error, found+", because their StatefulSet was scaled down", "run: "+scale)
 	}
@@ -148,7 +148,7 @@ func (r release) missingPods(program string) []doctor.Finding {
 }
 
 // lastWarning returns the message of the latest Warning event that has the reason and is about a matching object, or "".
-func (r release) warning(reason string, isObject func(corev1.ObjectReference) bool) string {
+func (r release) lastWarning(reason string, isObject func(corev1.ObjectReference) bool) string {
 	var last corev1.Event
 	for _, e := range r.Warnings {
 		if e.Reason == reason && isObject(e.InvolvedObject) && !e.LastTimestamp.Before(&last.LastTimestamp) {
@@ -165,7 +165,7 @@ func (r release) failedMount() []doctor.Finding {
 		if !m.unmounted {
 			continue
 		}
-		if why := r.warning("FailedMount", func(o corev1.ObjectReference) bool { return o.UID == m.uid }); why != "" {
+		if why := r.lastWarning("FailedMount", func(o corev1.ObjectReference) bool { return o.UID == m.uid }); why != "" {
 			return finding(doctor.Warning, "pod "+m.Pod+" waits for a volume ("+why+")", "create it, or correct the value that names it, and repeat the helm command")
 		}
 	}
@@ -175,7 +175,7 @@ func (r release) failedMount() []doctor.Finding {
 // rejection returns why the API server last refused to create a pod for a matching workload, and advice on fixing that. Both
 // are "" if there is no such event.
 func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure string) {
-	message := r.warning("FailedCreate", isOwner)
+	message := r.lastWarning("FailedCreate", isOwner)
 	if _, reason, found := strings.Cut(message, "is forbidden: "); found {
 		message = reason
 	}

@@ -77,7 +77,7 @@ func (r release) scaledDown() string {
 		return ""
 	}
 	outside := slices.DeleteFunc(r.membersOf("gateway"), func(m Member) bool { return !m.Outside })
-	if replicas := r.expected("gateway") - len(outside); replicas > int(*set.Spec.Replicas) {
+	if replicas := r.expectedCount("gateway") - len(outside); replicas > int(*set.Spec.Replicas) {
 		return fmt.Sprintf("kubectl -n %s scale statefulset %s --replicas %d", r.namespace, set.Name, replicas)
 	}
 	return ""

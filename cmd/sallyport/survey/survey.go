@@ -92,7 +92,7 @@ func FetchOverview(ctx context.Context, c Config, cluster Cluster, forwarder For
 		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
 	}
 	helmRelease := c.release(ctx, cluster, members[0].Namespace, members)
-	o := overview(members, routes, slices.Concat(helmRelease.unsteered(), c.proxyProblems(ctx, cluster, members[0].Namespace, forwarder))...)
+	o := overview(members, routes, slices.Concat(helmRelease.routesWithoutAgent(), c.proxyProblems(ctx, cluster, members[0].Namespace, forwarder))...)
 	o.addRelease(helmRelease)
 	return o, nil
 }

@@ -70,14 +70,14 @@ type traceTarget struct {
 // the packet, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
 	// podInAPI is the sending pod as the API server has it. It stays nil for an inbound connection, whose client is q.From.
-	var api *trace.Pod
+	var podInAPI *trace.Pod
 	if !q.From.IsValid() {
 		pod, err := cluster.Pod(ctx, q.Namespace, q.Pod)
 		if err != nil {
 			return trace.Facts{}, err
 		}
-		if api = apiPod(pod); !api.Found || api.Node == "" {
-			return trace.Facts{Question: q, API: api}, nil
+		if podInAPI = apiPod(pod); !podInAPI.Found || podInAPI.Node == "" {
+			return trace.Facts{Question: q, API: podInAPI}, nil
 		}
 	}
 	// members are the installation's agents and gateways.
@@ -88,7 +88,7 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 	var targets []*traceTarget
 	agents := 0
 	for _, m := range members {
-		if m.Program == "agent" && (api == nil || m.Node != api.Node) {
+		if m.Program == "agent" && (podInAPI == nil || m.Node != podInAPI.Node) {
 			continue
 		}
 		if m.Program == "agent" {
@@ -102,9 +102,9 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 		}})
 	}
 	facts := gather(ctx, q, c.Timeout, targets)
-	facts.API = api
-	if api != nil && agents == 0 {
-		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: api.Node, Why: "no agent pod is on the node: check the DaemonSet's tolerations and node selector"})
+	facts.API = podInAPI
+	if podInAPI != nil && agents == 0 {
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: podInAPI.Node, Why: "no agent pod is on the node: check the DaemonSet's tolerations and node selector"})
 	}
 	for _, t := range targets {
 		if apierrors.IsForbidden(t.err) {
@@ -218,10 +218,10 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	}
 	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
 		vip := facts.Agent.View.VIP
-		other := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool {
+		askedForOtherVIP := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool {
 			return t.answer.Gateway == nil || t.answer.Gateway.View.VIP == vip
 		})
-		ask(ctx, timeout, server.TracePath(q, vip), other)
+		ask(ctx, timeout, server.TracePath(q, vip), askedForOtherVIP)
 	}
 	for _, t := range targets {
 		switch {

@@ -59,8 +59,8 @@ type Catcher struct {
 // New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. Pods must not reach the tunnel's UDP
 // port, so their packets to it always go to netfilter. secondPort gets the same treatment. It is the port of the VXLAN network
 // for routed and cloud VIPs.
-func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catcher {
-	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: otherPort, log: log}
+func New(bpfDir string, t tunnel.Config, secondPort uint16, log *slog.Logger) *Catcher {
+	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: secondPort, log: log}
 }
 
 // Load loads the programs, unless it has done so before. It attaches nothing.

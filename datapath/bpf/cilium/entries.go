@@ -20,10 +20,10 @@ type (
 	address [16]byte
 	// source is the value for a pod's address or a pod CIDR.
 	source struct {
-		Owner        uint64 // identifies the pod, to tell it from the next pod with the same address
-		Class        uint32 // 0: the pod has no destination that netfilter must see
-		NoPod, Named bool   // NoPod: no pod has the address. InspectDNS (C: named): inspect its DNS responses
-		_            uint16
+		Owner             uint64 // identifies the pod, to tell it from the next pod with the same address
+		Class             uint32 // 0: the pod has no destination that netfilter must see
+		NoPod, InspectDNS bool   // NoPod: no pod has the address. InspectDNS (C: named): inspect its DNS responses
+		_                 uint16
 	}
 	// addrRange is the key for a pod CIDR.
 	addrRange struct {
@@ -58,18 +58,18 @@ func bitsOf(p netip.Prefix) uint32 { return uint32(128 - p.Addr().BitLen() + p.B
 
 // class has the BPF map entries for one list of destinations, which all pods with the same routes share.
 type class struct {
-	number  uint32
-	from    []nf.Target       // the destinations that targets and ports were computed from
-	targets map[target]uint32 // the value is the number of a set of ports
-	ports   map[port]uint32   // the value is always 1
+	number       uint32
+	destinations []nf.Target       // the destinations that targets and ports were computed from
+	targets      map[target]uint32 // the value is the number of a set of ports
+	ports        map[port]uint32   // the value is always 1
 }
 
-// newClass returns the entries for the union of the destinations. numberOf gives each different set of ports a number.
-func newClass(number uint32, from []nf.Target, numberOf func(ports string) uint32) class {
-	c := class{number: number, from: from, targets: map[target]uint32{}, ports: map[port]uint32{}}
+// newClass returns the entries for the union of the destinations. numberPortSet gives each different set of ports a number.
+func newClass(number uint32, destinations []nf.Target, numberOf func(ports string) uint32) class {
+	c := class{number: number, destinations: destinations, targets: map[target]uint32{}, ports: map[port]uint32{}}
 	// Flatten cuts the destinations into disjoint boxes: a range of addresses, with a range of protocols and of ports. Each round
 	// takes the n boxes that have the same addresses.
-	for boxes := nf.Flatten(from); len(boxes) > 0; {
+	for boxes := nf.Flatten(destinations); len(boxes) > 0; {
 		n := 1
 		for n < len(boxes) && boxes[n].First == boxes[0].First {
 			n++

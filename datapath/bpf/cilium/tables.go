@@ -79,16 +79,16 @@ type tables struct {
 	targets mirror[target, uint32]    // the classes' destinations, each with its set of ports, or 0 for all ports
 	ports   mirror[port, uint32]
 
-	classes map[string]class  // as of the last write, by name
-	except  []netip.Prefix    // the CIDRs that are excepted from all classes, as of the last write
-	sets    map[string]uint32 // the number that identifies each set of ports
+	classes        map[string]class  // as of the last write, by name
+	except         []netip.Prefix    // the CIDRs that are excepted from all classes, as of the last write
+	portSetNumbers map[string]uint32 // the number that identifies each set of ports
 	// lastNumber is the highest number of a class or a set of ports. A new agent continues from the highest number in the maps.
 	// No number is reused, so an old entry never refers to a new class or set.
 	lastNumber uint32
 }
 
 func readTables(k *catchMaps) (*tables, error) {
-	t := &tables{kernel: k, sets: map[string]uint32{}}
+	t := &tables{kernel: k, portSetNumbers: map[string]uint32{}}
 	if err := errors.Join(t.pods.open(k.SallyPods), t.ranges.open(k.SallyRanges), t.targets.open(k.SallyTargets), t.ports.open(k.SallyPorts)); err != nil {
 		return nil, fmt.Errorf("read the pinned BPF maps: %w", err)
 	}
@@ -103,7 +103,7 @@ func readTables(k *catchMaps) (*tables, error) {
 
 // write updates the BPF maps. It adds an entry before the entries that refer to it, and deletes it after them, so every packet
 // sees either the old or the new state. nodeAddrs lists the node's addresses.
-func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr) error {
+func (t *tables) write(c *steer.Caught, owners cluster.Owners, nodeAddrs []netip.Addr) error {
 	classes, changed := t.compile(c)
 	targets, ports := t.targets.have, t.ports.have
 	if changed {
@@ -121,7 +121,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 		}
 	}
 	pods, ranges := map[address]source{}, map[addrRange]source{}
-	for _, addrs := range [][]netip.Addr{own, c.NonPodAddrs} {
+	for _, addrs := range [][]netip.Addr{nodeAddrs, c.NonPodAddrs} {
 		for _, a := range addrs {
 			pods[a.As16()] = source{NoPod: true}
 		}
@@ -131,10 +131,10 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
 		// Owner is a hash that tells a pod from the next one with its address. Its low bit is set, because 0 marks an address
 		// without a pod. Named is true if the agent inspects the pod's DNS responses.
-		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.InspectDNS}
+		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, InspectDNS: s.InspectDNS}
 	}
 	for p, s := range c.Ranges {
-		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.InspectDNS}
+		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, InspectDNS: s.InspectDNS}
 	}
 	if err := t.forgetRemovedPods(pods); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	for p := range ports {
 		used[p.Set] = true
 	}
-	maps.DeleteFunc(t.sets, func(_ string, number uint32) bool { return !used[number] })
+	maps.DeleteFunc(t.portSetNumbers, func(_ string, number uint32) bool { return !used[number] })
 	return errors.Join(t.targets.deleteUnwanted(targets), t.ports.deleteUnwanted(ports))
 }
 
@@ -160,7 +160,7 @@ func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed boo
 	classes, changed = map[string]class{}, t.classes == nil || len(c.Classes) != len(t.classes) || !slices.Equal(c.Except, t.except)
 	for name, targets := range c.Classes {
 		was, known := t.classes[name]
-		if known && reflect.DeepEqual(was.from, targets) {
+		if known && reflect.DeepEqual(was.destinations, targets) {
 			classes[name] = was
 			continue
 		}
@@ -168,18 +168,18 @@ func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed boo
 			t.lastNumber++
 			was.number = t.lastNumber
 		}
-		classes[name], changed = newClass(was.number, targets, t.numberOf), true
+		classes[name], changed = newClass(was.number, targets, t.numberPortSet), true
 	}
 	return classes, changed
 }
 
 // numberPortSet returns the number of a set of ports, and assigns one if the set is new.
-func (t *tables) numberOf(ports string) uint32 {
-	if t.sets[ports] == 0 {
+func (t *tables) numberPortSet(ports string) uint32 {
+	if t.portSetNumbers[ports] == 0 {
 		t.lastNumber++
-		t.sets[ports] = t.lastNumber
+		t.portSetNumbers[ports] = t.lastNumber
 	}
-	return t.sets[ports]
+	return t.portSetNumbers[ports]
 }
 
 // forgetRemovedPods deletes the connections of the pods that are not in next, so that a new pod with the same address inherits
@@ -196,14 +196,14 @@ func (t *tables) forgetRemovedPods(next map[address]source) error {
 	}
 	// The BPF array sally_served records whether the tunnel has had a packet for a pod. Its index, the slot, is the last bits of
 	// the pod's address. Pods can share a slot, so it is cleared only if no remaining pod uses it.
-	shared := map[uint32]bool{}
+	slotStillUsed := map[uint32]bool{}
 	for a := range next {
-		shared[a.slot()] = shared[a.slot()] || !gone[a] && !next[a].NoPod
+		slotStillUsed[a.slot()] = slotStillUsed[a.slot()] || !gone[a] && !next[a].NoPod
 	}
 	var errs []error
 	for a := range gone {
 		_ = t.kernel.SallyHomes.Delete(a) // the pod's interface; a pod that has sent nothing has no entry
-		if !shared[a.slot()] {
+		if !slotStillUsed[a.slot()] {
 			errs = append(errs, t.kernel.SallyServed.Put(a.slot(), uint32(0)))
 		}
 	}

@@ -37,7 +37,7 @@ const (
 // LacksAgentRules reports whether the node lacks the agent's rules for the addresses' family: it replies to a tunnelled ping,
 // or its tunnel port is closed. A silent node counts as having them, although its firewall may be the cause of the silence. It
 // needs CAP_NET_RAW.
-func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
+func LacksAgentRules(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
 	return probe(ctx, cfg, from, from, node)
 }
 
@@ -45,7 +45,7 @@ func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (b
 // tunnel packets with the VIP as the outer source, so it sends a ping that way. The result is true if the node does not reply
 // to that ping, but does reply to a plain one.
 func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
-	if heard, err := probe(ctx, cfg, vip, from, node); heard || err != nil {
+	if replied, err := probe(ctx, cfg, vip, from, node); replied || err != nil {
 		return false, err
 	}
 	return probe(ctx, tunnel.Config{}, from, from, node)
@@ -53,8 +53,8 @@ func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node ne
 
 // TunnelIsFiltered reports whether tunnel packets do not get through to the node: it replies to a plain ping from the VIP, but
 // not to the same ping inside a tunnel packet.
-func Blocked(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
-	if heard, err := AnswersVIP(ctx, cfg, vip, from, node); heard || err != nil {
+func TunnelIsFiltered(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	if replied, err := AnswersVIP(ctx, cfg, vip, from, node); replied || err != nil {
 		return false, err
 	}
 	return probe(ctx, tunnel.Config{}, from, vip, node)
@@ -70,7 +70,7 @@ func AnswersVIP(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Ad
 // The agent's rules answer a tunnelled ping whose sequence number is the ID of a known block. The result is true if the node
 // replies to no such ping, but does reply to a plain one.
 func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node netip.Addr) (bool, error) {
-	if heard, err := numberedProbe(ctx, cfg, from, from, node, ids...); heard || err != nil {
+	if replied, err := numberedProbe(ctx, cfg, from, from, node, ids...); replied || err != nil {
 		return false, err
 	}
 	return probe(ctx, tunnel.Config{}, from, from, node)
@@ -78,12 +78,12 @@ func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node
 
 // probe pings the node through the tunnel, with outerSource as the outer source and from as the inner one. It reports whether the
 // node has replied or its tunnel port is closed. With the zero cfg, it sends a plain ping without the tunnel.
-func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
-	return numberedProbe(ctx, cfg, outer, from, node, 0)
+func probe(ctx context.Context, cfg tunnel.Config, outerSource, from, node netip.Addr) (bool, error) {
+	return numberedProbe(ctx, cfg, outerSource, from, node, 0)
 }
 
 // numberedProbe is like probe, and sends one tunnelled ping for each of the ICMP sequence numbers.
-func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequences ...uint16) (bool, error) {
+func numberedProbe(ctx context.Context, cfg tunnel.Config, outerSource, from, node netip.Addr, sequences ...uint16) (bool, error) {
 	icmp, udp := "ip4:icmp", "udp4"
 	if node.Is6() {
 		icmp, udp = "ip6:ipv6-icmp", "udp6"
@@ -94,7 +94,7 @@ func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node net
 		return false, fmt.Errorf("open a socket for pings: %w", err)
 	}
 	defer pings.Close()
-	tunnelSocket, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outer, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
+	tunnelSocket, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outerSource, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
 	if err != nil {
 		return false, fmt.Errorf("open a socket to %s: %w", node, err)
 	}

@@ -16,7 +16,7 @@ import (
 // CiliumBypassPlan keeps pods from bypassing the VIP where Cilium forwards their packets in BPF, past netfilter. It returns ip
 // rules and kernel routes that make the route lookups from the sources to the destinations fail. The packets that Cilium hands
 // to netfilter have a fwmark and are not affected. Neither are the host's own packets, nor those of a gateway.
-func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
+func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
 	p := tunnel.OneTable(v6, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
 		return p, nil
@@ -34,18 +34,18 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 	}
 	// The ip rules have three priorities. Those at exemptPriority jump to resumePriority, and so skip those at blockPriority,
 	// which look up the table with the blocking routes.
-	exempt, blocked, after := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
+	exemptPriority, blockPriority, resumePriority := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
 	// The kernel ignores a rule that jumps to a priority without a rule. So this placeholder, which no packet matches, occupies
 	// resumePriority.
-	addRule(&p, tunnel.Rule{Priority: after, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
-	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{Priority: resumePriority, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, InDevice: cfg.Device})
 	// The rp_filter check of a packet to a pod looks up the reverse direction, and must not be blocked.
-	addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, InDevice: tunnel.CiliumHost})
+	addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, InDevice: tunnel.CiliumHost})
 	uplinks := map[int]bool{}
 	// Exempt the host's own addresses. The sources may be the pods' CIDRs of the whole cluster, and may cover its nodes.
 	for _, a := range addrs {
 		if own, _ := netip.AddrFromSlice(a.IP); own.Unmap().IsGlobalUnicast() {
-			addRule(&p, tunnel.Rule{Priority: exempt, Goto: after, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
+			addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
 			uplinks[a.LinkIndex] = true
 		}
 	}
@@ -53,24 +53,24 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 		uplinks[hop.Index] = true
 	}
 	for _, from := range sources {
-		addRule(&p, tunnel.Rule{Priority: blocked, Src: from, Mask: ^uint32(0)}) // matches only packets whose whole fwmark is 0
+		addRule(&p, tunnel.Rule{Priority: blockPriority, Src: from, Mask: ^uint32(0)}) // matches only packets whose whole fwmark is 0
 	}
 	// Each destination gets these routes. IPv6 needs only the prohibit route.
-	drops := []tunnel.Route{{Type: tunnel.Prohibit}}
+	blockingRoutes := []tunnel.Route{{Type: tunnel.Prohibit}}
 	for _, l := range links {
-		switch at := l.Attrs(); {
-		case v6 || at.Flags&net.FlagUp == 0:
-		case at.Name == cfg.Device:
+		switch attrs := l.Attrs(); {
+		case v6 || attrs.Flags&net.FlagUp == 0:
+		case attrs.Name == cfg.Device:
 			// A prohibit route would make rp_filter drop the replies that arrive through the tunnel. A route into the tunnel
 			// device blocks as well, because the device drops a packet whose route names no remote end.
-			drops[0] = tunnel.Route{Type: tunnel.Unicast, Device: at.Name}
-		case uplinks[at.Index] && at.Flags&net.FlagLoopback == 0 && at.Name != tunnel.CiliumHost:
+			blockingRoutes[0] = tunnel.Route{Type: tunnel.Unicast, Device: attrs.Name}
+		case uplinks[attrs.Index] && attrs.Flags&net.FlagLoopback == 0 && attrs.Name != tunnel.CiliumHost:
 			// On a node with one NIC, Cilium passes that device to bpf_redirect_neigh, which does the route lookup. If a lookup
 			// for a given device finds no route through it, IPv4 assumes that the destination is on-link, and sends the packet.
 			// So each uplink needs a route, and bpf_redirect_neigh drops a packet whose route has the type multicast.
-			drops = append(drops, tunnel.Route{Type: tunnel.Multicast, Device: at.Name, Metric: at.Index})
+			blockingRoutes = append(blockingRoutes, tunnel.Route{Type: tunnel.Multicast, Device: attrs.Name, Metric: attrs.Index})
 		}
 	}
-	addRoutes(&p, destinations, drops...)
+	addRoutes(&p, destinations, blockingRoutes...)
 	return p, nil
 }

@@ -18,17 +18,17 @@ var deviceAddr = netip.MustParseAddr("127.83.0.3")
 // first, because the device would lose its routes with its last address (fib_inetaddr_event).
 func addressChanges(addrs []address, dev link) (reqs []request) {
 	want := address{addr: deviceAddr, bits: 32, index: dev.index}
-	hasOne := false
+	hasWanted := false
 	for _, ad := range addrs {
 		switch {
 		case ad.index != dev.index:
 		case ad == want:
-			hasOne = true
+			hasWanted = true
 		default:
 			reqs = append(reqs, changeAddress(unix.RTM_DELADDR, ad, fmt.Sprintf("remove %s/%d from %s", ad.addr, ad.bits, dev.name)))
 		}
 	}
-	if !hasOne {
+	if !hasWanted {
 		reqs = slices.Insert(reqs, 0, changeAddress(unix.RTM_NEWADDR, want, fmt.Sprintf("add %s/32 on %s", deviceAddr, dev.name)))
 	}
 	return reqs
@@ -36,19 +36,21 @@ func addressChanges(addrs []address, dev link) (reqs []request) {
 
 // localAddrAliasPrefix begins the device's alias (IFLA_IFALIAS), as in "tunnel end 192.0.2.1". The address is the host's own IPv4
 // end of the tunnel, the source of outer packets. A host's agent and gateway record it there, so that each can read the other's.
-const endAlias = "tunnel end "
+const localAddrAliasPrefix = "tunnel end "
 
 // recordLocalAddr returns the request that writes the local tunnel address into the device's alias. It returns none if the alias
 // has an address that this host still has, because the host's other process, agent or gateway, may use that address.
-func recordEnd(addrs []address, dev link, local netip.Addr) []request {
-	if slices.ContainsFunc(addrs, func(ad address) bool { return ad.index != dev.index && dev.alias == endAlias+ad.addr.String() }) {
+func recordLocalAddr(addrs []address, dev link, local netip.Addr) []request {
+	if slices.ContainsFunc(addrs, func(ad address) bool {
+		return ad.index != dev.index && dev.alias == localAddrAliasPrefix+ad.addr.String()
+	}) {
 		return nil
 	}
-	return []request{setLink(dev.index, "set the alias of "+dev.name, attr(unix.IFLA_IFALIAS, []byte(endAlias+local.String())))}
+	return []request{setLink(dev.index, "set the alias of "+dev.name, attr(unix.IFLA_IFALIAS, []byte(localAddrAliasPrefix+local.String())))}
 }
 
 // recordedLocalAddr returns the IPv4 tunnel address from the device's alias, or the zero Addr.
-func recordedEnd(dev link) netip.Addr {
-	end, _ := netip.ParseAddr(strings.TrimPrefix(dev.alias, endAlias))
+func recordedLocalAddr(dev link) netip.Addr {
+	end, _ := netip.ParseAddr(strings.TrimPrefix(dev.alias, localAddrAliasPrefix))
 	return end
 }

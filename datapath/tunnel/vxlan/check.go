@@ -74,7 +74,7 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && dev.forwarding == 0 {
 		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
-	local := recordedEnd(dev) // this host's tunnel endpoint
+	local := recordedLocalAddr(dev) // this host's tunnel endpoint
 	if !local.IsValid() {
 		return problems
 	}

@@ -18,7 +18,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
-	found := func(object cluster.Object, flag, format string, args ...any) {
+	report := func(object cluster.Object, flag, format string, args ...any) {
 		problems = append(problems, cluster.Problem{Object: object, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
 	}
 	links, err := a.conn.links()
@@ -27,7 +27,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	}
 	for _, l := range links {
 		if l.kind == "vxlan" && !isTunnelDevice(l) && l.vxlan.port == a.cfg.Port {
-			found(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
+			report(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
 		}
 	}
 	// This map has the address families in use, each with the words for its tables in a message.
@@ -41,7 +41,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	}
 	// Work out which routing tables and ip rule priorities are Sallyport's. The tables from TableBase to replyTable always are:
 	// there is one for each value of our fwmark bits. The highest value (ReplySlot) is for the gateways' replies to pods.
-	replyTable, mask := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
+	replyTable, ourBits := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
 	firstTable, lastTable, priorities := a.cfg.TableBase, replyTable, []int{a.cfg.RulePriority}
 	// Three further uses count only while one of our ip rules points to them. Such a rule adds its priority, and extends the
 	// range of tables up to its own:
@@ -62,15 +62,15 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		r.Src = netip.Prefix{} // earlier releases name the rule without its source, so the problem's name stays the same
 		object := cluster.Object{Name: ruleString(r.Rule)}
 		if firstTable <= r.Table && r.Table <= lastTable {
-			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", firstTable, lastTable)
+			report(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", firstTable, lastTable)
 		}
 		if slices.Contains(priorities, r.Priority) {
-			found(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
+			report(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
 		}
 		// A rule conflicts if its mask covers any of our bits. The exception is a rule for one exact mark (a mask of all 32 bits)
 		// in which our bits are zero, because that leaves our packets alone.
-		if r.Mask&mask != 0 && (r.Mask != 1<<32-1 || r.Value&mask != 0) {
-			found(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&mask)
+		if r.Mask&ourBits != 0 && (r.Mask != 1<<32-1 || r.Value&ourBits != 0) {
+			report(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&ourBits)
 		}
 	}
 	for _, family := range slices.Sorted(maps.Keys(tableNoun)) {
@@ -79,15 +79,15 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		if err != nil {
 			return nil, err
 		}
-		foreign := map[int]int{}
+		foreignRoutes := map[int]int{}
 		for _, e := range routes {
 			if e.protocol != tunnel.Protocol && firstTable <= e.table && e.table <= lastTable {
-				foreign[e.table]++
+				foreignRoutes[e.table]++
 			}
 		}
-		for _, table := range slices.Sorted(maps.Keys(foreign)) {
-			found(cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
-				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreign[table], firstTable, lastTable)
+		for _, table := range slices.Sorted(maps.Keys(foreignRoutes)) {
+			report(cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
+				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreignRoutes[table], firstTable, lastTable)
 		}
 	}
 	return problems, nil

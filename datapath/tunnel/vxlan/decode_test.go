@@ -18,13 +18,13 @@ func TestRouteThereAndBack(t *testing.T) {
 		{Table: 5301, Dst: netip.MustParsePrefix("192.0.2.10/32")},
 	} {
 		e := decodeRoute(putRoute(r, at, false).body)
-		if e.key != keyOf(r) || !e.is(r, at) {
+		if e.key != keyOf(r) || !e.equals(r, at) {
 			t.Errorf("%v came back as %+v", r, e)
 		}
 		other := r
 		other.Remote = netip.MustParseAddr("192.0.2.99")
-		if e.is(other, at) || r.Remote.IsValid() && (e.is(r, localEnd{vni: 51, oif: 7, local: local}) || e.is(r, localEnd{vni: 1<<24 - 1, oif: 8, local: local}) ||
-			e.is(r, localEnd{vni: 1<<24 - 1, oif: 7, local: vipA})) {
+		if e.equals(other, at) || r.Remote.IsValid() && (e.equals(r, localEnd{vni: 51, oif: 7, local: local}) || e.equals(r, localEnd{vni: 1<<24 - 1, oif: 8, local: local}) ||
+			e.equals(r, localEnd{vni: 1<<24 - 1, oif: 7, local: vipA})) {
 			t.Errorf("%v passes for another", r)
 		}
 	}

@@ -62,7 +62,7 @@ func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
 		return local
 	}
 	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
-		if four := recordedEnd(dev); four.IsValid() { // from the device's alias
+		if four := recordedLocalAddr(dev); four.IsValid() { // from the device's alias
 			if _, _, _, err := a.underlayOf(four); err == nil {
 				return four
 			}

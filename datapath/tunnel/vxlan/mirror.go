@@ -22,7 +22,7 @@ type mirror struct {
 
 	first, last int // the range of routing tables that the copy covers; 0 while suspended
 	// routes is the copy, sorted as by sortedRoutes. It is nil if the routes must be read again.
-	have    []*kernelRoute
+	routes  []*kernelRoute
 	expires time.Time // when the routes are read again in any case
 }
 
@@ -64,7 +64,7 @@ func (m *mirror) subscribe(on bool) error {
 
 // suspend forgets the tables and unsubscribes until the next call of current.
 func (m *mirror) suspend() error {
-	m.first, m.last, m.have = 0, 0, nil
+	m.first, m.last, m.routes = 0, 0, nil
 	return m.subscribe(false)
 }
 
@@ -77,26 +77,26 @@ func (m *mirror) current(first, last, sizeHint int) ([]*kernelRoute, error) {
 		}
 	}
 	if m.first != first || m.last != last || !time.Now().Before(m.expires) {
-		m.have = nil
+		m.routes = nil
 	}
 	m.readEvents()
-	if m.have != nil {
-		return m.have, nil
+	if m.routes != nil {
+		return m.routes, nil
 	}
 	m.first, m.last, m.expires = first, last, time.Now().Add(mirrorMaxAge)
-	have, err := m.requests.sortedRoutes(m.family, first, last, 0, sizeHint) // 0: of any protocol
+	routes, err := m.requests.sortedRoutes(m.family, first, last, 0, sizeHint) // 0: of any protocol
 	if err != nil {
 		return nil, err
 	}
-	m.have = have
-	return have, nil
+	m.routes = routes
+	return routes, nil
 }
 
 // readEvents processes all queued events. Events from before a read of the tables may arrive after it. That is harmless,
 // because the events come in order: after the last one for a route, the copy has that route as it was read.
 func (m *mirror) readEvents() {
 	take := func(h netlink.Header, b []byte) error {
-		m.takeEvent(h, b)
+		m.applyEvent(h, b)
 		return nil
 	}
 	for {
@@ -104,9 +104,9 @@ func (m *mirror) readEvents() {
 		case errors.Is(err, netlink.ErrNothingQueued):
 			return
 		case errors.Is(err, unix.ENOBUFS):
-			m.have = nil
+			m.routes = nil
 		case err != nil:
-			m.have = nil
+			m.routes = nil
 			return
 		}
 	}
@@ -114,44 +114,44 @@ func (m *mirror) readEvents() {
 
 // applyEvent processes one event. Routes vanish without an event when their device or its last address goes, so any
 // change to such a device invalidates the copy.
-func (m *mirror) takeEvent(h netlink.Header, b []byte) {
+func (m *mirror) applyEvent(h netlink.Header, b []byte) {
 	switch h.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK, unix.RTM_NEWADDR, unix.RTM_DELADDR:
 		if len(b) < unix.SizeofIfAddrmsg {
 			return
 		}
 		index := int(asU32(b[4:])) // the same offset in struct ifinfomsg and struct ifaddrmsg
-		if slices.ContainsFunc(m.have, func(e *kernelRoute) bool { return e.oif == index }) {
-			m.have = nil
+		if slices.ContainsFunc(m.routes, func(e *kernelRoute) bool { return e.oif == index }) {
+			m.routes = nil
 		}
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
-		if m.have == nil || len(b) < unix.SizeofRtMsg || b[0] != m.family {
+		if m.routes == nil || len(b) < unix.SizeofRtMsg || b[0] != m.family {
 			return
 		}
 		if e := decodeRoute(b); m.first <= e.table && e.table <= m.last {
-			m.takeRoute(&e, h)
+			m.applyRouteEvent(&e, h)
 		}
 	}
 }
 
 // applyRouteEvent processes the event of a route that was added or deleted.
-func (m *mirror) takeRoute(e *kernelRoute, h netlink.Header) {
-	at, exists := slices.BinarySearchFunc(m.have, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
-	several := exists && at+1 < len(m.have) && m.have[at+1].key == e.key
+func (m *mirror) applyRouteEvent(e *kernelRoute, h netlink.Header) {
+	at, exists := slices.BinarySearchFunc(m.routes, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
+	several := exists && at+1 < len(m.routes) && m.routes[at+1].key == e.key
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
-	case several || !e.noTOS || exists && !m.have[at].noTOS:
+	case several || !e.noTOS || exists && !m.routes[at].noTOS:
 		// The key has several routes, or may have: a route with a TOS (!noTOS) can exist beside one without. Only the kernel
 		// knows their order, so read the routes again.
-		m.have = nil
+		m.routes = nil
 	case h.Type == unix.RTM_DELROUTE && exists:
-		m.have = slices.Delete(m.have, at, at+1)
+		m.routes = slices.Delete(m.routes, at, at+1)
 	case h.Type == unix.RTM_DELROUTE: // the copy already lacks the route
 	case !exists:
-		m.have = slices.Insert(m.have, at, e)
+		m.routes = slices.Insert(m.routes, at, e)
 	case replaces:
-		m.have[at] = e
+		m.routes[at] = e
 	default:
-		m.have = nil // a second route with this key, or a repeated event
+		m.routes = nil // a second route with this key, or a repeated event
 	}
 }

@@ -126,7 +126,7 @@ func TestMirrorListsNothingAnewForRoutes(t *testing.T) {
 	a.mirrors[unix.AF_INET].expires = never()
 	stays := netip.MustParseAddr("10.244.0.3")
 	entryOf := func() *kernelRoute {
-		for _, e := range a.mirrors[unix.AF_INET].have {
+		for _, e := range a.mirrors[unix.AF_INET].routes {
 			if e.dst.Addr() == stays {
 				return e
 			}

@@ -177,7 +177,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 			rt.Fatalf("%d routes and %d rules, want %d and %d", len(list), len(rules), len(plan.Routes), len(plan.Rules)+1)
 		}
 		for _, r := range plan.Routes {
-			if !slices.ContainsFunc(list, func(e *kernelRoute) bool { return e.key == place(r) && e.is(r, at) }) {
+			if !slices.ContainsFunc(list, func(e *kernelRoute) bool { return e.key == place(r) && e.equals(r, at) }) {
 				rt.Fatalf("%v is missing", r)
 			}
 		}

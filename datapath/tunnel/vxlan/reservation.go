@@ -25,10 +25,10 @@ import (
 //
 // Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless, because
 // each family has its own rules and routes.
-func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
+func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var full error             // set if the previous round had too few slots
+	var previousFitErr error   // set if the previous round had too few slots
 	for range 10 * maxRounds { // more rounds are needed only if agent and gateway reserve at the same moment
 		list, err := a.conn.rules(unix.AF_UNSPEC)
 		if err != nil {
@@ -39,7 +39,7 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(
 			have = append(have, r.Rule)
 		}
 		marks = marks.Reserved(have)
-		plan, err := planned(marks)
+		plan, err := planFor(marks)
 		var reqs []request
 		for _, r := range list { // delete first: a new reservation may be for the same slot
 			if r.ReservedFor.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
@@ -53,10 +53,10 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(
 		}
 		// Stop if there is nothing to write, unless this is the first round with too few slots. marks.Given may still have slots
 		// that no rule reserves any longer, so such a round drops them and tries again.
-		if len(reqs) == 0 && (err == nil || full != nil) {
+		if len(reqs) == 0 && (err == nil || previousFitErr != nil) {
 			return marks, err
 		}
-		if full = err; full != nil {
+		if previousFitErr = err; previousFitErr != nil {
 			marks.Given = nil
 		}
 		if err := a.conn.change(ctx, reqs); err != nil {

@@ -200,17 +200,17 @@ func encapOf(remote netip.Addr) int {
 }
 
 // equals reports whether the kernel's route equals the wanted route r, which has the same key.
-func (e *kernelRoute) is(r tunnel.Route, at localEnd) bool {
+func (e *kernelRoute) equals(r tunnel.Route, ourEnd localEnd) bool {
 	switch {
 	case e.foreignAttrs || !e.noTOS || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
 		return false
 	case !r.Remote.IsValid(): // not a route into the tunnel
 		// The interface is compared only if r names one, because IPv6 gives lo to a route without an interface.
-		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
+		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == ourEnd.devices[r.Device])
 	}
 	// A route into the tunnel must have what putRoute writes. Only over IPv6 does that include a locked MTU and a UDP checksum.
 	over6 := r.Remote.Is6()
-	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.outerSource(r) && e.mtu == at.mtu &&
+	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(ourEnd.vni) && e.oif == ourEnd.oif && e.local == ourEnd.outerSource(r) && e.mtu == ourEnd.mtu &&
 		e.locked == over6 && e.checksum == over6
 }
 
@@ -223,7 +223,7 @@ func (e *kernelRoute) String() string {
 }
 
 // putRoute returns the request that adds a route, or replaces the route with its key.
-func putRoute(r tunnel.Route, at localEnd, replace bool) request {
+func putRoute(r tunnel.Route, ourEnd localEnd, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
 		Protocol: tunnel.Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
@@ -233,7 +233,7 @@ func putRoute(r tunnel.Route, at localEnd, replace bool) request {
 		attrs = append(attrs, attr(unix.RTA_DST, r.Dst.Addr().AsSlice()))
 	}
 	if r.Device != "" {
-		attrs = append(attrs, attr(unix.RTA_OIF, u32(at.devices[r.Device])))
+		attrs = append(attrs, attr(unix.RTA_OIF, u32(ourEnd.devices[r.Device])))
 	}
 	if r.Metric != 0 {
 		attrs = append(attrs, attr(unix.RTA_PRIORITY, u32(r.Metric)))
@@ -249,20 +249,20 @@ func putRoute(r tunnel.Route, at localEnd, replace bool) request {
 	}
 	if r.Remote.IsValid() {
 		header := []*nl.RtAttr{
-			attr(lwtunnelIPID, binary.BigEndian.AppendUint64(nil, uint64(at.vni))),
+			attr(lwtunnelIPID, binary.BigEndian.AppendUint64(nil, uint64(ourEnd.vni))),
 			attr(lwtunnelIPDst, r.Remote.AsSlice()),
-			attr(lwtunnelIPSrc, at.outerSource(r).AsSlice()),
+			attr(lwtunnelIPSrc, ourEnd.outerSource(r).AsSlice()),
 		}
 		var metrics []*nl.RtAttr
-		if at.mtu != 0 {
-			metrics = append(metrics, attr(unix.RTAX_MTU, u32(at.mtu)))
+		if ourEnd.mtu != 0 {
+			metrics = append(metrics, attr(unix.RTAX_MTU, u32(ourEnd.mtu)))
 		}
 		if r.Remote.Is6() {
 			header = append(header, attr(lwtunnelIPFlags, withChecksum))
 			metrics = append(metrics, attr(unix.RTAX_LOCK, u32(1<<unix.RTAX_MTU)))
 		}
 		attrs = append(attrs,
-			attr(unix.RTA_OIF, u32(at.oif)),
+			attr(unix.RTA_OIF, u32(ourEnd.oif)),
 			attr(unix.RTA_ENCAP_TYPE, nl.Uint16Attr(uint16(encapOf(r.Remote)))),
 			nest(unix.RTA_ENCAP, header...))
 		if len(metrics) > 0 {

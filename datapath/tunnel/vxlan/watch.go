@@ -71,7 +71,7 @@ func (w *watch) open() (*nl.NetlinkSocket, error) {
 		return nil, err
 	}
 	for _, l := range links {
-		w.link(l, false)
+		w.onLink(l, false)
 	}
 	return sock, nil
 }
@@ -80,7 +80,7 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
-			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
+			w.onLink(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
 		}
 	case unix.RTM_NEWNETCONF: // a sysctl of an interface, such as rp_filter; the attributes follow a 4-byte header
 		for typ, data := range attributes(m.Data[min(4, len(m.Data)):]) {
@@ -100,15 +100,15 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 }
 
 // onLink processes the new state of an interface. When our device goes down or away, its routes vanish without events.
-func (w *watch) link(l link, gone bool) {
+func (w *watch) onLink(l link, gone bool) {
 	name := w.applier.cfg.Device
 	if mtuChanged := w.mtus.update(l, gone); mtuChanged && l.name != name {
 		w.reapply()
 	}
 	w.applier.mu.Lock()
-	returned := l.up && w.applier.lostRoutesThrough(l.name)
+	routesAreMissing := l.up && w.applier.lostRoutesThrough(l.name)
 	w.applier.mu.Unlock()
-	if returned {
+	if routesAreMissing {
 		w.reapply()
 	}
 	if l.name != name && l.index != w.device.index {
@@ -148,17 +148,17 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	}
 	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
 	defer a.mu.Unlock()
-	have := a.mirrors[m.Data[0]] // our copy of the kernel's routes, for the event's address family
-	if m.Header.Pid == a.conn.Port() || have == nil {
+	routeCopy := a.mirrors[m.Data[0]] // our copy of the kernel's routes, for the event's address family
+	if m.Header.Pid == a.conn.Port() || routeCopy == nil {
 		return ""
 	}
 	// managesTable reports whether a routing table is Sallyport's, so that a change to it needs repair. There are two kinds:
 	//   - The tunnel's tables, which routeCopy covers (routeCopy.last is 0 if it covers none).
 	//   - The tables of a plan from ApplyRoutes. managesTable also marks that plan for repair. If the plan shares its table with
 	//     other software (SharedTableDevice), only an object with our protocol number counts.
-	hits := func(table int, ours bool) bool {
-		return (have.last != 0 && have.first <= table && table <= have.last) || a.markForRepair(func(p tunnel.Plan) bool {
-			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.SharedTableDevice == "")
+	managesTable := func(table int, hasOurProtocol bool) bool {
+		return (routeCopy.last != 0 && routeCopy.first <= table && table <= routeCopy.last) || a.markForRepair(func(p tunnel.Plan) bool {
+			return familyOf(p.IPv6) == routeCopy.family && p.FirstTable <= table && table <= p.LastTable && (hasOurProtocol || p.SharedTableDevice == "")
 		})
 	}
 	switch m.Header.Type {
@@ -168,18 +168,18 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 		case err != nil:
 		case a.lostRoutesThrough(dev.name):
 			return "the routes through interface " + dev.name
-		case dev.name == a.cfg.Device && have.last != 0:
+		case dev.name == a.cfg.Device && routeCopy.last != 0:
 			return "the address of interface " + dev.name
 		}
 	case unix.RTM_DELRULE:
-		if r := decodeRule(m.Data); r.protocol == tunnel.Protocol && hits(r.Table, true) {
+		if r := decodeRule(m.Data); r.protocol == tunnel.Protocol && managesTable(r.Table, true) {
 			return ruleString(r.Rule)
 		}
 	default:
 		e := decodeRoute(m.Data)
-		ours := e.protocol == tunnel.Protocol
+		hasOurProtocol := e.protocol == tunnel.Protocol
 		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0
-		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && ours)) && hits(e.table, ours) {
+		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && hasOurProtocol)) && managesTable(e.table, hasOurProtocol) {
 			return e.String()
 		}
 	}

@@ -40,7 +40,7 @@ func prune(cfg Config, now time.Time) error {
 		return err
 	}
 	var errs []error
-	left := cfg.Keep - cfg.Keep/filesPerKeep // bytes for rotated files; the rest is for the current file
+	left := cfg.KeepBytes - cfg.KeepBytes/filesPerKeep // bytes for rotated files; the rest is for the current file
 	for _, name := range slices.Backward(names) {
 		info, err := os.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -51,7 +51,7 @@ func prune(cfg Config, now time.Time) error {
 			continue
 		}
 		left -= info.Size()
-		if left >= 0 && (cfg.For == 0 || now.Sub(info.ModTime()) <= cfg.For) {
+		if left >= 0 && (cfg.KeepFor == 0 || now.Sub(info.ModTime()) <= cfg.KeepFor) {
 			continue
 		}
 		if err := os.Remove(name); err != nil {

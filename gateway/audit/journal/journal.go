@@ -23,14 +23,14 @@ type Config struct {
 	// Path is the file that is written. Rotated files lie beside it, with the time appended to the name.
 	Path string
 	// KeepBytes is how many bytes all files have together, at most.
-	Keep int64
+	KeepBytes int64
 	// KeepFor is how long a file is kept after its last record; 0: until there is no room.
-	For time.Duration
+	KeepFor time.Duration
 	// Gateway is the name of the gateway that writes.
 	Gateway string
 	// CheckpointDir is the directory of the checkpoint if Path is Stdout. Otherwise the checkpoint lies beside Path. It is a
 	// small file that says up to when the log was complete. From it the next run learns whether a crash has lost records.
-	Dir string
+	CheckpointDir string
 }
 
 // MinKeep is the smallest valid Config.KeepBytes.
@@ -42,11 +42,11 @@ func (c Config) Validate() error {
 	if c.Path != Stdout && !filepath.IsAbs(c.Path) {
 		errs = append(errs, fmt.Errorf("%s: give an absolute path, or - for the standard output", c.Path))
 	}
-	if c.Keep < MinKeep {
-		errs = append(errs, fmt.Errorf("keep %d bytes: give 1MiB or more", c.Keep))
+	if c.KeepBytes < MinKeep {
+		errs = append(errs, fmt.Errorf("keep %d bytes: give 1MiB or more", c.KeepBytes))
 	}
-	if c.For < 0 {
-		errs = append(errs, fmt.Errorf("keep for %v: give a time of zero or more", c.For))
+	if c.KeepFor < 0 {
+		errs = append(errs, fmt.Errorf("keep for %v: give a time of zero or more", c.KeepFor))
 	}
 	return errors.Join(errs...)
 }
@@ -89,13 +89,13 @@ type State struct {
 	Lost  uint64 // lines that could not be written
 	Error string // why the last write failed, "" when it did not
 	// BusySince is when the write in progress began; zero if there is none.
-	Since time.Time
+	BusySince time.Time
 }
 
 // New returns a Journal. It opens no file yet.
 func New(cfg Config) *Journal {
 	if cfg.Path == Stdout {
-		return &Journal{cfg: cfg, checkpoint: checkpointOf(filepath.Join(cfg.Dir, "stdout"))}
+		return &Journal{cfg: cfg, checkpoint: checkpointOf(filepath.Join(cfg.CheckpointDir, "stdout"))}
 	}
 	return &Journal{cfg: cfg, checkpoint: checkpointOf(cfg.Path)}
 }
@@ -156,7 +156,7 @@ func (j *Journal) Flush(now time.Time) {
 func (j *Journal) setBusySince(since time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.state.Since = since
+	j.state.BusySince = since
 }
 
 // writeLossAndPreface writes the journal's own records: a LostEvent for unreported losses, and then the preface if it is due. A
@@ -217,7 +217,7 @@ func (j *Journal) prepare(more int64, now time.Time) error {
 	}
 	today := day(now)
 	var err error
-	if j.size > 0 && (j.size+more > j.cfg.Keep/filesPerKeep || j.day != today) {
+	if j.size > 0 && (j.size+more > j.cfg.KeepBytes/filesPerKeep || j.day != today) {
 		err = j.rotate(now)
 	} else if j.day != today {
 		err = prune(j.cfg, now)

@@ -24,7 +24,7 @@ func record(port int, at time.Time) *audit.Record {
 
 func testJournal(t *testing.T) (*Journal, string) {
 	path := filepath.Join(t.TempDir(), "audit", "c.jsonl")
-	j := New(Config{Path: path, Keep: MinKeep, Gateway: "a"})
+	j := New(Config{Path: path, KeepBytes: MinKeep, Gateway: "a"})
 	t.Cleanup(j.Close)
 	return j, path
 }
@@ -121,7 +121,7 @@ func TestNoMoreIsKeptThanAsked(t *testing.T) {
 
 func TestOldFilesGoByAge(t *testing.T) {
 	j, path := testJournal(t)
-	j.cfg.For = 36 * time.Hour
+	j.cfg.KeepFor = 36 * time.Hour
 	for day := range 4 {
 		now := noon.AddDate(0, 0, day)
 		j.Add(record(day+1, now), now)
@@ -138,7 +138,7 @@ func TestOldFilesGoByAge(t *testing.T) {
 func TestOldFilesGoWithoutNewRecords(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		j, path := testJournal(t)
-		j.cfg.For = 36 * time.Hour
+		j.cfg.KeepFor = 36 * time.Hour
 		j.Flush(noon)
 		if _, err := os.Stat(path); err == nil {
 			t.Error("a journal without records has a file")
@@ -171,7 +171,7 @@ func TestAFullDiskIsCounted(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	path := filepath.Join(dir, "c.jsonl")
-	j := New(Config{Path: path, Keep: MinKeep, Gateway: "a"})
+	j := New(Config{Path: path, KeepBytes: MinKeep, Gateway: "a"})
 	t.Cleanup(j.Close)
 	const all = 100
 	for port := range all {
@@ -232,7 +232,7 @@ func TestWhatIsTakenAwayIsMadeAnew(t *testing.T) {
 // What a host's sudden end left of a line costs that line alone.
 func TestDamageIsSaidAndPassedOver(t *testing.T) {
 	j, path := testJournal(t)
-	j.cfg.Keep = 1 << 24 // all of it in one file
+	j.cfg.KeepBytes = 1 << 24 // all of it in one file
 	j.Add(record(1, noon), noon)
 	j.Flush(noon)
 	j.Close()
@@ -268,7 +268,7 @@ func TestALogThatIsNoneIsAnError(t *testing.T) {
 		t.Error("a log that is not there is no error")
 	}
 	dir := t.TempDir()
-	j := New(Config{Path: dir, Keep: MinKeep})
+	j := New(Config{Path: dir, KeepBytes: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.Flush(noon)
 	if s := j.State(); s.Lost != 1 || s.Error == "" {
@@ -282,7 +282,7 @@ func TestALogIsAnOrdinaryFileOfItsOwner(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	j := New(Config{Path: path, Keep: MinKeep})
+	j := New(Config{Path: path, KeepBytes: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.End(noon)
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
@@ -292,7 +292,7 @@ func TestALogIsAnOrdinaryFileOfItsOwner(t *testing.T) {
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	j = New(Config{Path: pipe, Keep: MinKeep})
+	j = New(Config{Path: pipe, KeepBytes: MinKeep})
 	j.Add(record(1, noon), noon)
 	j.End(noon)
 	if s := j.State(); s.Lost != 1 || s.Error == "" {

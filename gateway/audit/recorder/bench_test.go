@@ -36,7 +36,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 		})
 	}
 	a := New(Config{
-		Config: journal.Config{Path: filepath.Join(b.TempDir(), "c.jsonl"), Keep: 1 << 28, Gateway: "gateway-0"}, Starts: starts, Queue: 1 << 16,
+		Config: journal.Config{Path: filepath.Join(b.TempDir(), "c.jsonl"), KeepBytes: 1 << 28, Gateway: "gateway-0"}, Starts: starts, Queue: 1 << 16,
 	}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
 	a.Learn(plan)
 	a.SetHolder(vip, "gateway-0")

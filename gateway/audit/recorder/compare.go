@@ -15,7 +15,7 @@ const causeQueueFull = "more connections than were written down in time"
 // compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route
 // has become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped
 // has no record, and compare counts those in a LostEvent.
-func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
+func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer *[]item) []audit.Record {
 	// gap says why the comparison is needed. The queue has dropped gap.began events of new connections, the kernel has dropped
 	// an unknown number of events (overrun), or a route has become audited (newRoutes).
 	gap := a.queue.takeGaps()
@@ -38,17 +38,17 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	// missing are the tracked connections that the dump lacks. First process the events that are still queued: they may report
 	// the ends of those connections, and they change tracker.Found.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
-		out = a.drain(out, spare)
+		out = a.drain(out, drainBuffer)
 		out = a.tracker.EndMissing(out, missing, time.Now(), d)
 	}
 	// Count the lost connections. If the queue has dropped 10 beginnings and 7 connections were discovered without one, as in
 	// the dump, then 3 are lost. tracker.Found is the total of such discoveries, and earlier comparisons have accounted for
 	// a.found of them.
-	found := a.tracker.Found() - a.found
+	discovered := a.tracker.Found() - a.foundAccountedFor
 	if gap.overrun || gap.newRoutes { // these discoveries may be older connections, so they make up for nothing
-		a.found += found
+		a.foundAccountedFor += discovered
 	}
-	if !gap.overrun && gap.began == 0 {
+	if !gap.overrun && gap.droppedStarts == 0 {
 		return out
 	}
 	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
@@ -59,17 +59,17 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	default:
 		// unseen counts the connections that began and ended without any record. If more were discovered than dropped, the
 		// surplus was dropped after this comparison began, and is left for the next one.
-		n := uint64(max(0, int64(gap.began)-found))
-		a.found += int64(gap.began - n)
-		r.Lost, r.Cause = &n, causeQueueFull
-		if n == 0 {
+		unseen := uint64(max(0, int64(gap.droppedStarts)-discovered))
+		a.foundAccountedFor += int64(gap.droppedStarts - unseen)
+		r.Lost, r.Cause = &unseen, causeQueueFull
+		if unseen == 0 {
 			return out
 		}
-		a.log.Warn("connections are missing from the audit log", "connections", n)
+		a.log.Warn("connections are missing from the audit log", "connections", unseen)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.overruns++
+	a.gapRecords++
 	if r.Lost != nil {
 		a.lost += *r.Lost
 	}

@@ -34,7 +34,7 @@ func hung(t *testing.T) (path string, letGo func()) {
 func TestADiskThatHangsIsNamedAndHoldsUpNothing(t *testing.T) {
 	path, letGo := hung(t)
 	defer letGo()
-	a := New(Config{Config: journal.Config{Path: path, Keep: journal.MinKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
+	a := New(Config{Config: journal.Config{Path: path, KeepBytes: journal.MinKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
 	begun := time.Now().Add(-time.Minute)
 	a.journals[0].Add(&audit.Record{Time: begun, Event: audit.HolderEvent, Gateway: "n1"}, begun)
 	written := make(chan struct{})
@@ -63,12 +63,12 @@ func TestADiskThatHangsIsNamedAndHoldsUpNothing(t *testing.T) {
 func TestAGatewayStopsBesideADiskThatHangs(t *testing.T) {
 	path, letGo := hung(t)
 	defer letGo()
-	a := New(Config{Config: journal.Config{Path: path, Keep: journal.MinKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
+	a := New(Config{Config: journal.Config{Path: path, KeepBytes: journal.MinKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
 	a.journals[0].Add(&audit.Record{Time: time.Now(), Event: audit.HolderEvent, Gateway: "n1"}, time.Now())
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	a.Run(ctx)
-	if a.journals[0].State().Since.IsZero() {
+	if a.journals[0].State().BusySince.IsZero() {
 		t.Error("the disk does not hang")
 	}
 }

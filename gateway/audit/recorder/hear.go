@@ -57,7 +57,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	if s.Callback { // the partner has opened the connection, so the directions are swapped
 		fromPod, fromPartner = fromPartner, fromPod
 		sent, received = received, sent
-		s.Caller = fromPartner.SrcPort
+		s.CallerPort = fromPartner.SrcPort
 	}
 	switch fromPod.Protocol {
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
@@ -69,7 +69,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	case ev.Kind == conntrack.New:
 		s.Kind = audit.Began
 	case ev.Kind == conntrack.Destroyed:
-		s.Kind, s.Expired, s.Counted = audit.Gone, e.Timeout == 0, e.Counted
+		s.Kind, s.Expired, s.TrafficKnown = audit.Gone, e.Timeout == 0, e.Counted
 		s.Sent, s.Received = audit.Traffic(sent), audit.Traffic(received)
 	case s.Over:
 		s.Kind = audit.Closed

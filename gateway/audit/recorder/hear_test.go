@@ -34,9 +34,9 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 	}
 	for i, want := range []audit.Observation{
 		{Key: audit.KeyOf(pod, partner, 40000, 443, 6), Port: 40001, Sent: audit.Traffic{Bytes: 1}, Received: audit.Traffic{Bytes: 2}},
-		{Key: audit.KeyOf(pod, partner, target, seen, 6), Port: service, Callback: true, Caller: caller, Sent: audit.Traffic{Bytes: 2}, Received: audit.Traffic{Bytes: 1}},
+		{Key: audit.KeyOf(pod, partner, target, seen, 6), Port: service, Callback: true, CallerPort: caller, Sent: audit.Traffic{Bytes: 2}, Received: audit.Traffic{Bytes: 1}},
 	} {
-		want.Kind, want.ID, want.VIP, want.Route, want.Counted, want.Expired = audit.Gone, got[i].seen.ID, vip, 7, true, true
+		want.Kind, want.ID, want.VIP, want.Route, want.TrafficKnown, want.Expired = audit.Gone, got[i].seen.ID, vip, 7, true, true
 		if got[i].seen != want {
 			t.Errorf("sighted %+v,\nwant %+v", got[i].seen, want)
 		}

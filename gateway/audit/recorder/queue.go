@@ -42,14 +42,14 @@ type queue struct {
 // gaps are the reasons why the recorder may have missed connections. It then catches up by a "comparison" of the connections that
 // it knows with a dump of the conntrack table.
 type gaps struct {
-	began     uint64 // how many observations of new connections were dropped since the last comparison
-	dropped   bool   // an event was dropped, by this queue or by the kernel
-	overrun   bool   // the kernel dropped events
-	newRoutes bool   // a route has become audited, and its existing connections must be looked up
+	droppedStarts uint64 // how many observations of new connections were dropped since the last comparison
+	dropped       bool   // an event was dropped, by this queue or by the kernel
+	overrun       bool   // the kernel dropped events
+	newRoutes     bool   // a route has become audited, and its existing connections must be looked up
 }
 
 func (g gaps) merge(o gaps) gaps {
-	return gaps{g.began + o.began, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
+	return gaps{g.droppedStarts + o.droppedStarts, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
 }
 
 // put appends an item, or drops an observation if the queue is full. The caller must have locked q.mu.
@@ -60,7 +60,7 @@ func (q *queue) put(t *item) {
 	}
 	q.gaps.dropped = true
 	if t.seen.Kind == audit.Began {
-		q.gaps.began++
+		q.gaps.droppedStarts++
 	}
 }
 

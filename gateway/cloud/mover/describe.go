@@ -34,8 +34,8 @@ func (m *Mover) describe() *status.Cloud {
 		}
 		c.Problems = append(c.Problems, p)
 	}
-	if r.Undelivered > 0 {
-		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.Undelivered.Round(time.Second), whyUndelivered(r, c.Error))
+	if r.WaitedForCloud > 0 {
+		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.WaitedForCloud.Round(time.Second), whyUndelivered(r, c.Error))
 	}
 	switch {
 	case !r.Failing: // a single failed run is normal
@@ -44,9 +44,9 @@ func (m *Mover) describe() *status.Cloud {
 	default:
 		add(cluster.MoverFails, "node %s cannot have the cloud move it: %s", m.cfg.Node, c.Error)
 	}
-	if r.Contested > 0 { // other software keeps assigning the address elsewhere
+	if r.TimesFoundElsewhere > 0 { // other software keeps assigning the address elsewhere
 		add(cluster.Contested, "node %s had to move it back %d times in %.0f minutes: stop the other program or Sallyport installation that assigns this address in the cloud",
-			m.cfg.Node, r.Contested, m.times.ReportFor.Minutes())
+			m.cfg.Node, r.TimesFoundElsewhere, m.times.ReportFor.Minutes())
 	}
 	return c
 }

@@ -19,7 +19,7 @@ func TestAStandbyGivesWhatTheHolderLacks(t *testing.T) {
 			}
 			h.change(flows.Put, 2999) // since it was elected
 			a := follower(h, "a", 3, h.credentials)
-			a.Have, a.Whole = flows.Position{Term: 2, Seq: 5}, whole
+			a.Have, a.HadAllFlows = flows.Position{Term: 2, Seq: 5}, whole
 			for n := 1000; n < 2999; n++ {
 				a.table.has[flow(n).Key] = flow(n)
 			}
@@ -57,7 +57,7 @@ func TestWhatIsTakenOverIsToldToAll(t *testing.T) {
 	b := follow(t, h, "b", 3, h.credentials)
 	await.Until(t, b.equals(h))
 	a := follower(h, "a", 3, h.credentials)
-	a.Have, a.Whole = flows.Position{Term: 2, Seq: 5}, true
+	a.Have, a.HadAllFlows = flows.Position{Term: 2, Seq: 5}, true
 	other := flow(1)
 	other.Port = 7777
 	a.table.has[other.Key], a.table.has[flow(2).Key] = other, flow(2)
@@ -97,8 +97,8 @@ func TestAStandbyWithAnotherBlockEndsNoFlowOfTheBlock(t *testing.T) {
 	h.table.has[f.Key] = f
 	a := follower(h, "a", 3, h.credentials)
 	a.Have = flows.Position{Term: 2, Seq: 5}
-	a.Whole = true
-	a.Block = 7
+	a.HadAllFlows = true
+	a.BlockID = 7
 	a.run(t)
 	await.Until(t, a.equals(h))
 	if h.table.copy()[f.Key] != f {

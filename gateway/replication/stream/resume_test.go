@@ -44,7 +44,7 @@ func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
 	for name, exact := range map[string]bool{"the same": true, "it may be another": false} {
 		w := follower(next, name, 2, r)
 		w.Have, w.Exact, w.table.has = have, exact, maps.Clone(third.table.copy())
-		w.InStep = func(snapshot bool) {
+		w.OnCaughtUp = func(snapshot bool) {
 			if snapshot == exact {
 				t.Errorf("%s: snapshot %t", name, snapshot)
 			}
@@ -83,7 +83,7 @@ func TestAMessageThatWasTakenWholeCountsThoughTheStreamEnds(t *testing.T) {
 	defer end()
 	w := follower(h, "third", 1, r)
 	w.Table = ending{w.Table, end}
-	w.InStep = func(bool) { h.change(flows.Delete, 1) }
+	w.OnCaughtUp = func(bool) { h.change(flows.Delete, 1) }
 	_ = w.Run(ctx) // its last answer may find the connection closed
 	if at, exact := w.Position(); !exact || at != h.feed.Position() {
 		t.Errorf("the standby is at %v, exact %t, the holder at %v", at, exact, h.feed.Position())

@@ -212,7 +212,7 @@ func follow(t *testing.T, h *holder, name string, term uint64, r *stream.Credent
 
 func follower(h *holder, name string, term uint64, r *stream.Credentials) *following {
 	w := &following{table: newTable(), errs: make(chan error, 1000)}
-	w.Follower = &stream.Follower{Credentials: r, Name: name, VIP: vip, Term: term, At: h.at, Table: w.table}
+	w.Follower = &stream.Follower{Credentials: r, Name: name, VIP: vip, Term: term, HolderAddr: h.at, Table: w.table}
 	return w
 }
 

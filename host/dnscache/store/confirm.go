@@ -33,16 +33,16 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 	if host < 0 {
 		return dnscache.Name{}, fmt.Errorf("no EgressRoute with VIP %s has %s", vip, claim.Name)
 	}
-	var failed error
+	var lookupErr error
 	// Claims for one name share a lookup. If another claim has started it, it may have begun before this claim's addresses were
 	// in DNS. So the loop runs a second time if a lookup is still needed.
 	for range 2 {
-		var needed bool
+		var needsLookup bool
 		s.Change(vip, func(b *dnscache.Cache) bool {
-			needed = b.NeedsLookup(claim, time.Now())
+			needsLookup = b.NeedsLookup(claim, time.Now())
 			return b.RecordQuery(claim.Name, time.Now())
 		})
-		if !needed {
+		if !needsLookup {
 			break
 		}
 		var own bool // this call has started the lookup
@@ -54,24 +54,24 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 			// The lookup outlives the request, because the pod will ask again.
 			return nil, s.resolve(context.WithoutCancel(ctx), vip, claim, hosts[host], resolver)
 		}):
-			failed = result.Err
+			lookupErr = result.Err
 		}
-		if own || failed != nil {
+		if own || lookupErr != nil {
 			break
 		}
 	}
-	var record dnscache.Name
+	var holderEntry dnscache.Name
 	s.Change(vip, func(b *dnscache.Cache) bool {
 		if n := b.Names[claim.Name]; n != nil {
-			record = *n
-			record.Addresses, record.Targets = slices.Clone(n.Addresses), slices.Clone(n.Targets)
+			holderEntry = *n
+			holderEntry.Addresses, holderEntry.Targets = slices.Clone(n.Addresses), slices.Clone(n.Targets)
 		}
 		return false
 	})
-	if failed != nil {
-		record.Failure = failed.Error()
+	if lookupErr != nil {
+		holderEntry.Failure = lookupErr.Error()
 	}
-	return record, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, &record, claim) })
+	return holderEntry, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, &holderEntry, claim) })
 }
 
 // resolve does the lookup for a claim, and records the result. host is the route's hostname or wildcard that matches the
@@ -107,9 +107,9 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 		if err := s.checkHolderResponds(vip); err != nil {
 			return err
 		}
-		record, err := s.claim(ctx, vip, claim, holder)
+		holderEntry, err := s.claim(ctx, vip, claim, holder)
 		if err == nil {
-			return record.Err()
+			return holderEntry.Err()
 		}
 		select {
 		case <-ctx.Done():
@@ -124,11 +124,11 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Clai
 func (s *Store) claim(ctx context.Context, vip netip.Addr, claim dnscache.Claim, holder *holderapi.Client) (*dnscache.Name, error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	record, err := holder.Confirm(ctx, claim)
+	holderEntry, err := holder.Confirm(ctx, claim)
 	if err != nil {
 		return nil, err
 	}
-	return record, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, record, claim) })
+	return holderEntry, s.await(ctx, vip, claim.Name, func(n *dnscache.Name) bool { return caughtUp(n, holderEntry, claim) })
 }
 
 // checkHolderResponds returns an error if the VIP's holder has not answered for silenceGrace.
@@ -146,11 +146,11 @@ func (s *Store) checkHolderResponds(vip netip.Addr) error {
 //
 //   - the addresses that DNS currently returns to the holder;
 //   - those of the claim's addresses and CNAME targets that the holder has confirmed.
-func caughtUp(n, record *dnscache.Name, claim dnscache.Claim) bool {
+func caughtUp(n, holderEntry *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
-	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) })
-	addrs := slices.DeleteFunc(slices.Concat(record.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.MayOffer(a, now) })
-	return n.HasTargets(targets) && (len(record.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
+	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !holderEntry.HasTargets([]string{target}) })
+	addrs := slices.DeleteFunc(slices.Concat(holderEntry.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !holderEntry.MayOffer(a, now) })
+	return n.HasTargets(targets) && (len(holderEntry.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }
 
 // await waits until wanted returns true for the part of the hostname's entry that is in nftables (see Steered).
@@ -174,34 +174,34 @@ func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted f
 func (s *Store) Steered(vip netip.Addr, name string) *dnscache.Name {
 	s.mu.Lock()
 	own := s.appliedCaches[vip].Names[name]
-	holderCache, follows := s.holderCaches[vip]
+	holderCache, hasHolderCache := s.holderCaches[vip]
 	s.mu.Unlock()
-	theirs := holderCache.Names[name]
+	ofHolder := holderCache.Names[name]
 	switch {
-	case !follows: // this is the holder, or no holder has answered yet
+	case !hasHolderCache: // this is the holder, or no holder has answered yet
 		return own
-	case own == nil || theirs == nil:
+	case own == nil || ofHolder == nil:
 		return nil
 	}
-	both := *theirs
-	both.Targets = own.Targets
-	both.Addresses = nil
-	for _, a := range theirs.Addresses {
+	common := *ofHolder
+	common.Targets = own.Targets
+	common.Addresses = nil
+	for _, a := range ofHolder.Addresses {
 		if inKernel, is := own.Find(a.Addr); is {
 			// Last is when DNS last returned an address, and zero while it still does ("current"). The holder may have newer
 			// addresses, which are not in this node's kernel yet. So an address that is current here stays current.
 			if inKernel.Current() {
 				a.Last = time.Time{}
 			}
-			both.Addresses = append(both.Addresses, a)
+			common.Addresses = append(common.Addresses, a)
 		}
 	}
-	return &both
+	return &common
 }
 
 // LeadingTo returns the applied hostnames whose CNAME chain contains the target.
 func (s *Store) LeadingTo(target string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.targets[target]
+	return s.hostsByCNAMETarget[target]
 }

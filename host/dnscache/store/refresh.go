@@ -44,7 +44,7 @@ func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Res
 		var due []string
 		next := time.Now().Add(forgetEvery)
 		if cache := s.caches[vip]; cache != nil {
-			due, next = cache.Due(time.Now())
+			due, next = cache.TakeDue(time.Now())
 		}
 		s.mu.Unlock()
 		for _, name := range due {

@@ -68,14 +68,14 @@ type Store struct {
 	// retired keeps the entries of hostnames that no route has any more, in case such a route returns.
 	retired dnscache.Retired
 	// holderCaches has the cache last received from each VIP's holder. It may have names that no route here has yet.
-	holderCaches   map[netip.Addr]dnscache.Cache
-	applying       map[netip.Addr]dnscache.Cache // what BeginApply returned last
-	appliedCaches  map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
-	version        uint64                        // of appliedCaches
-	appliedChanged chan struct{}                 // closed when appliedCaches changes
-	hostsChanged   chan struct{}                 // closed when hosts changes
-	silent         map[netip.Addr]silence        // the VIPs whose holder does not respond
-	targets        map[string][]string           // by CNAME target: the applied hostnames that lead to it
+	holderCaches       map[netip.Addr]dnscache.Cache
+	applying           map[netip.Addr]dnscache.Cache // what BeginApply returned last
+	appliedCaches      map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
+	version            uint64                        // of appliedCaches
+	appliedChanged     chan struct{}                 // closed when appliedCaches changes
+	hostsChanged       chan struct{}                 // closed when hosts changes
+	silent             map[netip.Addr]silence        // the VIPs whose holder does not respond
+	hostsByCNAMETarget map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
 	// Only an agent uses the next four fields.
 	evicted                       dnscache.Evicted // the addresses that a full cache has dropped early
@@ -116,7 +116,7 @@ func New(cfg Config) *Store {
 }
 
 func restore(file string) (s stored, err error) {
-	text, err := safefile.Read(file, savedview.Most)
+	text, err := safefile.Read(file, savedview.MaxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
@@ -135,7 +135,7 @@ func restore(file string) (s stored, err error) {
 // SetRoutes makes the Store track the hostnames of these routes. It groups them by VIP, whose holder resolves them. It returns
 // the routes to apply: the given ones, plus the removed destinations that a transition keeps in effect.
 func (s *Store) SetRoutes(routes []cluster.Route) []cluster.Route {
-	s.track(s.advanceTransitions(routes))
+	s.rebuildCaches(s.advanceTransitions(routes))
 	// Advance again. rebuildCaches may have restored a hostname's addresses from s.retired, so that it is resolved without a
 	// lookup. No lookup result would then trigger the apply that advances its transition.
 	return s.advanceTransitions(routes)
@@ -175,7 +175,7 @@ func (s *Store) Notes() []cluster.Problem {
 
 // rebuildCaches gives each VIP a cache with the hostnames of its routes. It moves the entries that no route needs any more to
 // s.retired.
-func (s *Store) track(routes []cluster.Route) {
+func (s *Store) rebuildCaches(routes []cluster.Route) {
 	hosts := map[netip.Addr][]string{}
 	standIns := map[netip.Addr][]netip.Addr{}
 	for _, r := range routes {
@@ -267,17 +267,17 @@ func (s *Store) Applied() {
 	if err := save(s.File, applying, fileContent); err != nil {
 		s.Log.Error("cannot save the addresses of FQDN destinations: a restart would use older ones", "error", err)
 	}
-	targets := map[string][]string{}
+	hostsByCNAMETarget := map[string][]string{}
 	for _, cache := range applying {
 		for name, n := range cache.Names {
 			for _, target := range n.Targets {
-				targets[target.Name] = append(targets[target.Name], name)
+				hostsByCNAMETarget[target.Name] = append(hostsByCNAMETarget[target.Name], name)
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.appliedCaches, s.targets, s.savedTransitions = applying, targets, transitions
+	s.appliedCaches, s.hostsByCNAMETarget, s.savedTransitions = applying, hostsByCNAMETarget, transitions
 	s.savedAwaited = fileContent.Awaited
 	s.version++
 	s.wakeWaiters()

@@ -19,9 +19,9 @@ import (
 
 const (
 	// maxKeysPerPod limits the keys that are listed for one pod and route.
-	mostKeysPerPod = 1024
+	maxKeysPerPod = 1024
 	// maxListedKeys limits all lists together to about 4 MB.
-	mostKeys = 1 << 16
+	maxListedKeys = 1 << 16
 )
 
 // OffloadedFlow identifies the pod and route of a connection on the fast path, so that the caller of End can decide on it. All
@@ -43,20 +43,20 @@ func (h half) describe() OffloadedFlow {
 func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
-	see := func(outside key, h half) {
+	collectIfOver := func(outside key, h half) {
 		if h.Open != 0 && isOver(h.describe()) { // Open is 0 for a connection that is not on the fast path yet
 			gone = append(gone, pair{h.other(outside), outside})
 		}
 	}
-	ended, keys, complete := p.added.take(isOver)
+	ended, keys, complete := p.added.takeEnded(isOver)
 	var errs []error
 	if !complete {
-		keys, errs = nil, append(errs, each(p.kernel.SallyHome, see))
+		keys, errs = nil, append(errs, each(p.kernel.SallyHome, collectIfOver))
 	}
 	for _, outside := range keys {
 		var h half
 		if err := p.kernel.SallyHome.Lookup(outside, &h); err == nil {
-			see(outside, h)
+			collectIfOver(outside, h)
 		} else if !errors.Is(err, ebpf.ErrKeyNotExist) {
 			errs = append(errs, fmt.Errorf("look up a flow of the fast path: %w", err))
 		}
@@ -85,14 +85,14 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 	if a.lists == nil {
 		a.lists = map[OffloadedFlow][]key{}
 	}
-	if a.size == mostKeys { // drop all lists, to make room for those of new pods
+	if a.size == maxListedKeys { // drop all lists, to make room for those of new pods
 		for pod := range a.lists {
-			a.unlist(pod)
+			a.dropList(pod)
 		}
 	}
 	// A list that was dropped stays dropped, because it would be incomplete. A full one is dropped now.
-	if list, has := a.lists[to]; has && list == nil || len(list) == mostKeysPerPod {
-		a.unlist(to)
+	if list, has := a.lists[to]; has && list == nil || len(list) == maxKeysPerPod {
+		a.dropList(to)
 	} else {
 		a.lists[to] = append(list, outside)
 		a.size++
@@ -100,14 +100,14 @@ func (a *addedFlows) add(to OffloadedFlow, outside key) {
 }
 
 // dropList drops a pod's keys, and leaves a nil list, so that End walks the map for that pod.
-func (a *addedFlows) unlist(pod OffloadedFlow) {
+func (a *addedFlows) dropList(pod OffloadedFlow) {
 	a.size -= len(a.lists[pod])
 	a.lists[pod] = nil
 }
 
 // takeEnded removes the lists for which isOver returns true, and returns their owners and their keys. complete is false if one of
 // them had been dropped, so that keys may lack some connections.
-func (a *addedFlows) take(isOver func(OffloadedFlow) bool) (ended []OffloadedFlow, keys []key, complete bool) {
+func (a *addedFlows) takeEnded(isOver func(OffloadedFlow) bool) (ended []OffloadedFlow, keys []key, complete bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	complete = true
@@ -126,6 +126,6 @@ func (a *addedFlows) needWalk(ended []OffloadedFlow) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, pod := range ended {
-		a.unlist(pod)
+		a.dropList(pod)
 	}
 }

@@ -26,12 +26,12 @@ func TestEndingAPodCostsOnlyItsOwnConnections(t *testing.T) {
 		if err := each(p.kernel.SallyHome, func(key, half) { left++ }); err != nil {
 			t.Fatal(err)
 		}
-		if walked := asked > mostKeysPerPod; left != wantLeft || walked != wantWalk {
+		if walked := asked > maxKeysPerPod; left != wantLeft || walked != wantWalk {
 			t.Errorf("%s: %d connections are left, walk: %t; want %d, walk: %t", what, left, walked, wantLeft, wantWalk)
 		}
 	}
 	busy, small, other := podAddr, podAddr.Next(), podAddr.Next().Next()
-	const many = mostKeysPerPod + 5
+	const many = maxKeysPerPod + 5
 	let(busy, many)
 	let(small, 3)
 	port--

@@ -49,7 +49,7 @@ func openGateway(t *testing.T) (*Gateway, Translation) {
 	t.Cleanup(func() { _ = p.Close() })
 	f := aFlow.flow()
 	return p, Translation{
-		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].Outer.All()[0], Counter: 5,
+		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].PartnerSide.All()[0], Counter: 5,
 	}
 }
 
@@ -63,7 +63,7 @@ func openGateway6(t *testing.T) (*Gateway, Translation) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Interface = g.VIPs[0].Outer.All()[0]
+	c.Interface = g.VIPs[0].PartnerSide.All()[0]
 	p, err := OpenGateway(g, passFor(t, c.VIP.Addr()))
 	opened(t, err)
 	t.Cleanup(func() { _ = p.Close() })
@@ -82,7 +82,7 @@ func (p *Gateway) lend(t *testing.T, c Translation, out func(*half), home func(*
 	if err := errors.Join(p.kernel.SallyOut.Lookup(inside, &o), p.kernel.SallyHome.Lookup(outside, &h)); err != nil {
 		t.Fatal(err)
 	}
-	o.Until, h.Until, o.Largest, h.Largest = 1<<62, 1<<62, 1<<16, 1<<16
+	o.LeaseUntil, h.LeaseUntil, o.MaxSize, h.MaxSize = 1<<62, 1<<62, 1<<16, 1<<16
 	out(&o)
 	home(&h)
 	o.Seal, h.Seal = p.seal.ofHalf(inside, o), p.seal.ofHalf(outside, h)
@@ -199,7 +199,7 @@ func TestAVIPOfTwoNetworksHasTwoInterfaces(t *testing.T) {
 		}
 		index[i] = link.Index
 	}
-	if want := (Address{VIP: theVIP, Inside: two.Via, Outer: Interfaces{uint32(index[0])}, Inner: Interfaces{uint32(index[1])}}); !slices.Equal(g.VIPs, []Address{want}) {
+	if want := (Address{VIP: theVIP, TunnelAddr: two.Via, PartnerSide: Interfaces{uint32(index[0])}, NodeSide: Interfaces{uint32(index[1])}}); !slices.Equal(g.VIPs, []Address{want}) {
 		t.Errorf("%+v, want %+v", g.VIPs, want)
 	}
 }
@@ -259,8 +259,8 @@ func TestWhatAGatewayTranslatesBesideNetfilter(t *testing.T) {
 		{what: "a fragment", in: change{ip: func(ip []byte) { ip[6] = 0x20 }}},
 		{what: "options", in: change{ip: func(ip []byte) { ip[0] = 0x46 }}},
 		{what: "ICMP", in: change{ip: func(ip []byte) { ip[9] = 1 }}},
-		{what: "no lease", out: func(o *half) { o.Until = now }, home: func(h *half) { h.Until = now }},
-		{what: "larger than the lease", out: func(o *half) { o.Largest = 27 }, home: func(h *half) { h.Largest = 27 }},
+		{what: "no lease", out: func(o *half) { o.LeaseUntil = now }, home: func(h *half) { h.LeaseUntil = now }},
+		{what: "larger than the lease", out: func(o *half) { o.MaxSize = 27 }, home: func(h *half) { h.MaxSize = 27 }},
 		{what: "only counted", out: func(o *half) { o.Open = 0 }, home: func(h *half) { h.Open = 0 }},
 		{what: "a closed fence", fence: -1},
 		{what: "a fence that was open", fence: time.Duration(now)},
@@ -434,7 +434,7 @@ func TestWhatAGatewayMakesOfAnIPv6Reply(t *testing.T) {
 		if err := p.kernel.SallyHome.Lookup(outside, &h); err != nil {
 			t.Fatal(err)
 		}
-		h.Until, h.Largest = 1<<62, 1<<16
+		h.LeaseUntil, h.MaxSize = 1<<62, 1<<16
 		if err := errors.Join(p.kernel.SallyHome.Put(outside, h), p.leases.Until(vip6, 1<<62)); err != nil {
 			t.Fatal(err)
 		}

@@ -45,37 +45,37 @@ func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 //
 // A seal is a checksum over some fields and the entry's key. It shows that the fields were written for that key.
 type flow struct {
-	Until       uint64   // end of the lease for the pod's packets (until)
-	Far, Near   [16]byte // the remote and the local tunnel endpoint (ends)
-	Way         uint64   // seal of Far and Near (ends_seal)
-	Slow        uint32   // packets that netfilter saw before Open was set (slow)
-	Open        uint32   // 1: the connection is on the fast path
-	Interface   uint32   // the pod's host-side interface; 0 until its first packet
-	Ethernet    [14]byte // header for packets to the pod
-	_           [6]byte
-	Home        uint64    // seal of Interface and Ethernet (home_seal)
-	HomeUntil   uint64    // end of the lease for replies (home_until)
-	WireUntil   uint64    // end of the lease for the encapsulated packets (wire_until)
-	Acked       [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
-	Out, In     hop       // for the pod's packets, and for the replies
-	Largest     uint32    // the largest packet that the lease for the pod's packets allows (largest)
-	WireLargest uint32    // the same for the encapsulated packets (wire_largest)
+	LeaseUntil       uint64   // end of the lease for the pod's packets (until)
+	Far, Near        [16]byte // the remote and the local tunnel endpoint (ends)
+	EndsSeal         uint64   // seal of Far and Near (ends_seal)
+	SlowPackets      uint32   // packets that netfilter saw before Open was set (slow)
+	Open             uint32   // 1: the connection is on the fast path
+	Interface        uint32   // the pod's host-side interface; 0 until its first packet
+	Ethernet         [14]byte // header for packets to the pod
+	_                [6]byte
+	PodSeal          uint64    // seal of Interface and Ethernet (home_seal)
+	ReplyLeaseUntil  uint64    // end of the lease for replies (home_until)
+	TunnelLeaseUntil uint64    // end of the lease for the encapsulated packets (wire_until)
+	Acked            [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
+	Out, In          hop       // for the pod's packets, and for the replies
+	MaxSize          uint32    // the largest packet that the lease for the pod's packets allows (largest)
+	TunnelMaxSize    uint32    // the same for the encapsulated packets (wire_largest)
 }
 
 // half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
 type half struct {
-	Until           uint64   // end of the lease (until)
+	LeaseUntil      uint64   // end of the lease (until)
 	Far, Near, Addr [16]byte // the remote and the local tunnel endpoint, and the address that NAT writes
 	Port            [2]byte  // the port that NAT writes
-	Sum             uint16   // what writing Addr adds to a checksum
+	ChecksumDelta   uint16   // what writing Addr adds to a checksum
 	VIP             uint32   // index in the LeaseMap, which says until when this gateway holds each VIP
 	Counter         uint32   // index of the traffic counter
 	Interface       uint32   // egress interface towards the partner
-	Slow            uint32   // packets that netfilter saw (slow)
+	SlowPackets     uint32   // packets that netfilter saw (slow)
 	Open            uint32   // 1: the connection is on the fast path
 	Seal            uint64   // see ofHalf
 	Acked           uint32   // TCP acknowledgement number
-	Largest         uint32   // the largest packet that the lease allows (largest)
+	MaxSize         uint32   // the largest packet that the lease allows (largest)
 	Hop             hop
 }
 
@@ -95,8 +95,8 @@ func (s seal) ofHalf(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
 const (
 	outOfPods = iota
 	intoPods
-	slowlyOut
-	slowlyIn
+	slowOutOfPods
+	slowIntoPods
 )
 
 // Count is a number of packets and their bytes. A GSO packet counts as its segments; bytes count from the IP header on.

@@ -155,14 +155,14 @@ ip rule add blackhole iif sally0`
 	far.put(packet(change{}), 0)
 	home.next()
 	var learned flow
-	if err := p.kernel.SallyFlows.Lookup(aFlow, &learned); err != nil || learned.Far != theVIP.As16() || learned.Until == 0 {
+	if err := p.kernel.SallyFlows.Lookup(aFlow, &learned); err != nil || learned.Far != theVIP.As16() || learned.LeaseUntil == 0 {
 		t.Fatalf("the slow path's packet left %+v, %v", learned, err)
 	}
 	p.put(t, aFlow, pod, func(*flow) {})
 	far.put(packet(change{}), 0)
 	home.next()
 	var lent flow
-	if err := p.kernel.SallyFlows.Lookup(aFlow, &lent); err != nil || lent.Until != 1<<62 {
+	if err := p.kernel.SallyFlows.Lookup(aFlow, &lent); err != nil || lent.LeaseUntil != 1<<62 {
 		t.Errorf("the program's own packet made %+v of a lease, %v", lent, err)
 	}
 	if out, _, err := p.Counts(); err != nil || out.Packets != 1 {

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 			fmt.Println(err, passErr)
 			return
 		}
-		_, gatewayErr := OpenGateway(GatewayConfig{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: Interfaces{1}, Inner: Interfaces{1}}}}, pass)
+		_, gatewayErr := OpenGateway(GatewayConfig{Device: lo, VIPs: []Address{{VIP: theVIP, TunnelAddr: theVIP, PartnerSide: Interfaces{1}, NodeSide: Interfaces{1}}}}, pass)
 		_, turnErr := OpenLocalRedirect(1, 0, nil, pass)
 		fmt.Println(err, gatewayErr, turnErr, Check())
 		return
@@ -117,10 +117,13 @@ func state(pod int) State {
 // put makes a flow fresh for ever, or not.
 func (p *NodePath) put(t *testing.T, k key, pod int, change func(*flow)) {
 	t.Helper()
-	f := flow{Until: 1 << 62, Far: theVIP.As16(), Near: nodeIP.As16(), Interface: uint32(pod), Open: 1, HomeUntil: 1 << 62, WireUntil: 1 << 62, Largest: 1 << 16, WireLargest: 1 << 16}
+	f := flow{
+		LeaseUntil: 1 << 62, Far: theVIP.As16(), Near: nodeIP.As16(), Interface: uint32(pod), Open: 1,
+		ReplyLeaseUntil: 1 << 62, TunnelLeaseUntil: 1 << 62, MaxSize: 1 << 16, TunnelMaxSize: 1 << 16,
+	}
 	f.Ethernet = [14]byte(append(append(slices.Clone(podMAC), hostMAC...), 8, 0))
 	change(&f)
-	f.Way, f.Home = p.seal.way(k, f), p.seal.home(k, f)
+	f.EndsSeal, f.PodSeal = p.seal.way(k, f), p.seal.home(k, f)
 	if err := p.kernel.SallyFlows.Put(k, f); err != nil {
 		t.Fatal(err)
 	}
@@ -213,9 +216,9 @@ func TestWhatGoesBesideNetfilter(t *testing.T) {
 		{"the largest that fits", change{len: 1464 - 28}, same, true},
 		{"one byte more", change{len: 1464 - 27}, same, false},
 		{"another DSCP than the lease's", change{ip: func(ip []byte) { ip[1] = 0xb8 }}, same, false},
-		{"larger than the lease", change{}, func(f *flow) { f.Largest = 27 }, false},
-		{"larger than the underlay's lease", change{}, func(f *flow) { f.WireLargest = 27 }, false},
-		{"an expired flow", change{}, func(f *flow) { f.Until = 1 }, false},
+		{"larger than the lease", change{}, func(f *flow) { f.MaxSize = 27 }, false},
+		{"larger than the underlay's lease", change{}, func(f *flow) { f.TunnelMaxSize = 27 }, false},
+		{"an expired flow", change{}, func(f *flow) { f.LeaseUntil = 1 }, false},
 		{"one that tracking would judge", change{}, func(f *flow) { f.Open = 0 }, false},
 		{"another interface's", change{}, func(f *flow) { f.Interface++ }, false},
 		{"one not seen here", change{}, func(f *flow) { f.Interface = 0 }, false},
@@ -372,7 +375,7 @@ func TestFlowsAreCounted(t *testing.T) {
 		p.put(t, k, pod, func(*flow) {})
 	}
 	for i, old := range []func(*flow){
-		func(f *flow) { f.Until = 1 }, func(f *flow) { f.Open = 0 }, func(f *flow) { f.Interface = 0 },
+		func(f *flow) { f.LeaseUntil = 1 }, func(f *flow) { f.Open = 0 }, func(f *flow) { f.Interface = 0 },
 	} {
 		k := aFlow
 		k.Protocol = uint32(i)

@@ -42,7 +42,7 @@ func TestWhatIsHalfAnothersIsNotUsed(t *testing.T) {
 	for what, change := range map[string]func(*half, *half){
 		"the address": func(o *half, h *half) { o.Addr[15]++; h.Addr[15]++ },
 		"the port":    func(o *half, h *half) { o.Port[1]++; h.Port[1]++ },
-		"the sum":     func(o *half, h *half) { o.Sum++; h.Sum++ },
+		"the sum":     func(o *half, h *half) { o.ChecksumDelta++; h.ChecksumDelta++ },
 		"the counter": func(o *half, h *half) { o.Counter++; h.Counter++ },
 		"the VIP": func(o *half, h *half) {
 			o.Counter, o.VIP, h.Counter, h.VIP = o.VIP, o.Counter, h.VIP, h.Counter
@@ -143,8 +143,8 @@ func TestAFlowThatIsHalfAnothersIsNotUsed(t *testing.T) {
 		{"the interface", func(f *flow) { f.Interface++ }, false, false},
 		{"the frame's first half", func(f *flow) { f.Ethernet[0]++ }, true, false},
 		{"the frame's second half", func(f *flow) { f.Ethernet[11]++ }, true, false},
-		{"another flow's way", func(f *flow) { f.Way = p.seal.way(key{Protocol: 6}, *f) }, false, true},
-		{"another pod's home", func(f *flow) { f.Home = p.seal.home(key{Src: netip.MustParseAddr("10.9.0.3").As16()}, *f) }, true, false},
+		{"another flow's way", func(f *flow) { f.EndsSeal = p.seal.way(key{Protocol: 6}, *f) }, false, true},
+		{"another pod's home", func(f *flow) { f.PodSeal = p.seal.home(key{Src: netip.MustParseAddr("10.9.0.3").As16()}, *f) }, true, false},
 	} {
 		p.put(t, aFlow, pod, func(*flow) {})
 		var f flow
@@ -166,7 +166,7 @@ func TestAFlowThatIsHalfAnothersIsNotUsed(t *testing.T) {
 	p.put(t, aFlow, pod, func(f *flow) { f.Interface, f.Ethernet = 0, [14]byte{} })
 	var f flow
 	if verdict, _ := p.through(t, packet(change{}), pod); verdict != goOn || p.kernel.SallyFlows.Lookup(aFlow, &f) != nil ||
-		f.Interface != uint32(pod) || f.Ethernet != [14]byte(toPodHeader) || f.Home != p.seal.home(aFlow, f) {
+		f.Interface != uint32(pod) || f.Ethernet != [14]byte(toPodHeader) || f.PodSeal != p.seal.home(aFlow, f) {
 		t.Errorf("verdict %d, and it wrote %+v", verdict, f)
 	}
 }

@@ -35,7 +35,7 @@ type End struct {
 // end is a tunnel endpoint on this host, as the program's map has it. It mirrors struct end of turn.c. LeaseIndex (vip in C) is
 // the index of the VIP's lease in the LeaseMap, or neverExpires for an address of the host itself.
 type end struct {
-	VIP, Mark uint32
+	LeaseIndex, Mark uint32
 }
 
 // maxHostAddrs is how many addresses a host may have besides the VIPs.
@@ -74,7 +74,7 @@ func (t *LocalRedirect) Apply() error {
 		ends := map[[16]byte]end{}
 		return ends, eachAddress(unix.AF_UNSPEC, func(a rtnetlink.Address) {
 			if a.Addr.Unmap().IsGlobalUnicast() {
-				ends[a.Addr.As16()] = end{VIP: neverExpires}
+				ends[a.Addr.As16()] = end{LeaseIndex: neverExpires}
 			}
 		})
 	})
@@ -82,7 +82,7 @@ func (t *LocalRedirect) Apply() error {
 		return fmt.Errorf("list addresses: %w", err)
 	}
 	for vip, v := range t.vips {
-		ends[v.Inside.As16()] = end{VIP: t.leases.indexOf[vip], Mark: v.Mark}
+		ends[v.Inside.As16()] = end{LeaseIndex: t.leases.indexOf[vip], Mark: v.Mark}
 	}
 	_, err = bpf.SyncMap(t.kernel.SallyEnds, ends, "tunnel ends")
 	return errors.Join(err, restoreAll(t.link))

@@ -13,33 +13,33 @@ import (
 // map, sally_wires, holds these permits.
 
 // endpointPair is the map's key: two tunnel endpoints. It mirrors struct ends of tunnel.h, where the fields are far and near.
-type ends struct{ Far, Near [16]byte }
+type endpointPair struct{ Remote, Local [16]byte }
 
 // firewallPermit is the map's value. It says until when the tunnel packets between two endpoints may skip the host's OUTPUT and
 // INPUT chains. It mirrors struct wire of wire.h.
-type wire struct {
+type firewallPermit struct {
 	OutUntil, InUntil uint64 // for each direction, by bpf_ktime_get_coarse_ns
 	// Only the BPF programs use these.
 	OutMark, Priority, Largest, InMark uint32
 }
 
 // pruneFirewallPermits deletes the map's entries whose remote endpoint is not among remotes.
-func keepWires(wires *ebpf.Map, far []netip.Addr) error {
-	kept := make(map[[16]byte]bool, len(far))
-	for _, a := range far {
+func pruneFirewallPermits(permits *ebpf.Map, remotes []netip.Addr) error {
+	kept := make(map[[16]byte]bool, len(remotes))
+	for _, a := range remotes {
 		kept[a.As16()] = true
 	}
-	var gone []ends
-	var e ends
-	entries := wires.Iterate()
-	for entries.Next(&e, new(wire)) {
-		if !kept[e.Far] {
+	var gone []endpointPair
+	var e endpointPair
+	entries := permits.Iterate()
+	for entries.Next(&e, new(firewallPermit)) {
+		if !kept[e.Remote] {
 			gone = append(gone, e)
 		}
 	}
 	errs := []error{entries.Err()}
 	for _, e := range gone {
-		errs = append(errs, wires.Delete(e))
+		errs = append(errs, permits.Delete(e))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("remove tunnel ends from the fast path: %w", err)

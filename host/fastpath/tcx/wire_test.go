@@ -52,7 +52,7 @@ func (s sender) send(c change) (out []byte, passed bool) {
 // prolong makes the outgoing lease, if there is one, outlast any stall of the machine. It reports whether there is one.
 func (s sender) prolong(until uint64) bool {
 	s.t.Helper()
-	k, w := ends{Far: theVIP.As16(), Near: nodeIP.As16()}, wire{}
+	k, w := endpointPair{Remote: theVIP.As16(), Local: nodeIP.As16()}, firewallPermit{}
 	if err := s.kernel.SallyWires.Lookup(k, &w); err != nil || w.OutUntil == 0 {
 		return false
 	}
@@ -100,7 +100,7 @@ func TestTunnelPacketsOfShortFlowsSkipOutput(t *testing.T) {
 	s.prolong(forever)
 	overTCP := aFlow
 	overTCP.Protocol = tcpProtocol
-	s.put(t, overTCP, s.state.PodInterfaces[podAddr], func(f *flow) { f.Until = 1 })
+	s.put(t, overTCP, s.state.PodInterfaces[podAddr], func(f *flow) { f.LeaseUntil = 1 })
 	if _, passed := s.send(change{flags: ack}); !passed {
 		t.Error("the packet that renews an open flow's lease skipped OUTPUT")
 	}
@@ -162,8 +162,10 @@ func TestAShortConnectionIsNotReported(t *testing.T) {
 func TestWhichTunnelPacketsSkipAGatewaysInput(t *testing.T) {
 	p, c := openGateway(t)
 	prog := p.program(t, "sally_from_wire")
-	k := ends{Far: podsNode.As16(), Near: theVIP.As16()}
-	lease := func(until uint64) error { return p.kernel.SallyWires.Put(k, wire{InUntil: until, InMark: 0x800}) }
+	k := endpointPair{Remote: podsNode.As16(), Local: theVIP.As16()}
+	lease := func(until uint64) error {
+		return p.kernel.SallyWires.Put(k, firewallPermit{InUntil: until, InMark: 0x800})
+	}
 	leaseSender := func(until uint64) error {
 		return p.kernel.SallySenders.Put([2][16]byte{podsNode.As16(), podAddr.As16()}, until)
 	}
@@ -219,13 +221,13 @@ func TestOnlyOpenFlowsGetALeaseForReplies(t *testing.T) {
 	}})
 	copy(reply[ether+ipv4:], append(aFlow.DstPort[:], aFlow.SrcPort[:]...))
 	for open := range uint32(2) {
-		p.put(t, overTCP, pod, func(f *flow) { f.Open, f.HomeUntil, f.In.TTL = open, 0, 65 })
+		p.put(t, overTCP, pod, func(f *flow) { f.Open, f.ReplyLeaseUntil, f.In.TTL = open, 0, 65 })
 		ctx := make([]byte, 192)
 		binary.NativeEndian.PutUint32(ctx[40:], uint32(pod))
 		_, err := p.pod.in.Run(&ebpf.RunOptions{Data: reply, Context: ctx})
 		var f flow
-		if err := errors.Join(err, p.kernel.SallyFlows.Lookup(overTCP, &f)); err != nil || (f.HomeUntil != 0) != (open == 1) {
-			t.Errorf("open %d: a lease until %d, %v", open, f.HomeUntil, err)
+		if err := errors.Join(err, p.kernel.SallyFlows.Lookup(overTCP, &f)); err != nil || (f.ReplyLeaseUntil != 0) != (open == 1) {
+			t.Errorf("open %d: a lease until %d, %v", open, f.ReplyLeaseUntil, err)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestPodsReachTheRosterPageByPage(t *testing.T) {
 	}
 	expect := func(what string, err error, wantViews, wantProblems int) {
 		t.Helper()
-		pods.View(cluster.Snapshot{}, nil)
+		pods.UpdateView(cluster.Snapshot{}, nil)
 		_, problems, read := store.values()
 		if _, found := pods.Find("", "10.0.0.2"); err != nil || !read || !found || views != wantViews || len(problems) != wantProblems {
 			t.Errorf("after %s: error %v, pod found %t, %d views, problems %v", what, err, found, views, problems)

@@ -80,16 +80,16 @@ func followLoadBalancers[T any](ctx context.Context, client *Client, services *t
 		client: client.core, plural: "services", example: &corev1.Service{},
 		fields: fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeLoadBalancer)).String(),
 	}
-	quiet, stop := context.WithCancel(ctx)
+	quietCtx, stop := context.WithCancel(ctx)
 	r.onForbidden = stop
 	go func() {
 		defer stop()
 		select {
-		case <-quiet.Done():
+		case <-quietCtx.Done():
 		case <-needed:
 		}
 	}()
-	follow(quiet, r, services, newWatchErrors(client.watchErrors.server, slog.New(slog.DiscardHandler)))
+	follow(quietCtx, r, services, newWatchErrors(client.watchErrors.server, slog.New(slog.DiscardHandler)))
 	select {
 	case <-ctx.Done():
 	case <-needed:
@@ -108,7 +108,7 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 	if need {
 		c.needCallbacks()
 	}
-	services, _, read := c.services.values()
+	services, _, servicesRead := c.services.values()
 	var ours []objects.CallbackService
 	for _, s := range services {
 		if s != nil {
@@ -120,12 +120,12 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 	default:
 		return nil, unservedProblems(ours), true
 	}
-	endpoints, _, readSlices := c.slices.values()
+	endpoints, _, slicesRead := c.slices.values()
 	all, problems := objects.Services(ours, endpoints)
 	if c.forAgent { // the gateways report them
 		problems = nil
 	}
-	return all, problems, read && readSlices
+	return all, problems, servicesRead && slicesRead
 }
 
 // unservedProblems returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.

@@ -68,7 +68,7 @@ func (e *Events) Tell(events []conditions.Event) {
 
 // tellOnce queues events that another gateway may post too. Each name is a hash of the content and of dedupKey, a string that
 // all gateways compute alike. So the API server keeps only the first copy.
-func (e *Events) enqueue(events []conditions.Event, dedupKey string) {
+func (e *Events) tellOnce(events []conditions.Event, dedupKey string) {
 	e.add(events, func(event conditions.Event, _ time.Time) uint64 {
 		h := fnv.New64a()
 		for _, part := range []string{event.Object.Kind, event.Object.UID, event.Reason, event.Note, dedupKey} {

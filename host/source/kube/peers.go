@@ -151,7 +151,7 @@ func hostOf(obj any) ([]netip.Addr, field.ErrorList) {
 }
 
 func (p *Peers) saved() ([]netip.Addr, error) {
-	text, err := safefile.Read(p.file, savedview.Most) // the second argument limits the file's size
+	text, err := safefile.Read(p.file, savedview.MaxSize) // the second argument limits the file's size
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -26,11 +26,11 @@ const repeatEventsEvery = 50 * time.Minute
 // serviceStatus writes the VIPs that serve each LoadBalancer Service into its status.loadBalancer.ingress, and posts its
 // problems as events. It is the counterpart of Status, which writes the status of EgressRoutes.
 type serviceStatus struct {
-	client        *Client
-	events        *Events
-	log           *slog.Logger
-	needCallbacks func()        // closes callbacksNeeded
-	needed        chan struct{} // closed once a route allows inbound connections (callbacks); see run
+	client              *Client
+	events              *Events
+	log                 *slog.Logger
+	markCallbacksNeeded func()        // closes callbacksNeeded
+	callbacksNeeded     chan struct{} // closed once a route allows inbound connections (callbacks); see run
 
 	services *table[*service] // the LoadBalancer Services; nil for one of another loadBalancerClass
 	// Time is divided into periods of repeatEventsEvery, and an event is posted once in each. lastEvents were posted in the
@@ -47,8 +47,8 @@ type service struct {
 }
 
 func newServiceStatus(client *Client, events *Events, log *slog.Logger) *serviceStatus {
-	a := &serviceStatus{client: client, events: events, log: log, needed: make(chan struct{})}
-	a.needCallbacks = sync.OnceFunc(func() { close(a.needed) })
+	a := &serviceStatus{client: client, events: events, log: log, callbacksNeeded: make(chan struct{})}
+	a.markCallbacksNeeded = sync.OnceFunc(func() { close(a.callbacksNeeded) })
 	a.services = newTable(string(cluster.KindService), func() {}, func(obj any) (*service, field.ErrorList) {
 		s := obj.(*corev1.Service)
 		if _, ours := objects.Service(s); !ours {
@@ -71,7 +71,7 @@ func newServiceStatus(client *Client, events *Events, log *slog.Logger) *service
 // been deleted while no gateway ran, and the Services' status would then list the VIPs for ever. But it reports watch errors only
 // once callbacksNeeded is closed.
 func (a *serviceStatus) run(ctx context.Context) {
-	followLoadBalancers(ctx, a.client, a.services, a.needed)
+	followLoadBalancers(ctx, a.client, a.services, a.callbacksNeeded)
 }
 
 // writeAll writes the statuses that differ from the wanted ones. observe returns the gateway's current state. A Service that
@@ -96,7 +96,7 @@ func (a *serviceStatus) writeAll(ctx context.Context, observe func() conditions.
 	if now := time.Now().UTC().Truncate(repeatEventsEvery).String(); now != a.period {
 		a.lastEvents, a.period = nil, now
 	}
-	a.events.enqueue(conditions.AddedEvents(a.lastEvents, events), a.period)
+	a.events.tellOnce(conditions.AddedEvents(a.lastEvents, events), a.period)
 	a.lastEvents = events
 	for _, change := range changes {
 		if err := a.write(ctx, change, versions[change.Service.UID]); err != nil {

@@ -123,7 +123,7 @@ func (s *Status) writeAll(ctx context.Context, observe func() conditions.Replica
 	for _, r := range all {
 		seen[r.UID] = true
 		if len(r.Spec.Callbacks) > 0 {
-			s.services.needCallbacks() // from now on, a failure to read Services is reported
+			s.services.markCallbacksNeeded() // from now on, a failure to read Services is reported
 		}
 		if now.Before(s.notBefore[r.UID]) {
 			continue
@@ -184,7 +184,7 @@ func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change cond
 	switch {
 	case err == nil:
 		s.written[r.UID] = now
-		s.events.enqueue(change.Events, after.ResourceVersion) // the version is the key against duplicate events
+		s.events.tellOnce(change.Events, after.ResourceVersion) // the version is the key against duplicate events
 	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch delivers the current version
 		s.log.Debug("the route has changed, recomputing its status", "route", r.Name, "error", err)
 	case apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):

@@ -35,14 +35,14 @@ const nodePatchTimeout = 10 * time.Second
 // StartupTaint keeps watching the Node, because an autoscaler may add the taint after the agent has started, a kubelet may
 // report its boot ID late, and a Node may be registered again.
 type StartupTaint struct {
-	client  *Client
-	node    string
-	key     string // "": no taint is removed
-	release bool   // whether to set BootIDKey
-	log     *slog.Logger
-	own     *table[startupState] // the cache of the watch, which has only this node
-	loop    *reconcile.Loop
-	lifted  atomic.Bool // Lift has been called
+	client         *Client
+	node           string
+	taintKey       string // "": no taint is removed
+	annotateBootID bool   // whether to set BootIDKey
+	log            *slog.Logger
+	ownNode        *table[startupState] // the cache of the watch, which has only this node
+	loop           *reconcile.Loop
+	rulesInPlace   atomic.Bool // Lift has been called
 }
 
 // startupState is the part of the Node that StartupTaint needs. releasedBootID is the value of BootIDKey.
@@ -53,15 +53,15 @@ type startupState struct {
 
 // NewStartupTaint starts nothing. taintKey is the key of the taint to remove, or "". If annotateBootID is true, the StartupTaint
 // also sets BootIDKey.
-func NewStartupTaint(client *Client, node, key string, release bool, log *slog.Logger) (*StartupTaint, error) {
-	if key != "" && len(validation.IsQualifiedName(key)) > 0 {
-		return nil, fmt.Errorf("--startup-taint %q: give a taint's key, without a value or an effect", key)
+func NewStartupTaint(client *Client, node, taintKey string, annotateBootID bool, log *slog.Logger) (*StartupTaint, error) {
+	if taintKey != "" && len(validation.IsQualifiedName(taintKey)) > 0 {
+		return nil, fmt.Errorf("--startup-taint %q: give a taint's key, without a value or an effect", taintKey)
 	}
-	t := &StartupTaint{client: client, node: node, key: key, release: release, log: log}
-	t.loop = reconcile.New("startup taint", log, t.remove)
+	t := &StartupTaint{client: client, node: node, taintKey: taintKey, annotateBootID: annotateBootID, log: log}
+	t.loop = reconcile.New("startup taint", log, t.releaseNode)
 	t.loop.Failure = "cannot release the node for pods, will retry"
 	t.loop.FailureLevel = slog.LevelWarn
-	t.own = newTable("Node", t.loop.Kick, func(obj any) (startupState, field.ErrorList) {
+	t.ownNode = newTable("Node", t.loop.Kick, func(obj any) (startupState, field.ErrorList) {
 		n := obj.(*corev1.Node)
 		return startupState{n.Spec.Taints, n.Status.NodeInfo.BootID, n.Annotations[BootIDKey]}, nil
 	})
@@ -70,19 +70,19 @@ func NewStartupTaint(client *Client, node, key string, release bool, log *slog.L
 
 // Lift signals that the rules are in place, so the taint may be removed from now on. It does not block.
 func (t *StartupTaint) Lift() {
-	if !t.lifted.Swap(true) {
+	if !t.rulesInPlace.Swap(true) {
 		t.loop.Kick()
 	}
 }
 
 // Run follows the node until the context ends.
 func (t *StartupTaint) Run(ctx context.Context) error {
-	own := resource{client: t.client.core, plural: "nodes", fields: fields.OneTermEqualSelector("metadata.name", t.node).String(), example: &corev1.Node{}}
+	ownNode := resource{client: t.client.core, plural: "nodes", fields: fields.OneTermEqualSelector("metadata.name", t.node).String(), example: &corev1.Node{}}
 	var reflector sync.WaitGroup
 	defer reflector.Wait()
 	// Watch errors are discarded here, because the agent's Source also watches Nodes and reports them.
 	reflector.Go(func() {
-		follow(ctx, own, t.own, newWatchErrors(t.client.watchErrors.server, slog.New(slog.DiscardHandler)))
+		follow(ctx, ownNode, t.ownNode, newWatchErrors(t.client.watchErrors.server, slog.New(slog.DiscardHandler)))
 	})
 	return t.loop.Run(ctx)
 }
@@ -99,13 +99,13 @@ func (t *StartupTaint) Problems() []cluster.Problem {
 	}}
 }
 
-func (t *StartupTaint) remove(ctx context.Context) error {
-	if !t.lifted.Load() {
+func (t *StartupTaint) releaseNode(ctx context.Context) error {
+	if !t.rulesInPlace.Load() {
 		return nil
 	}
-	now := t.own.value(cache.ObjectName{Name: t.node})
-	err := Untaint(ctx, t.client.core, t.node, now.taints, t.key, t.log)
-	if t.release && now.bootID != now.releasedBootID {
+	now := t.ownNode.value(cache.ObjectName{Name: t.node})
+	err := Untaint(ctx, t.client.core, t.node, now.taints, t.taintKey, t.log)
+	if t.annotateBootID && now.bootID != now.releasedBootID {
 		err = errors.Join(err, AnnotateBootID(ctx, t.client.core, t.node, &now.bootID))
 	}
 	return err
@@ -114,11 +114,11 @@ func (t *StartupTaint) remove(ctx context.Context) error {
 // Untaint removes the node's taints that have the key. taints is the node's list as it was last seen. The patch removes by
 // index, and tests the key at that index first. So if the list has changed since, Untaint fails instead of removing another
 // taint.
-func Untaint(ctx context.Context, core rest.Interface, node string, taints []corev1.Taint, key string, log *slog.Logger) error {
+func Untaint(ctx context.Context, core rest.Interface, node string, taints []corev1.Taint, taintKey string, log *slog.Logger) error {
 	var steps []string
 	for i, taint := range slices.Backward(taints) {
-		if taint.Key == key {
-			steps = append(steps, fmt.Sprintf(`{"op":"test","path":"/spec/taints/%[1]d/key","value":%[2]q},{"op":"remove","path":"/spec/taints/%[1]d"}`, i, key))
+		if taint.Key == taintKey {
+			steps = append(steps, fmt.Sprintf(`{"op":"test","path":"/spec/taints/%[1]d/key","value":%[2]q},{"op":"remove","path":"/spec/taints/%[1]d"}`, i, taintKey))
 		}
 	}
 	if len(steps) == 0 {
@@ -126,8 +126,8 @@ func Untaint(ctx context.Context, core rest.Interface, node string, taints []cor
 	}
 	patch := []byte("[" + strings.Join(steps, ",") + "]")
 	if err := core.Patch(types.JSONPatchType).Resource("nodes").Name(node).Body(patch).Timeout(nodePatchTimeout).Do(ctx).Error(); err != nil {
-		return fmt.Errorf("remove the taint %s from node %s: %w", key, node, err)
+		return fmt.Errorf("remove the taint %s from node %s: %w", taintKey, node, err)
 	}
-	log.Info("removed the startup taint", "node", node, "taint", key)
+	log.Info("removed the startup taint", "node", node, "taint", taintKey)
 	return nil
 }

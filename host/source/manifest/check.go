@@ -43,10 +43,10 @@ type Gateways struct {
 	VIPs   []netip.Addr   // nil if they are not known
 	Blocks cluster.Blocks // each VIP's CIDR of further egress IPs
 	// CheckVIPCount returns an error if there are more VIPs than fwmarks. It may be nil.
-	Fit func(vips []netip.Addr) error
+	CheckVIPCount func(vips []netip.Addr) error
 	// Guessed means that the user has not stated VIPs and CheckVIPCount for these manifests. Findings that depend on them are
 	// notes.
-	Assumed bool
+	Guessed bool
 	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks (inbound connections to a VIP) cannot use.
 	// Findings about them are always notes.
 	TunnelPort, NamesPort uint16
@@ -111,9 +111,9 @@ func endpointSlicesLast(found []cluster.Problem) []cluster.Problem {
 
 // withoutAbsentKinds drops the problems about a missing object if the manifests have no object of that kind.
 func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluster.Problem {
-	answered := slices.ContainsFunc(snap.Services, hasPods)
+	hasReadyPod := slices.ContainsFunc(snap.Services, hasPods)
 	return slices.DeleteFunc(found, func(p cluster.Problem) bool {
-		return (p.Reason == cluster.NoReadyPod && !answered) ||
+		return (p.Reason == cluster.NoReadyPod && !hasReadyPod) ||
 			(p.Reason == cluster.UnknownNode && len(snap.Nodes) == 0) ||
 			(p.Reason == cluster.UnknownNamespace && len(snap.Namespaces) == 0)
 	})
@@ -127,30 +127,30 @@ func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluste
 func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 	// The function argument says whether a Node lists the VIP only because it has held it.
 	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
-	certain := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
+	definiteProblems := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
 		return len(r.sources) == 0 && slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool {
 			return n.Name == node && slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
 		})
 	})
-	return append(certain, asNotes(except(all, certain))...)
+	return append(definiteProblems, asNotes(except(all, definiteProblems))...)
 }
 
 // build returns the Problems of the Snapshot on these gateways.
 func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
-	if g.Assumed && g.VIPs != nil {
+	if g.Guessed && g.VIPs != nil {
 		// A problem that disappears without the guessed VIPs is only a note.
-		certain := setOf(Gateways{}.build(snap))
+		definiteProblems := setOf(Gateways{}.build(snap))
 		for i, p := range found {
-			found[i].Note = p.Note || !certain[p]
+			found[i].Note = p.Note || !definiteProblems[p]
 		}
 	}
 	found = append(found, asNotes(plan.ReserveGatewayPorts(g.TunnelPort, g.NamesPort))...)
-	if g.Fit == nil {
+	if g.CheckVIPCount == nil {
 		return found
 	}
-	_, withoutFwmark := plan.FitVIPs(g.VIPs, g.Fit)
-	if g.Assumed {
+	_, withoutFwmark := plan.FitVIPs(g.VIPs, g.CheckVIPCount)
+	if g.Guessed {
 		withoutFwmark = asNotes(withoutFwmark)
 	}
 	return append(found, withoutFwmark...)

@@ -53,7 +53,7 @@ func (s *Source) pollFile(path string, now time.Time) {
 		}
 	}
 	// The file exists, so cancel any pending deletion of its objects.
-	delete(s.missing.paths, path)
+	delete(s.pendingDeletions.paths, path)
 	f := s.states[path]
 	if f == nil {
 		f = &fileState{}
@@ -113,14 +113,14 @@ var errWriting = errors.New("another process is writing the file")
 // unchanged means that the file's stamp is the same as at the last poll. On a file system without leases, such a file counts as
 // complete. writerTimedOut means that the stamp has been the same for writerTimeout. Such a file is always read, even if it is
 // open for writing.
-func readWhole(path string, unchanged, idle bool) ([]byte, error) {
+func readWhole(path string, unchanged, writerTimedOut bool) ([]byte, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	err = readLease(f)
-	if err != nil && !idle && (!unchanged || errors.Is(err, syscall.EAGAIN)) { // EAGAIN: the file is open for writing
+	if err != nil && !writerTimedOut && (!unchanged || errors.Is(err, syscall.EAGAIN)) { // EAGAIN: the file is open for writing
 		return nil, errWriting
 	}
 	return safefile.ReadAll(f, path, MostFile)

@@ -35,13 +35,13 @@ var mentionsOurs = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(
 
 // maySkip reports whether an unparsable document may be skipped. It must come from a directory given to sallyport check. It must
 // also be either other software's, or a template, which can be read only after rendering.
-func (p *parser) skip(d *document) bool {
+func (p *parser) maySkip(d *document) bool {
 	switch {
 	case p.origin != checkedFolder:
 		return false
 	case !mentionsOurs.Match(d.text):
 		return true
-	case unrendered(d.text):
+	case isUnrendered(d.text):
 		p.noteTemplate(d)
 		return true
 	}
@@ -60,29 +60,29 @@ func (p *parser) noteTemplate(d *document) {
 }
 
 // isUnrendered reports whether the text has template actions, or variables for Flux to substitute.
-func unrendered(text []byte) bool {
+func isUnrendered(text []byte) bool {
 	return bytes.Contains(text, []byte("{{")) || bytes.Contains(text, []byte("${"))
 }
 
 var (
 	kindsOfOurs = []string{v1alpha1.Kind, "Pod", "Namespace", "Node", "Service", "EndpointSlice"}
-	core        = runtime.NewScheme()
+	coreScheme  = runtime.NewScheme()
 )
 
-func init() { utilruntime.Must(corev1.AddToScheme(core)) }
+func init() { utilruntime.Must(corev1.AddToScheme(coreScheme)) }
 
 // isForeign reports whether the object belongs to other software. It returns false for an object that looks like a misspelling of
 // one of kindsOfOurs, so that the typo is reported.
-func foreign(h header) bool {
+func isForeign(h header) bool {
 	switch {
-	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == versions[h.Kind]:
+	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == apiVersions[h.Kind]:
 		return false
 	// A document without a kind is no Kubernetes object, unless it has the apiVersion of one.
 	case h.Kind == "":
 		return h.APIVersion == "" || h.APIVersion == "v2" // Helm's Chart.yaml
 	// In the core group, a kind is foreign if it exists and Sallyport does not read it, such as ConfigMap.
 	case h.APIVersion == "v1":
-		return core.Recognizes(corev1.SchemeGroupVersion.WithKind(h.Kind)) && !slices.Contains(kindsOfOurs, h.Kind)
+		return coreScheme.Recognizes(corev1.SchemeGroupVersion.WithKind(h.Kind)) && !slices.Contains(kindsOfOurs, h.Kind)
 	}
 	// A slash means another API group. Without one, the kind is foreign only if it resembles none of ours.
 	return strings.Contains(h.APIVersion, "/") || spelling.Nearest(h.Kind, kindsOfOurs) == ""
@@ -120,7 +120,7 @@ type podTemplate struct {
 
 // addPodTemplate adds the pod template of an object of any kind, if it has one, to p.objects as a made-up Pod. path is the
 // object's place in its document: "", or "items[3]." in a List.
-func (p *parser) workload(d *document, path string, k key, raw []byte) {
+func (p *parser) addPodTemplate(d *document, path string, k key, raw []byte) {
 	var o struct {
 		Template podTemplate `json:"template"`
 		Spec     struct {
@@ -145,7 +145,7 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 		pod := cluster.Pod{Namespace: k.namespace, Name: name, Labels: t.Metadata.Labels, HostNetwork: t.Spec.HostNetwork}
 		pod.Annotation, pod.Annotated = t.Metadata.Annotations[v1alpha1.RoutesAnnotation]
 		pod.MisspeltKey = cluster.MisspeltKey(t.Metadata.Annotations)
-		if p.origin == checkedFolder && unrendered([]byte(pod.Annotation)) {
+		if p.origin == checkedFolder && isUnrendered([]byte(pod.Annotation)) {
 			continue
 		}
 		p.objects = append(p.objects, object{key: key{"Pod", pod.Namespace, pod.Name}, line: d.line, path: path + at, value: &pod})

@@ -55,7 +55,7 @@ func (p *parser) read(text []byte) {
 	text = decode(text) // to UTF-8, without a byte order mark
 	p.blank = len(bytes.TrimSpace(text)) == 0
 	if bytes.IndexByte(text, 0) >= 0 {
-		if !p.skip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
+		if !p.maySkip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
 			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text has NUL bytes, as in UTF-16 without a byte order mark: save it as UTF-8")
 		}
 		return
@@ -82,7 +82,7 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 		invalid = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostAliasBytes)
 	default:
 		raw, err := yaml.YAMLToJSONStrict(d.text)
-		if err != nil && !p.skip(d) {
+		if err != nil && !p.maySkip(d) {
 			p.unreadable(d, err)
 		}
 		if err != nil || !d.hasTrailingText() {
@@ -90,7 +90,7 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 		}
 		invalid = "more text follows this object: put a line with --- between two objects"
 	}
-	if !p.skip(d) {
+	if !p.maySkip(d) {
 		p.refuse(d, "", key{}, "", cluster.Invalid, invalid)
 	}
 	return nil, false
@@ -100,13 +100,13 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 func (p *parser) json(text []byte) {
 	whole := &document{text: text, line: 1}
 	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
-		if !p.skip(whole) {
+		if !p.maySkip(whole) {
 			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8")
 		}
 		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
-	line, counted := 1, 0 // line is the number of the line that has the byte offset countedUpTo
+	line, countedUpTo := 1, 0 // line is the number of the line that has the byte offset countedUpTo
 	for {
 		start := decoder.InputOffset()
 		err := decoder.Decode(new(skipped)) // only finds the end of the value
@@ -114,8 +114,8 @@ func (p *parser) json(text []byte) {
 			return
 		}
 		start += int64(len(text[start:]) - len(bytes.TrimLeft(text[start:], " \t\r\n")))
-		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), int(start)
-		if err != nil && p.skip(whole) {
+		line, countedUpTo = line+bytes.Count(text[countedUpTo:start], []byte("\n")), int(start)
+		if err != nil && p.maySkip(whole) {
 			return
 		}
 		if err != nil {

@@ -17,10 +17,10 @@ import (
 
 // folder is the state of the followed directory or of one below it.
 type folder struct {
-	listed  stamp    // the directory's stat(2) result when it was last listed
-	files   []string // paths, sorted
-	folders []subfolder
-	problem cluster.Problem
+	listedStamp stamp    // the directory's stat(2) result when it was last listed
+	files       []string // paths, sorted
+	folders     []subfolder
+	problem     cluster.Problem
 }
 
 // Only one poll in fullScanEvery checks every file. The others cost one stat(2) for each directory: creating, deleting or
@@ -37,11 +37,11 @@ func (s *Source) poll(now time.Time) {
 		s.markUnreadable(err)
 		return
 	}
-	if !s.present(w.root) {
+	if !s.readyToScan(w.root) {
 		return
 	}
 	s.polls++
-	s.missing.more = false
+	s.pendingDeletions.foundInThisPoll = false
 	if err := s.scan(w, s.dir, w.root, s.polls%fullScanEvery == 0, now); err != nil {
 		s.markUnreadable(err)
 		return
@@ -56,7 +56,7 @@ func (s *Source) poll(now time.Time) {
 // readyToScan reports whether the directory can be scanned now. After it was missing or replaced, somebody may still be copying
 // files into it, and a scan would take the rest for deleted. So it is ready only once its files have stopped changing. realDir is
 // its path without links.
-func (s *Source) present(realDir string) bool {
+func (s *Source) readyToScan(realDir string) bool {
 	info, err := os.Stat(s.dir)
 	switch {
 	case err != nil:
@@ -82,11 +82,11 @@ func (s *Source) present(realDir string) bool {
 	// s.root, the directory's stat(2) result, is nil at the first poll, and after the directory was unreadable. Only in the
 	// second case does s.folders have an entry for it.
 	if top := s.folders[s.dir]; top != nil {
-		if !s.refilled() {
+		if !s.isCompleteAgain() {
 			return false
 		}
 		top.problem, s.changed = cluster.Problem{}, true
-		s.absent.Store(nil)
+		s.unreadableAtStart.Store(nil)
 		s.log.Info("the directory can be read again", "dir", s.dir, "files", len(s.files))
 	}
 	s.root = info
@@ -107,7 +107,7 @@ func (s *Source) markUnreadable(err error) {
 	}
 	if !s.ready {
 		// There is no Snapshot yet that could carry the Problem.
-		s.absent.Store(&cluster.Problem{
+		s.unreadableAtStart.Store(&cluster.Problem{
 			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 			Message: fmt.Sprintf("the directory cannot be read (%v): create it, or correct --source", err),
 		})
@@ -122,7 +122,7 @@ func (s *Source) markUnreadable(err error) {
 
 // isCompleteAgain reports whether a directory that has come back is complete: two polls in a row found the same files in it. An
 // empty directory does not count if it had files before.
-func (s *Source) refilled() bool {
+func (s *Source) isCompleteAgain() bool {
 	files, _, err := list(s.dir)
 	if err != nil || len(files) == 0 && len(s.files) > 0 {
 		s.refillHash = 0
@@ -145,7 +145,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 	f := s.folder(dir)
 	// Take the stamp before the listing: a change in between is then seen twice rather than missed.
 	at := stampOf(os.Stat(dir))
-	changed := full || at != f.listed
+	changed := full || at != f.listedStamp
 	if changed {
 		entries, err := os.ReadDir(dir)
 		if dir != s.dir {
@@ -157,14 +157,14 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 		if err != nil {
 			return err
 		}
-		f.listed = at
+		f.listedStamp = at
 		s.updateEntries(dir, f, entries)
 	}
 	for _, sub := range f.folders {
 		switch target, err := w.enter(realDir, sub); {
 		case err != nil:
 			dead := s.folder(sub.path)
-			dead.listed = stamp{}
+			dead.listedStamp = stamp{}
 			s.setProblem(dead, deadLink(sub.path, err))
 		case target == "": // the walk has been there already, or the link leads upwards
 			s.dropFolder(sub.path)
@@ -212,7 +212,7 @@ func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 	f.files, f.folders = classify(dir, entries)
 	for _, path := range before.files {
 		if _, is := slices.BinarySearch(f.files, path); !is {
-			s.missing.add(path, s.polls)
+			s.pendingDeletions.add(path, s.polls)
 		}
 	}
 	for _, sub := range before.folders {
@@ -229,7 +229,7 @@ func (s *Source) dropFolder(dir string) {
 		return
 	}
 	for _, path := range f.files {
-		s.missing.add(path, s.polls)
+		s.pendingDeletions.add(path, s.polls)
 	}
 	for _, sub := range f.folders {
 		s.dropFolder(sub.path)
@@ -242,25 +242,25 @@ func (s *Source) dropFolder(dir string) {
 // stay. But `rm -r` deletes the files first, which looks like ordinary deletions. So files count as deleted only once a poll
 // finds no further ones gone.
 type deletions struct {
-	paths map[string]bool
-	first int  // the poll that found the first of them
-	more  bool // the current poll found some
+	paths           map[string]bool
+	firstPoll       int  // the poll that found the first of them
+	foundInThisPoll bool // the current poll found some
 }
 
 func (d *deletions) add(path string, poll int) {
 	if len(d.paths) == 0 {
-		d.first = poll
+		d.firstPoll = poll
 	}
-	d.paths[path], d.more = true, true
+	d.paths[path], d.foundInThisPoll = true, true
 }
 
 // deleteMissing removes the objects of the missing files. It waits at most fullScanEvery polls for the deletions to
 // stop: with constant pod churn they never do.
 func (s *Source) deleteMissing() {
-	if s.missing.more && s.polls-s.missing.first < fullScanEvery {
+	if s.pendingDeletions.foundInThisPoll && s.polls-s.pendingDeletions.firstPoll < fullScanEvery {
 		return
 	}
-	for path := range s.missing.paths {
+	for path := range s.pendingDeletions.paths {
 		if _, was := s.files[path]; was {
 			s.remove(path)
 			s.changed = true
@@ -268,5 +268,5 @@ func (s *Source) deleteMissing() {
 		delete(s.states, path)
 		delete(s.waiting, path)
 	}
-	clear(s.missing.paths)
+	clear(s.pendingDeletions.paths)
 }

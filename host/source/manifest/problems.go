@@ -72,7 +72,7 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 // countProblem counts a problem of an object of the kind, and reports whether it is beyond MostProblems and must be
 // omitted.
 func (p *parser) countProblem(kind string) bool {
-	if _, known := versions[kind]; !known {
+	if _, known := apiVersions[kind]; !known {
 		kind = "other object"
 	}
 	p.problemCount[kind]++

@@ -58,7 +58,7 @@ func (s *store) put(path string, c contents) {
 		})
 	}
 	if len(c.refused) > 0 {
-		earlier := kept(before.objects, c)
+		earlier := stillInEffect(before.objects, c)
 		c.objects, c.problems = append(c.objects, earlier...), warnStillInEffect(c.problems, earlier)
 	}
 	// c.invalid has the readable parts of refused routes, whose pods must fail closed. If the new text has none, but has a part
@@ -105,15 +105,15 @@ func (s *store) unreadable(path string, err error) {
 
 // stillInEffect returns the objects of a file's earlier version that must stay. An object stays if the new contents c lack it,
 // and one of c's refused objects could be its broken new version.
-func kept(before []object, c contents) []object {
+func stillInEffect(before []object, c contents) []object {
 	now := make(map[key]bool, len(c.objects))
 	for _, o := range c.objects {
 		now[o.key] = true
 	}
-	unsure := refusedOf(c.refused)
+	refusedSet := refusedOf(c.refused)
 	var out []object
 	for _, o := range before {
-		if !now[o.key] && unsure.mayBe(o.key) {
+		if !now[o.key] && refusedSet.mayBe(o.key) {
 			o.line = 0 // unknown: the line was that of the earlier file
 			out = append(out, o)
 		}
@@ -123,9 +123,9 @@ func kept(before []object, c contents) []object {
 
 // warnStillInEffect adds a warning to the problems of objects whose last valid version stays in effect, and may still allow
 // inbound connections.
-func warnStillInEffect(problems []cluster.Problem, kept []object) []cluster.Problem {
+func warnStillInEffect(problems []cluster.Problem, stillInEffect []object) []cluster.Problem {
 	warnings := map[cluster.Object]string{}
-	for _, o := range kept {
+	for _, o := range stillInEffect {
 		warnings[o.clusterObject()] = objects.StillInEffectWarning(o.value)
 	}
 	problems = slices.Clone(problems)
@@ -150,7 +150,7 @@ const anyNamespace = "*"
 func refusedOf(keys []key) refusedKeys {
 	r := make(refusedKeys, 2*len(keys))
 	for _, k := range keys {
-		if _, known := versions[k.kind]; !known {
+		if _, known := apiVersions[k.kind]; !known {
 			k.kind = ""
 		}
 		if k.name == "" {

@@ -61,10 +61,10 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 			affected[namespace] = append(affected[namespace], podObject(p))
 		}
 	}
-	drops := map[cluster.Object][]cluster.Problem{}
+	dropCauses := map[cluster.Object][]cluster.Problem{}
 	for _, p := range problems {
 		if dropsEgress(p) {
-			drops[p.Object] = append(drops[p.Object], p)
+			dropCauses[p.Object] = append(dropCauses[p.Object], p)
 		}
 	}
 	var events []Event
@@ -83,7 +83,7 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
 			routeText := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
-			causes := drops[cluster.KindRoute.Named(r.Name)]
+			causes := dropCauses[cluster.KindRoute.Named(r.Name)]
 			for _, p := range causes {
 				events = append(events, warning(o, p, "EgressRoute "+routeText+": "+p.Message))
 			}
@@ -177,11 +177,11 @@ func byObject(events []Event) map[Object][]Event {
 
 // AddedEvents returns the events in now that are not in before.
 func AddedEvents(before, now []Event) []Event {
-	told := make(map[Event]bool, len(before))
+	inBefore := make(map[Event]bool, len(before))
 	for _, e := range before {
-		told[e] = true
+		inBefore[e] = true
 	}
-	return slices.DeleteFunc(slices.Clone(now), func(e Event) bool { return told[e] })
+	return slices.DeleteFunc(slices.Clone(now), func(e Event) bool { return inBefore[e] })
 }
 
 func compareEvents(a, b Event) int {

@@ -44,20 +44,20 @@ type episode struct{ first, last time.Time }
 // Another holder reports only the kinds of its faults, and not which routes they affect. Observe infers the routes. That holder
 // would have handed its VIP to a healthier gateway, so this gateway must have the same faults. Its own outages of those kinds
 // therefore show the routes.
-func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
+func (t *Outages) Observe(s ReplicaState, ownOutages []cluster.Outage, reportedFaults map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
-		theirs := reported[v.Addr]
-		t.extend(v.Addr, theirs, now)
+		holderFaults := reportedFaults[v.Addr]
+		t.recordFaults(v.Addr, holderFaults, now)
 		add := func(o cluster.Outage) {
-			lasted := t.extend(v.Addr, o.Fault, now)
+			lasted := t.recordFaults(v.Addr, o.Fault, now)
 			o.Lasting = (o.Lasting || lasted >= outageGrace) && now.Sub(v.Since) >= newHolderGrace
 			found[v.Addr] = append(found[v.Addr], o)
 		}
-		ofHolder := func(f cluster.Faults) string {
+		otherHolderCause := func(f cluster.Faults) string {
 			return fmt.Sprintf("gateway %s holds %s, but cannot carry the traffic (%s): run kubectl sallyport status", v.Holder, v.Addr, f)
 		}
-		for _, o := range own {
+		for _, o := range ownOutages {
 			switch {
 			// Skip an outage of other VIPs. If this gateway is the holder (Held), also skip one whose evidence is old (Stale).
 			// Old evidence serves only to explain a fault that another holder reports.
@@ -66,15 +66,15 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[net
 			case o.Fault == 0: // the cause is not on a gateway, so the outage applies to any holder
 			case v.Held:
 				o.Cause = fmt.Sprintf("node %s holds %s, but cannot carry the traffic: %s", s.Node, v.Addr, o.Cause)
-			case o.Fault&^theirs == 0: // another gateway is the holder, and reports all faults of this outage
-				o.Cause = ofHolder(o.Fault)
+			case o.Fault&^holderFaults == 0: // another gateway is the holder, and reports all faults of this outage
+				o.Cause = otherHolderCause(o.Fault)
 			default:
 				continue
 			}
 			add(o)
 		}
-		if f := theirs & cluster.StoppingFaults; f != 0 { // these faults stop all routes of the VIP
-			add(cluster.Outage{Harm: f.Of(v.Addr), Cause: ofHolder(f)})
+		if f := holderFaults & cluster.StoppingFaults; f != 0 { // these faults stop all routes of the VIP
+			add(cluster.Outage{Harm: f.Of(v.Addr), Cause: otherHolderCause(f)})
 		}
 	}
 	return found
@@ -82,7 +82,7 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, reported map[net
 
 // recordFaults records that the VIP's holder has the faults now. It returns the age of the oldest of their episodes. An episode
 // continues if its fault is seen again within detectionTime.
-func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (longest time.Duration) {
+func (t *Outages) recordFaults(vip netip.Addr, faults cluster.Faults, now time.Time) (longest time.Duration) {
 	if t.episodes == nil {
 		t.episodes = map[vipFault]episode{}
 	}
@@ -115,7 +115,7 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 			}
 		}
 	}
-	mayNotKnowYet := func(v status.VIP) bool {
+	holderMayNotKnowYet := func(v status.VIP) bool {
 		age := now.Sub(v.Since)
 		if d := r.Status.Dropping; d.Status == Unknown {
 			age = max(age, now.Sub(d.Since))
@@ -125,7 +125,7 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 		}
 		return age < detectionTime*3/2 // another holder reports a firewall fault some time after detecting it
 	}
-	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, mayNotKnowYet) {
+	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, holderMayNotKnowYet) {
 		return before.Message, Unknown
 	}
 	return "", False

@@ -9,7 +9,7 @@ import (
 // Readiness returns the condition Ready of the plan's routes as it is now, by name. Unlike the status that is written to the API
 // server, it has no grace periods. It leaves out two kinds of route, about which other gateways know more:
 //   - those whose first VIP another gateway holds
-//   - those with a VIP that only other gateways are configured with (isForeign)
+//   - those with a VIP that only other gateways are configured with (hasVIPOnlyOnOthers)
 func (s ReplicaState) Readiness(now time.Time) map[string]Condition {
 	problems := s.routeProblems()
 	all := make(map[string]Condition, len(s.Plan.Routes))
@@ -18,7 +18,7 @@ func (s ReplicaState) Readiness(now time.Time) map[string]Condition {
 		// r.Status is the route's previous status. Pretending that it was False already makes an outage count at once, without
 		// its grace period.
 		r := Route{Name: planned.Name, VIPs: planned.EgressIPs(), Status: Status{Programmed: Condition{Status: False}}}
-		if vips := s.vipsOf(r); !s.isForeign(r) && (len(vips) == 0 || vips[0].Held || vips[0].Holder == "") {
+		if vips := s.vipsOf(r); !s.hasVIPOnlyOnOthers(r) && (len(vips) == 0 || vips[0].Held || vips[0].Holder == "") {
 			all[r.Name] = ready(s.status(r, planned.Pods, problems[r.Name], now))
 		}
 	}

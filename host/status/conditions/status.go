@@ -93,21 +93,21 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	if len(s.Abandoned) > 0 { // this gateway has stopped, and leaves these VIPs without a holder
 		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
 	}
-	if s.isForeign(r) {
+	if s.hasVIPOnlyOnOthers(r) {
 		return false
 	}
 	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace }) {
 		return false
 	}
-	known := len(vips) > 0
+	hasConfiguredVIP := len(vips) > 0
 	var vip status.VIP
-	if known {
+	if hasConfiguredVIP {
 		vip = vips[0]
 	}
 	if vip.Holder != "" {
 		return vip.Held // this gateway is the holder
 	}
-	if known {
+	if hasConfiguredVIP {
 		if now.Sub(vip.Since) < NoHolderGrace {
 			return false
 		}
@@ -130,7 +130,7 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 }
 
 // hasVIPOnlyOnOthers reports whether the route has a VIP that only other gateways know, as during a rollout.
-func (s ReplicaState) isForeign(r Route) bool {
+func (s ReplicaState) hasVIPOnlyOnOthers(r Route) bool {
 	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.OnlyOnOthers, addr) })
 }
 
@@ -237,15 +237,15 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 	if i := slices.IndexFunc(problems, func(p cluster.Problem) bool { return p.Reason == cluster.Outdated }); i >= 0 {
 		return Condition{Status: False, Reason: string(cluster.Outdated), Message: problems[i].Message}
 	}
-	lost := "this route's traffic is dropped"
+	consequence := "this route's traffic is dropped"
 	if len(vips) > 1 {
-		lost = "the traffic for that VIP is dropped"
+		consequence = "the traffic for that VIP is dropped"
 	}
 	all := Condition{Status: True, Reason: Programmed}
 	var messages []string
 	faults := 0
 	for _, v := range vips {
-		c := s.vipCondition(v, lost)
+		c := s.vipCondition(v, consequence)
 		if c.Status != True && all.Status == True {
 			all.Status, all.Reason = c.Status, c.Reason
 		}
@@ -262,30 +262,30 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 
 // vipCondition returns the Programmed condition for one VIP. consequence says what happens to the traffic if it has no holder.
 // v.Held means that this gateway is the holder.
-func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
-	not := func(reason, format string, args ...any) Condition {
+func (s ReplicaState) vipCondition(v status.VIP, consequence string) Condition {
+	notProgrammed := func(reason, format string, args ...any) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 	switch {
 	case slices.Contains(s.Abandoned, v.Addr):
-		return not(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, lost, s.Name)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, consequence, s.Name)
 	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
 	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP is limited to other nodes, which v.Nodes names
-		return not(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, lost, v.Nodes)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, consequence, v.Nodes)
 	case !v.Held && v.WhyIneligible != "" && !v.ExcludedByNode:
-		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.WhyIneligible)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, consequence, s.Name, v.WhyIneligible)
 	case !v.Held && len(v.Voters) < v.Quorum():
-		return not(NoHolder, "no gateway holds %s, so %s: gateway %s reaches %d of the %d gateways needed for a quorum; check the other gateways and the network between them",
-			v.Addr, lost, s.Name, len(v.Voters), v.Quorum())
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s reaches %d of the %d gateways needed for a quorum; check the other gateways and the network between them",
+			v.Addr, consequence, s.Name, len(v.Voters), v.Quorum())
 	case !v.Held:
-		return not(NoHolder, "no gateway holds %s, so %s: check the gateways' interfaces and logs, or run kubectl sallyport status", v.Addr, lost)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s: check the gateways' interfaces and logs, or run kubectl sallyport status", v.Addr, consequence)
 	case s.ApplyError != "" && !slices.Contains(s.Unharmed, v.Addr): // Unharmed are the VIPs that the error does not affect
-		return not(ApplyFailed, "node %s: %s; will retry", s.Node, s.ApplyError)
+		return notProgrammed(ApplyFailed, "node %s: %s; will retry", s.Node, s.ApplyError)
 	case v.WhyNotAssigned != "":
-		return not(ClaimFailed, "node %s: %s", s.Node, v.WhyNotAssigned)
+		return notProgrammed(ClaimFailed, "node %s: %s", s.Node, v.WhyNotAssigned)
 	case v.Conflict != "":
-		return not(VIPConflict, "%s: %s", v.Addr, v.Conflict)
+		return notProgrammed(VIPConflict, "%s: %s", v.Addr, v.Conflict)
 	case v.Cloud != nil && len(v.Cloud.Problems) > 0:
 		return cloudCondition(v)
 	}

@@ -67,7 +67,7 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 		a.takeOwnership(m)
 		err = m.removeStandIn()
 	}
-	m.refused = err != nil
+	m.lastApplyFailed = err != nil
 	if err != nil {
 		return fmt.Errorf("apply table %s: %w", m.table, withOwnerHint(err))
 	}
@@ -77,18 +77,18 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 // write brings the table from have to want. It changes the table in place if it can, and otherwise replaces it.
 func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err error) {
 	want.numberClasses(have) // each list of destinations (class) keeps the number that it has in the kernel
-	flags, fits := have.flags, want.canUpdateInPlace(have)
+	flags, inPlace := have.flags, want.canUpdateInPlace(have)
 	if have.flags&a.flags != a.flags { // the table has lost flags, as after other software has saved and restored it
-		fits = false
+		inPlace = false
 	}
 	// A table gets new flags if it is missing, if it cannot be updated in place, or if it is to be owned and lacks Persist. That
 	// flag lets a table outlive its owner.
-	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
+	if !have.exists || !inPlace || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change
 	// Replace an existing table if it cannot be updated in place, or if it is to gain Persist, which only a new table can.
-	replace := have.exists && (!fits || flags&^have.flags&wire.Persist != 0)
+	replace := have.exists && (!inPlace || flags&^have.flags&wire.Persist != 0)
 	switch {
 	case replace:
 		d, err = a.replace(m, want, flags)

@@ -166,7 +166,7 @@ func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (strin
 	known := map[string]int{}
 	for _, targets := range c.Classes {
 		var out class
-		for _, b := range w.cache.of(targets) { // disjoint boxes: ranges of addresses, protocols and ports
+		for _, b := range w.cache.flatten(targets) { // disjoint boxes: ranges of addresses, protocols and ports
 			if !w.inFamily(b.First) {
 				continue
 			}

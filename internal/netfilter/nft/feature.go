@@ -69,7 +69,7 @@ func (a *Applier) Missing(context.Context) (names []string, err error) {
 	refused := map[family]bool{ipv4: false}
 	a.mu.Lock()
 	for t, m := range a.mirrors {
-		refused[t.Family] = refused[t.Family] || m.refused
+		refused[t.Family] = refused[t.Family] || m.lastApplyFailed
 	}
 	a.mu.Unlock()
 	for _, f := range slices.Sorted(maps.Keys(refused)) {

@@ -13,10 +13,10 @@ import (
 type flattenCache struct {
 	seed maphash.Seed
 	// The results that the previous and the current Apply have used, by the hash of the targets.
-	before, now map[uint64]flatTargets
+	previous, current map[uint64]flatTargets
 	// buffers holds the elements of large nftables sets and maps, by name. Each Apply reuses their memory.
-	buffers   map[string]elements
-	questions map[queryRuleKey][]kernelRule // compiled rules that match a DNS query name
+	buffers    map[string]elements
+	queryRules map[queryRuleKey][]kernelRule // compiled rules that match a DNS query name
 }
 
 // flatTargets is the input and the result of one call of netfilter.Flatten.
@@ -26,7 +26,7 @@ type flatTargets struct {
 }
 
 func newFlattenCache() *flattenCache {
-	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}, questions: map[queryRuleKey][]kernelRule{}}
+	return &flattenCache{seed: maphash.MakeSeed(), current: map[uint64]flatTargets{}, buffers: map[string]elements{}, queryRules: map[queryRuleKey][]kernelRule{}}
 }
 
 // largeSet is the number of elements from which a set's buffer is kept for reuse. Smaller sets come and go with routes, and
@@ -44,25 +44,25 @@ func (f *flattenCache) buffer(set string, n int) elements {
 
 // startApply must be called before a table is compiled. It drops the cached results that the last Apply has not used.
 func (f *flattenCache) startApply() {
-	f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now))
+	f.previous, f.current = f.current, make(map[uint64]flatTargets, len(f.current))
 }
 
 // flatten returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
-func (f *flattenCache) of(targets []netfilter.Target) []netfilter.Box {
-	at := f.hash(targets)
-	known, is := f.now[at]
-	if !is {
-		known, is = f.before[at]
+func (f *flattenCache) flatten(targets []netfilter.Target) []netfilter.Box {
+	targetsHash := f.hash(targets)
+	cached, found := f.current[targetsHash]
+	if !found {
+		cached, found = f.previous[targetsHash]
 	}
-	if !is || !slices.EqualFunc(known.targets, targets, sameTarget) {
-		known = flatTargets{boxes: netfilter.Flatten(targets)}
+	if !found || !slices.EqualFunc(cached.targets, targets, sameTarget) {
+		cached = flatTargets{boxes: netfilter.Flatten(targets)}
 		for _, t := range targets { // deep copies, because the caller may change its targets later
 			t.Except, t.Ports = slices.Clone(t.Except), slices.Clone(t.Ports)
-			known.targets = append(known.targets, t)
+			cached.targets = append(cached.targets, t)
 		}
 	}
-	f.now[at] = known
-	return known.boxes
+	f.current[targetsHash] = cached
+	return cached.boxes
 }
 
 func (f *flattenCache) hash(targets []netfilter.Target) uint64 {

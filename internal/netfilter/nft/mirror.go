@@ -22,13 +22,13 @@ type mirror struct {
 	conn      *wire.Conn      // reads and writes the table; nil before the first use
 	socket    *netlink.Socket // receives events; nil if not subscribed
 
-	have        *kernelTable              // the copy; nil if the table must be read again
-	events      map[string][]elementEvent // by set; received, but not yet merged into have
-	generation  uint32                    // the generation of the ruleset that have reflects
-	checkedUpTo uint32                    // the generation after the last Apply, which has repaired all earlier changes
-	owned       bool                      // conn owns the table (NFT_TABLE_F_OWNER), so no other program can change it
-	refused     bool
-	standInGone bool // no temporary copy of the table (see Applier.replace) is left in the kernel
+	have            *kernelTable              // the copy; nil if the table must be read again
+	events          map[string][]elementEvent // by set; received, but not yet merged into have
+	generation      uint32                    // the generation of the ruleset that have reflects
+	checkedUpTo     uint32                    // the generation after the last Apply, which has repaired all earlier changes
+	owned           bool                      // conn owns the table (NFT_TABLE_F_OWNER), so no other program can change it
+	lastApplyFailed bool
+	tempCopyGone    bool // no temporary copy of the table (see Applier.replace) is left in the kernel
 }
 
 // eventBufferSize has room for the events of some ten thousand elements between two Applies.
@@ -140,7 +140,7 @@ func (m *mirror) takeMessage(h netlink.Header, body []byte) error {
 func (m *mirror) takeEvent(message int, f family, attrs string) error {
 	const tableName = 1
 	var set, list string
-	ours := true
+	isMirroredTable := true
 	if err := netlink.Attributes(attrs, func(kind uint16, value string) error {
 		switch {
 		case message == unix.NFT_MSG_NEWGEN:
@@ -148,14 +148,14 @@ func (m *mirror) takeEvent(message int, f family, attrs string) error {
 				m.generation = wire.Uint32(value)
 			}
 		case kind == tableName:
-			ours = m.table == wire.Table{Family: f, Name: wire.Text(value)}
+			isMirroredTable = m.table == wire.Table{Family: f, Name: wire.Text(value)}
 		case kind == unix.NFTA_SET_ELEM_LIST_SET:
 			set = wire.Text(value)
 		case kind == unix.NFTA_SET_ELEM_LIST_ELEMENTS:
 			list = value
 		}
 		return nil
-	}); err != nil || !ours || message == unix.NFT_MSG_NEWGEN {
+	}); err != nil || !isMirroredTable || message == unix.NFT_MSG_NEWGEN {
 		return err
 	}
 	if message == unix.NFT_MSG_NEWTABLE && m.have.exists {

@@ -262,15 +262,15 @@ func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 //
 // describe is told whether matches accepts any rule in the chain's scope. scope chooses how far that reaches. If it returns its
 // argument, only the chain's own rules count. If it clears the chain's name, all rules of the table count.
-func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
+func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, anyRuleMatches bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, wire.Inet} {
-		has := map[chainID]bool{}
+		anyRuleMatches := map[chainID]bool{}
 		err := retryInterrupted(func() error {
-			clear(has)
+			clear(anyRuleMatches)
 			return everyRule(f, func(at chainID, expressions string) error {
-				if at = scope(at); !has[at] && matches(expressions) {
-					has[at] = true
+				if at = scope(at); !anyRuleMatches[at] && matches(expressions) {
+					anyRuleMatches[at] = true
 				}
 				return nil
 			})
@@ -290,7 +290,7 @@ func foreignChains(scope func(chainID) chainID, matches func(expressions string)
 				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
 			}
 			for chain, c := range chains {
-				if word := describe(c, has[scope(chainID{f, table, chain})]); word != "" && !isOurTable(table) {
+				if word := describe(c, anyRuleMatches[scope(chainID{f, table, chain})]); word != "" && !isOurTable(table) {
 					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
 				}
 			}

@@ -51,7 +51,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 		for _, l := range c.rules {
 			if !slices.Contains(have.rules[c.name], l.comment) { // a rule is identified by its comment
-				add(false, "chain", c.name, "rule %q is missing", l.about)
+				add(false, "chain", c.name, "rule %q is missing", l.description)
 			}
 		}
 		if len(have.rules[c.name]) > len(c.rules) {

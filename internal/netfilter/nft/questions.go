@@ -24,7 +24,7 @@ func (w *wantedTable) cachedKernelRules(r netfilter.Rule) (rules []kernelRule, e
 	if _, drops := r.Action.(netfilter.Drop); r.Match.DNSQuery == nil || !drops || r.Why != "" || !matchesOnlyQueryName(r.Match) {
 		return w.kernelRules(r)
 	}
-	key, cached := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.questions
+	key, cached := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.queryRules
 	if rules = cached[key]; rules == nil {
 		if len(cached) == maxCachedQueryRules {
 			clear(cached)

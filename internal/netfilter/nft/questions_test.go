@@ -32,7 +32,7 @@ func TestCachedQuestionRulesAreThoseThatWouldBeCompiled(t *testing.T) {
 			}
 		}
 	}
-	if len(cache.questions) != 8 {
-		t.Errorf("the cache has %d rules, want 8", len(cache.questions))
+	if len(cache.queryRules) != 8 {
+		t.Errorf("the cache has %d rules, want 8", len(cache.queryRules))
 	}
 }

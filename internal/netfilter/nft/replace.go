@@ -42,10 +42,10 @@ func (a *Applier) replace(m *mirror, want *wantedTable, flags uint32) (d *change
 
 // removeStandIn removes the copy that an earlier process has left behind if it died during a replacement.
 func (m *mirror) removeStandIn() error {
-	if m.standInGone {
+	if m.tempCopyGone {
 		return nil
 	}
 	err := m.conn.DeleteTable(standInOf(m.table))
-	m.standInGone = err == nil
+	m.tempCopyGone = err == nil
 	return err
 }

@@ -28,8 +28,8 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 	for _, name := range names {
 		tables = append(tables, wire.Table{Family: ipv4, Name: name}, wire.Table{Family: ipv6, Name: name})
 	}
-	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, port uint32) {
-		if t.Name == IPTablesFilter || !a.needsNoRepair(t, generation, port) {
+	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, senderPort uint32) {
+		if t.Name == IPTablesFilter || !a.needsNoRepair(t, generation, senderPort) {
 			changed(t)
 		}
 	})
@@ -37,7 +37,7 @@ func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.
 
 // followTables calls onChange after each transaction that may have changed one of the tables. It passes the generation of the
 // ruleset that the transaction made, and the netlink port ID of the socket that sent it.
-func followTables(log *slog.Logger, tables func() []wire.Table, onChange func(t wire.Table, generation, port uint32)) listwatch.Follower {
+func followTables(log *slog.Logger, tables func() []wire.Table, onChange func(t wire.Table, generation, senderPort uint32)) listwatch.Follower {
 	touched := map[wire.Table]bool{} // by the transaction whose events are being received
 	lost := false                    // a lost event may have been about any table
 	return listwatch.Follower{
@@ -96,10 +96,10 @@ func decodeEvent(m syscall.NetlinkMessage) (f family, table string, newGeneratio
 // needsNoRepair reports whether a transaction can be ignored for the table. generation and senderPort are as in followTables.
 // It can be ignored if this applier does not manage the table, owns it, has sent the transaction itself, or has checked the
 // table since.
-func (a *Applier) needsNoRepair(t wire.Table, generation, port uint32) bool {
+func (a *Applier) needsNoRepair(t wire.Table, generation, senderPort uint32) bool {
 	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()
 	m := a.mirrors[t]
 	// The subtraction compares the generations correctly when they wrap around.
-	return m == nil || m.conn == nil || m.owned || m.conn.Port() == port || int32(m.checkedUpTo-generation) >= 0
+	return m == nil || m.conn == nil || m.owned || m.conn.Port() == senderPort || int32(m.checkedUpTo-generation) >= 0
 }

@@ -16,24 +16,24 @@ const (
 
 // Result is the outcome of a measurement.
 type Result struct {
-	Verdict   string             `json:"verdict"`
-	Failures  []string           `json:"failures,omitempty"`
-	Unchecked []string           `json:"unchecked,omitempty"` // the checks that were not possible with this server
-	Sources   map[netip.Addr]int `json:"sources,omitempty"`   // connections, by the source that the server saw
-	New       *New               `json:"new,omitempty"`       // nil if the first connection failed
-	Kept      *Kept              `json:"kept,omitempty"`      // nil without a long-lived TCP connection
-	UDP       *Kept              `json:"udp,omitempty"`       // nil without a long-lived UDP flow
+	Verdict        string             `json:"verdict"`
+	Failures       []string           `json:"failures,omitempty"`
+	Unchecked      []string           `json:"unchecked,omitempty"` // the checks that were not possible with this server
+	Sources        map[netip.Addr]int `json:"sources,omitempty"`   // connections, by the source that the server saw
+	NewConnections *NewConnections    `json:"new,omitempty"`       // nil if the first connection failed
+	LongLived      *LongLived         `json:"kept,omitempty"`      // nil without a long-lived TCP connection
+	UDP            *LongLived         `json:"udp,omitempty"`       // nil without a long-lived UDP flow
 }
 
 // NewConnections has the statistics of the short connections that were opened throughout the measurement.
-type New struct {
+type NewConnections struct {
 	Attempts          int     `json:"attempts"`
 	Lost              int     `json:"lost"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
 // LongLived has the statistics of the long-lived TCP connection, or of the UDP flow.
-type Kept struct {
+type LongLived struct {
 	Broken            bool    `json:"broken"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
@@ -67,21 +67,21 @@ func (t *tally) result(now time.Time) Result {
 		}
 	}
 	// longestRun is the most losses in a row. --max-gap judges that run, so --max-loss, a percentage, leaves it out.
-	all, lost, series := t.losses()
-	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
-	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {
-		fail("%d of %d new connections were lost outside the longest gap, above --max-loss %v%%", scattered, all-series, t.MaxLoss)
+	all, lost, longestRun := t.losses()
+	r.NewConnections = &NewConnections{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
+	if scattered := lost - longestRun; 100*float64(scattered) > t.MaxLoss*float64(all-longestRun) {
+		fail("%d of %d new connections were lost outside the longest gap, above --max-loss %v%%", scattered, all-longestRun, t.MaxLoss)
 	}
-	kept := func(s *stream) *Kept {
+	judgeLongLived := func(s *stream) *LongLived {
 		if s == nil {
 			return nil
 		}
 		if s.broken != nil {
 			fail("%s ended: %v", s.name, s.broken)
 		}
-		return &Kept{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
+		return &LongLived{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
 	}
-	r.Kept, r.UDP = kept(t.kept), kept(t.flow)
+	r.LongLived, r.UDP = judgeLongLived(t.kept), judgeLongLived(t.flow)
 	if now.Before(t.end) {
 		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
 	}
