@@ -42,7 +42,7 @@ func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
 	return cidrs
 }
 
-// podBridges returns the subnets of the bridges that can have pods, except those that contain the node's own address (a.end).
+// podBridges returns the subnets of the bridges that can have pods, except those that contain the node's own address.
 func (a *Agent) podBridges() []netip.Prefix {
 	subnets, err := containerNetworks()
 	if err != nil {

@@ -51,7 +51,7 @@ func (s *selection) reportLabel(object Object) {
 		return slices.ContainsFunc(m.labels, func(l label) bool { return l.key == annotation }) ||
 			slices.ContainsFunc(m.expressions, func(r Requirement) bool { return r.Key == annotation })
 	}
-	// s.keys are the label keys of all podSelectors, and s.admits are the namespaceSelectors.
+	// s.podLabelKeys are the label keys of all podSelectors, and s.admits are the namespaceSelectors.
 	if !slices.Contains(s.podLabelKeys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
 		s.found.drop(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
 	}

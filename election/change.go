@@ -14,8 +14,8 @@ import (
 //     b and c runs with the old list any more, a majority of the new list is enough.
 //   - The second removes Config.PreviousVoters.
 //
-// m.members.lists has the digests of this member's previous (From) and present (To) voters. m.members.named is true if
-// Config.Voters is set. Otherwise the configuration gives only the number of voters, Config.Replicas.
+// m.members.voterDigests has the digests of this member's previous (From) and present (To) voters. m.members.seatsFixed is true
+// if Config.Voters is set. Otherwise the configuration gives only the number of voters, Config.Replicas.
 
 // Change identifies a change of the voters by the digests of the two lists. The zero value is no change.
 type Change struct {

@@ -49,8 +49,8 @@ func (m *Machine) Memory() (memory Memory) {
 }
 
 // mayHaveUnknownPromise reports whether a promise of this member's previous run may still last, for an unknown time. The doubt
-// arises if that run has stored no Memory.Promise. It ends after Config.SlowestLease, or once the lease lengths of all voters are
-// known, because no holder relies on a promise for longer than its own lease.
+// arises if that run has stored no Memory.Promise. It ends after Config.LongestPreviousLease, or once the lease lengths of all
+// voters are known, because no holder relies on a promise for longer than its own lease.
 func (m *Machine) mayHaveUnknownPromise() bool {
 	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.LongestPreviousLease {
 		return false

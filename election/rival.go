@@ -53,13 +53,13 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	case !m.isVoter(id):
 		return ms.seatsAssigned
 	}
-	// Otherwise compare the two lists. That is possible only if the configuration names the voters (named), the member has
+	// Otherwise compare the two lists. That is possible only if the configuration names the voters (seatsFixed), the member has
 	// reported as many, and no change is under way.
 	return ms.seatsFixed && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
 }
 
 // watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. otherVoters is true
-// if the sender has a different set of voters.
+// if the sender has a different set of voters, or if its message was not accepted.
 func (m *Machine) watchRivals(now time.Duration, msg Message, otherVoters bool) {
 	if msg.From == m.cfg.ID {
 		return

@@ -51,7 +51,7 @@ func (r *Gateway) addAnnouncers() (err error) {
 
 // routedConfig returns the settings for the routed VIPs, which live on the segment: the VXLAN network between the gateways.
 func (r *Gateway) routedConfig() routed.Config {
-	// With a mover, the cloud accepts a VIP's packets from one gateway only. Copies makes a new holder copy its outgoing
+	// With a mover, the cloud accepts a VIP's packets from one gateway only. SendsCopies makes a new holder copy its outgoing
 	// packets to the other gateways, until the cloud has moved the VIP.
 	cfg := routed.Config{
 		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,

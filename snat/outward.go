@@ -17,8 +17,8 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 	mark := nf.GotoByConnMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	unmark := nf.GotoByMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	for _, v := range vips {
-		// cfg.Outward has the VIPs with a routing table of their own, each with the interface that its packets must leave by, or
-		// "" for any.
+		// cfg.OnlyInterfaces has the VIPs with a routing table of their own, each with the interface that its packets must leave
+		// by, or "" for any.
 		onlyInterface, has := cfg.OnlyInterfaces[v.VIP]
 		if !has {
 			continue

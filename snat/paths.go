@@ -15,11 +15,11 @@ import (
 // and the ct mark. b.noMark matches a mark in which Sallyport's bits are zero, so NotMark or NotConnMark with it means "is
 // marked". b.device and b.port are the tunnel's. Other files add the rules of four features to these chains:
 //
-//   - b.callbackRules: inbound connections to a VIP ("callbacks"). Its list down exempts the packets that the tunnel brings to
+//   - b.callbackRules: inbound connections to a VIP ("callbacks"). Its list toPod exempts the packets that the tunnel brings to
 //     a callback's pod on this node from the rules for egress traffic.
-//   - b.names: the holder's TCP port, at which agents fetch the addresses of FQDN destinations.
+//   - b.agentPortRules: the holder's TCP port, at which agents fetch the addresses of FQDN destinations.
 //   - b.blocks: CIDRs of further egress IPs that move with a VIP.
-//   - b.closed: keeps the host's own DNAT rules, such as those of NodePorts, from taking packets for a VIP.
+//   - b.closedPorts: keeps the host's own DNAT rules, such as those of NodePorts, from taking packets for a VIP.
 
 // withVIPs returns the rules, or none if the gateway has no VIP of this address family.
 func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
@@ -96,8 +96,8 @@ func (b *builder) admit(v tunnel.PolicyRoute, multiVIPRules []nf.Rule) nf.Chain 
 // chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
 func (b *builder) chooseSource() nf.Chain {
 	unmarkedCounter := RefusedUnmarked
-	// If a VIP is by mistake a machine's own address (Occupied), the table has no rules for it. Its packets then get no mark.
-	// Do not count them as RefusedUnmarked, which blames other software.
+	// If a VIP is by mistake a machine's own address (HasOccupiedVIP), the table has no rules for it. Its packets then get no
+	// mark. Do not count them as RefusedUnmarked, which blames other software.
 	if b.cfg.HasOccupiedVIP {
 		unmarkedCounter = RefusedVIP
 	}
@@ -141,7 +141,8 @@ func (b *builder) replies() []nf.Chain {
 	}
 }
 
-// forward sends routed replies to their last check, and has the rules of callbacks and blocks for forwarded packets.
+// forward sends replies, and packets for a callback's pod, to the chain "reply-out", which lets them leave only through the
+// tunnel. It also drops a load balancer's health checks that the host has DNATed to a container.
 func (b *builder) forward() nf.Chain {
 	return nf.Chain{Name: "forward", Hook: nf.ForwardMangle, Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark}, Action: nf.Goto{Chain: "reply-out"}}},

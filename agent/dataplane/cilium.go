@@ -26,7 +26,7 @@ func (d *Plane) Problems() (problems []cluster.Problem) {
 	if d.hasCilium && !strings.HasPrefix(t.Device, tunnel.CiliumIgnoredPrefix) {
 		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.CiliumIgnoredPrefix)
 	}
-	// Catch has Sallyport's BPF programs for Cilium, and is nil without --bpf-dir. The device steer.Inlet belongs to those
+	// Catcher has Sallyport's BPF programs for Cilium, and is nil without --bpf-dir. The device steer.Inlet belongs to those
 	// programs, so here an earlier agent has left them behind.
 	if d.Catcher == nil && HasDevice(steer.Inlet) {
 		add("--bpf-dir", "an earlier agent's BPF programs are still attached, and can cut pods off from the routes' destinations: give the flag again, or reboot the node")

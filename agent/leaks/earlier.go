@@ -72,7 +72,7 @@ func (s *Search) recordAddedHosts() {
 		for _, host := range g.hosts {
 			h.openBeforeHost[host] = g.had
 		}
-		h.newHosts = h.newHosts[len(g.hosts):] // keep those that Detector.Follow has added during the search
+		h.newHosts = h.newHosts[len(g.hosts):] // keep those that Detector.RecordView has added during the search
 	}
 }
 

@@ -117,7 +117,7 @@ func (n *node) pod(name, mac, addr string) {
 	}
 }
 
-// await the home of the address, where the watch tells of every change; the zero Home
+// await waits until the address has the wanted link, where the watch tells of every change; the zero PodLink
 // is none.
 func (n *node) await(addr netip.Addr, want cluster.PodLink) cluster.NodeNetwork {
 	n.t.Helper()

@@ -9,9 +9,9 @@ import (
 )
 
 // Store has all pods of the cluster in a compact form (Entry). A gateway needs only some of them to build its rules, such as
-// those that a route selects (see cluster.PodFilter). That subset is called the view, and the method View returns it.
+// those that a route selects (see cluster.PodFilter). That subset is called the view, and the method UpdateView returns it.
 //
-// A Store is safe for concurrent use. The methods that change it report whether View has to be called again.
+// A Store is safe for concurrent use. The methods that change it report whether UpdateView has to be called again.
 type Store struct {
 	node string // the gateway's node
 
@@ -23,19 +23,19 @@ type Store struct {
 	inView    []cluster.Pod
 	viewIndex map[string]int // in inView, by Key
 
-	filter      *cluster.PodFilter // nil: the next call of View filters all pods again
+	filter      *cluster.PodFilter // nil: the next call of UpdateView filters all pods again
 	filterInput cluster.Snapshot   // what filter was made from
 	// The gateway also has to know certain Facts about the cluster, such as "pods are dual-stack". One pod is enough to show a
 	// Fact, so the view includes one example of each.
 	examples    map[cluster.Fact]examplePod
-	wantedAddrs map[address]bool // the last call of View asked for the pods at these addresses
+	wantedAddrs map[address]bool // the last call of UpdateView asked for the pods at these addresses
 
 	putCallbacks []*putCallback // the subscriptions of OnPut
 
 	// These two sets have the addresses that were passed to Keep, because they have connections through the gateway. They are
 	// sync.Maps, because Keep must not wait for mu.
 	connected sync.Map // the addresses whose pod is not known to be in the view yet
-	unchecked sync.Map // those of connected that View has not looked up yet
+	unchecked sync.Map // those of connected that UpdateView has not looked up yet
 }
 
 // New returns an empty Store for the gateway on a node.

@@ -76,8 +76,8 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 		vip := v.VIP.String()
 		b.markOfVIP[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
 		b.chainForNew[v.Mark], b.chainForPinned[v.Mark], b.chainForCallback[v.Mark] = toVIPPrefix+vip, toVIPPrefix+"pinned-"+vip, "called-by-"+vip
-		// Leave out a VIP whose tunnel address is, by mistake, also a node's address (OfNode). Tunnel packets from that address
-		// may be replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
+		// Leave out a VIP whose tunnel address is, by mistake, also a node's address (InsideIsNodeAddr). Tunnel packets from that
+		// address may be replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
 		if !v.InsideIsNodeAddr {
 			b.chainByOuterSource[v.Inside] = fromVIPPrefix + vip
 		}

@@ -42,7 +42,7 @@ func (w *watch) followHost(ctx context.Context) {
 		}
 		if w.readLinks(ctx) || linksChanged || moved {
 			w.changed()
-			// w.moved has the callbacks of Owner.OnMove.
+			// w.onInterfaceChange has the callbacks of Owner.OnMove.
 			for _, tell := range w.onInterfaceChange {
 				tell()
 			}

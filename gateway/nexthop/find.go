@@ -86,7 +86,8 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 			p.reportOnly = len(toRouters) > 0 // with a router, a silent partner is no fault of this gateway
 			toPartners = append(toPartners, p)
 		}
-		// f.needs lists the next hops of each route. Store them in the paths, so that an outage can name the affected routes.
+		// f.hopsByRoute lists the next hops of each route. Store them in the paths, so that an outage can name the affected
+		// routes.
 		paths = append(paths, attachRouteHops(f.hopsByRoute(v), toPartners)...)
 		if v.Via.IsValid() { // the option via=: nodes tunnel to a second address, on another network
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)

@@ -38,7 +38,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
-	unheardFor := map[netip.Addr]int{} // for how many ticks each VIP has had a problem; replaces w.unheardFor below
+	unheardFor := map[netip.Addr]int{} // for how many ticks each VIP has had a problem; replaces w.problemTicks below
 	for _, p := range w.paths {
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
 		message := p.explain(verdict, w.replyMACs[neighbour{p.link, p.Hop}])
@@ -86,7 +86,7 @@ func (w *Watch) Undecided(addr netip.Addr) bool {
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.
 func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	if verdict == vip.Answering {
-		if p.staticEntryMAC == "" || replyMAC == "" || replyMAC == p.staticEntryMAC { // static is the MAC of a static neighbour entry
+		if p.staticEntryMAC == "" || replyMAC == "" || replyMAC == p.staticEntryMAC {
 			return ""
 		}
 		return fmt.Sprintf("the next hop %s on %s answers from the MAC %s, but this host has a static neighbour entry with %s: correct or delete that entry",

@@ -37,7 +37,7 @@ type vipLink struct {
 }
 
 // watchTraffic samples the TCP traffic of the VIPs whose next hops do not answer. Only the goroutine of Watch.RunProbes calls it,
-// once per tick, so w.traffic needs no lock.
+// once per tick, so w.trafficProofs needs no lock.
 func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, t := range w.trafficProofs {
 		if unansweredPaths[l] == nil {

@@ -18,7 +18,7 @@ type Entry struct {
 	Name
 }
 
-// Entries returns the entries of a VIP's cache, sorted by name.
+// Entries returns the entries of a VIP's cache, sorted by hostname.
 func (b Cache) Entries(vip netip.Addr) []Entry {
 	all := make([]Entry, 0, len(b.Names))
 	for host, n := range b.Names {
@@ -28,7 +28,7 @@ func (b Cache) Entries(vip netip.Addr) []Entry {
 	return all
 }
 
-// Sort sorts entries by name, then by VIP.
+// Sort sorts entries by hostname, then by VIP.
 func Sort(all []Entry) {
 	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(strings.Compare(a.Host, b.Host), a.VIP.Compare(b.VIP)) })
 }
@@ -50,8 +50,8 @@ func (n Name) Split() (current, before []netip.Addr) {
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, r := range routes {
 		for _, host := range r.Hosts {
-			// MostOfWildcard is how many hostnames the cache keeps for one wildcard. The check of len(entries) only saves the
-			// count.
+			// MostOfWildcard is how many hostnames the cache keeps for one wildcard. The check of len(entries) is a shortcut:
+			// with fewer entries, countUnder cannot reach the limit.
 			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
 				found = append(found, cluster.Problem{
 					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,

@@ -242,7 +242,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 }
 
 // address checks that the holder has the VIP and that no other host claims it. The fence, the rules that silence a VIP when its
-// lease expires, must be open. h.Inside, the address that nodes tunnel to, is checked in the same way.
+// lease expires, must be open. h.TunnelAddr, the address that nodes tunnel to, is checked in the same way.
 func (w *walk) address(h Gateway, vip netip.Addr) {
 	w.name = "address"
 	for _, addr := range slices.Compact([]netip.Addr{vip, h.TunnelAddr}) {

@@ -66,11 +66,11 @@ func (w *walk) reportFailedProbe(p Probe, vip netip.Addr) {
 }
 
 // checkEcho evaluates the request to the echo service. That service is not the partner, so its own faults are only notes. The
-// source that it saw (e.Seen) counts only if the pod reaches it through the same VIP as the destination.
+// source that it saw (e.SeenSource) counts only if the pod reaches it through the same VIP as the destination.
 func (w *walk) checkEcho(e Echo, vip netip.Addr) {
 	const fixService = "give --echo-url a service that answers with its client's address"
 	// e.EgressIP is the source that the pod's routes give to the request. If the answer has several addresses, they are in
-	// e.Listed, and e.Seen is zero. If e.EgressIP is among them, assume that the service saw that one.
+	// e.PossibleSources, and e.SeenSource is zero. If e.EgressIP is among them, assume that the service saw that one.
 	if e.ReportsSource(e.EgressIP) {
 		e.SeenSource = e.EgressIP
 	}

@@ -41,7 +41,7 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	var notAllowing []string
 	selected := false
 	fix := "ask the platform team for a route that allows namespace " + pod.Namespace
-	// The empty Packet does not matter, because only the selection is read. Admits: the route allows the pod's namespace.
+	// The empty Packet does not matter, because only the selection is read.
 	for _, verdict := range cluster.Verdicts(view, pod, cluster.Packet{}) {
 		switch {
 		case !verdict.Exists:

@@ -255,7 +255,7 @@ func (w *walk) selection() bool {
 }
 
 // rank orders routes by how likely they were meant for the packet: 0 matches it, 1 does not exist, 2 has other destinations.
-// c.Refuses says why none of the route's destinations matches, so "" means that one does.
+// c.WhyNoMatch says why none of the route's destinations matches, so "" means that one does.
 func rank(c cluster.RouteVerdict) int {
 	switch {
 	case c.Exists && c.WhyNoMatch == "":

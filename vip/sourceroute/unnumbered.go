@@ -45,6 +45,6 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 			t.add(Route{Dst: pods.Masked()}, "")
 		}
 	}
-	// t.by has the interface of each destination. Keep only the VIPs on the default route's interface.
+	// t.outIfaces has the interface of each destination. Keep only the VIPs on the default route's interface.
 	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.outIfaces[defaultPrefix(vip)] })
 }

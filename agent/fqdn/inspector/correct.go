@@ -114,7 +114,7 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 		return
 	}
 	// If the cache has no address for the name, the chain stays in two cases:
-	//   - The holder has answered the lookup (!c.unanswered). The name then really has no address, like that of a DKIM key.
+	//   - The holder has answered the lookup (!c.resultUnknown). The name then really has no address, like that of a DKIM key.
 	//   - A cidr of the route covers one of the response's addresses.
 	noCachedAddrs := len(record.Current(dnscache.BothFamilies)) == 0
 	if noCachedAddrs && (!c.resultUnknown || slices.ContainsFunc(set.addrs, c.safeToOffer(set.matches))) {

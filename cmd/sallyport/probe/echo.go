@@ -21,7 +21,7 @@ const (
 )
 
 // queryEchoService fetches the page of a "what is my IP" service (--echo-url), and records in p the source address that the
-// page shows. If the page has several candidates, they all go into p.Listed.
+// page shows. If the page has several candidates, they all go into p.PossibleSources.
 func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 	var localAddr netip.Addr
 	// After a redirect, the page describes the last connection, so each connection overwrites these addresses.

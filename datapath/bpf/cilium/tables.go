@@ -130,7 +130,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, nodeAddrs []netip
 		owner := fnv.New64a()
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
 		// Owner is a hash that tells a pod from the next one with its address. Its low bit is set, because 0 marks an address
-		// without a pod. Named is true if the agent inspects the pod's DNS responses.
+		// without a pod. InspectDNS is true if the agent inspects the pod's DNS responses.
 		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, InspectDNS: s.InspectDNS}
 	}
 	for p, s := range c.Ranges {

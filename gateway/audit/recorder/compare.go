@@ -16,8 +16,8 @@ const causeQueueFull = "more connections than were written down in time"
 // has become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped
 // has no record, and compare counts those in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer *[]item) []audit.Record {
-	// gap says why the comparison is needed. The queue has dropped gap.began events of new connections, the kernel has dropped
-	// an unknown number of events (overrun), or a route has become audited (newRoutes).
+	// gap says why the comparison is needed. The queue has dropped gap.droppedStarts events of new connections, the kernel has
+	// dropped an unknown number of events (overrun), or a route has become audited (newRoutes).
 	gap := a.queue.takeGaps()
 	d := a.directory.Load() // the routes and pods that records refer to
 	var present []audit.Observation
@@ -43,7 +43,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer 
 	}
 	// Count the lost connections. If the queue has dropped 10 beginnings and 7 connections were discovered without one, as in
 	// the dump, then 3 are lost. tracker.Found is the total of such discoveries, and earlier comparisons have accounted for
-	// a.found of them.
+	// a.foundAccountedFor of them.
 	discovered := a.tracker.Found() - a.foundAccountedFor
 	if gap.overrun || gap.newRoutes { // these discoveries may be older connections, so they make up for nothing
 		a.foundAccountedFor += discovered

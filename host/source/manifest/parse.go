@@ -50,7 +50,7 @@ func parseAs(from origin, path string, text []byte, intern objects.Intern) conte
 }
 
 // read parses the file's text. Here and below, p.refuse reports a document that cannot be parsed. Its empty arguments say that no
-// object or field is known. p.skip is asked first, because `sallyport check` tolerates templates and other software's files.
+// object or field is known. p.maySkip is asked first, because `sallyport check` tolerates templates and other software's files.
 func (p *parser) read(text []byte) {
 	text = decode(text) // to UTF-8, without a byte order mark
 	p.blank = len(bytes.TrimSpace(text)) == 0
