@@ -20,7 +20,7 @@
 // its end.
 //
 // A member may restart with a shorter lease than its previous run had promised. It therefore stores the length of its promises in
-// a file, and abstains for that long after a restart (memory.go). Without the file it abstains for 5 s, or until it has received
+// a file, and abstains for that long after a restart (restart.go). Without the file it abstains for 5 s, or until it has received
 // the timing of every voter. The file is on the node. If a gateway's pod moves to another node and later returns, it trusts the
 // old file, which may be out of date.
 //

@@ -158,7 +158,7 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 func (l Layout) relayInbound(r rules, v Routed) {
 	ip := wire.EtherTypeIs(v.ip())
 	toHolder := r.chain(v.name(sent), wire.Hook{})
-	// Tunnel packets first take a detour that undoes GRO (merged.go), and return in splitChain. The detour overwrites the skb
+	// Tunnel packets first take a detour that undoes GRO (grosplit.go), and return in splitChain. The detour overwrites the skb
 	// priority. In a cloud, a partner's packet has a tag in that field (cloud.go), so a tagged packet skips the detour.
 	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort))
 	r.add(toHolder, wire.Forward(v.Addr, l.SegmentIndex))
