@@ -93,7 +93,7 @@ func targetsOf(r PlannedRoute, value uint32) []netfilter.Target {
 	for _, d := range r.Destinations {
 		t := netfilter.Target{CIDR: d.CIDR, Except: d.Except, Value: value}
 		switch {
-		case r.Blocks:
+		case r.BlocksOnly:
 			t.Tier = blockingTier
 		case d.implied:
 			t.Tier = impliedTier

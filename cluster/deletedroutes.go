@@ -152,7 +152,7 @@ func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) P
 	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
 		isTerminatingPod := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
 		if !slices.ContainsFunc(v.Pods, isTerminatingPod) {
-			pod.Routes = filter(pod.Routes, func(r *int) bool { return !plan.Routes[*r].Blocks || !plan.Routes[*r].FailOpen })
+			pod.Routes = filter(pod.Routes, func(r *int) bool { return !plan.Routes[*r].BlocksOnly || !plan.Routes[*r].FailOpen })
 		}
 		return len(pod.Routes) > 0
 	})

@@ -54,7 +54,7 @@ func (s *shop) fate(addr string) string {
 	plan = s.vanished.WithBlockingRoutes(new(Builder), s.view, plan)
 	for _, pod := range plan.Pods {
 		if r, taken := plan.RouteOf(pod, shopPartner); taken && pod.Addr.String() == addr {
-			if r.Blocks {
+			if r.BlocksOnly {
 				return "blocked"
 			}
 			return r.Name

@@ -39,7 +39,7 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 			rejecting[i] = len(plan.Routes)
 			// With Blocks and Rejects, the node rejects the connections to these destinations that no other route matches.
 			plan.Routes = append(plan.Routes, PlannedRoute{
-				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, Blocks: true, Rejects: true,
+				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, BlocksOnly: true, Rejects: true,
 			})
 		}
 	}

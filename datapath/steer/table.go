@@ -96,7 +96,7 @@ func (b *builder) blockedValue() uint32 { return ^b.noMark.Mask }
 
 // classifierValue returns the classifier's value for a route's packets.
 func (b *builder) classifierValue(r cluster.PlannedRoute) uint32 {
-	if r.Blocks && !r.Rejects { // a placeholder that only drops traffic, as for a deleted or invalid route
+	if r.BlocksOnly && !r.Rejects { // a placeholder that only drops traffic, as for a deleted or invalid route
 		return b.blockedValue()
 	}
 	if mark, known := b.markOfVIP[r.VIP()]; known {
