@@ -43,8 +43,8 @@ func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	v.saved = v.DeletedRoutes
 }
 
-// follow records the routes that the last view had, and this view lacks. plan must be built from this view. follow returns it
-// with a blocking route added for each deleted route that still blocks its destinations.
+// follow records the routes that have been deleted since the last view. It returns the plan with a blocking route added for each
+// deleted route that still blocks its destinations. plan must be built from view.
 func (v *deletedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
 	v.DeletedRoutes = v.Follow(v.before, view, time.Now())
 	v.before = view

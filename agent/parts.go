@@ -30,7 +30,8 @@ func (a *Agent) listParts() []part {
 	return []part{
 		a.viewPart(),
 		a.kernelPart(),
-		a.unknownSourcesPart(),
+		a.unknownSourcesPart(), // reports lasting drops of packets from unknown pods or gateways
+		// Measures the path MTU to each VIP.
 		{Tasks: []task.Task{{Name: "path probe", Run: task.Infallible(a.paths.run)}}, Describe: a.paths.describe},
 		a.processPart(),
 		{Tasks: []task.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
@@ -38,6 +39,7 @@ func (a *Agent) listParts() []part {
 		a.gatePart(),
 		// Handles CNIs that bypass netfilter.
 		{Tasks: []task.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.dataPlane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.dataPlane.Problems}},
+		// On a host without Kubernetes, checks the hand-written Pods against the container networks.
 		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		// Keeps the node on the VXLAN network by which it reaches cloud VIPs.
 		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
@@ -47,11 +49,11 @@ func (a *Agent) listParts() []part {
 		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
 		// Makes the pods send an ACK on their TCP connections after a failover.
 		{Tasks: []task.Task{{Name: "young connections", Run: a.prompter.Run}}},
-		a.reportsPart(),
-		a.hintsPart(),
-		{Describe: describeClusterIPs},
-		{Describe: a.retry.describe}, // shorter TCP retransmission timeouts
-		{Describe: a.fast.describe},  // the BPF fast path
+		a.reportsPart(),                // sends this node's hellos and problems to the VIPs' holders
+		a.hintsPart(),                  // advises pods that connect to a route's destination without being selected
+		{Describe: describeClusterIPs}, // notes rejected connections to a ClusterIP that a route lists
+		{Describe: a.retry.describe},   // shorter TCP retransmission timeouts
+		{Describe: a.fast.describe},    // the BPF fast path
 		// Learns the addresses of FQDN destinations.
 		{Tasks: []task.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
 	}
@@ -67,16 +69,16 @@ func (a *Agent) viewPart() part {
 	return p
 }
 
-// kernelPart writes the rules and routes to the kernel, and repairs what other software changes. Its task "wiring" tracks which
-// interface each pod has.
+// kernelPart writes the rules and routes to the kernel, and repairs what other software changes. a.loop does the writing. Kick
+// asks it for another run, and Repair does so because other software has changed an object. a.filter is the nftables side.
 func (a *Agent) kernelPart() part {
 	return part{
 		Tasks: []task.Task{
 			{Name: "reconcile", Run: func(ctx context.Context) error {
 				return a.loop.RunOn(ctx, a.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes))
 			}},
-			{Name: "wiring", Run: a.podLinks.Run},
-			{Name: "VIP probe", Run: a.vipProbe.Run},
+			{Name: "wiring", Run: a.podLinks.Run},    // tracks which interface each pod has
+			{Name: "VIP probe", Run: a.vipProbe.Run}, // finds out whether a gateway still holds a former VIP
 			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Repair) }},
 			{Name: "rule watch", Run: func(ctx context.Context) error {
 				return a.filter.Watch(ctx, func(what string) {
@@ -114,14 +116,13 @@ func (a *Agent) processPart() part {
 	}
 }
 
-// hostPart watches what other software, and a dead gateway, do to this host. The reaper removes the VIPs that a dead gateway has
-// left behind.
+// hostPart watches what other software does to this host, and cleans up after a dead gateway.
 func (a *Agent) hostPart() part {
 	return part{
 		Tasks: []task.Task{
-			{Name: "clashes", Run: a.conflict.Run},
-			{Name: "reaper", Run: a.reaper.Run},
-			{Name: "former gateway", Run: task.Infallible(a.removeLeftovers)},
+			{Name: "clashes", Run: a.conflict.Run},                            // finds other software that clashes with the rules
+			{Name: "reaper", Run: a.reaper.Run},                               // removes the VIPs that a dead gateway has left
+			{Name: "former gateway", Run: task.Infallible(a.removeLeftovers)}, // removes such a gateway's rules and routes
 			{Name: "node address", Run: func(ctx context.Context) error { return check.WatchNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
 		Problems: sources{a.conflict.Problems},
@@ -133,7 +134,8 @@ func (a *Agent) hostPart() part {
 	}
 }
 
-// gatePart works with the CNI plugin, which makes pods wait for the rules after a boot and announces new pods.
+// gatePart works with Sallyport's CNI plugin. The plugin is a "gate": after a boot, it makes pods wait for the rules. It also
+// tells the agent of each new pod.
 func (a *Agent) gatePart() part {
 	return part{
 		Tasks: []task.Task{

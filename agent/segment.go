@@ -46,7 +46,7 @@ type segmentEndpoint struct {
 	nodes   cluster.Memo[segment.Members] // caches the members until the view's nodes change; only apply uses it
 
 	mu            sync.Mutex
-	joined, found []netip.Addr // the gateways by Join and by Peers
+	joined, found []netip.Addr // the gateways' addresses, from Segment.Join and from Segment.Peers
 }
 
 func newSegmentEndpoint(cfg Config, routes *vxlan.Applier, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEndpoint, err error) {
@@ -91,8 +91,8 @@ func (e *segmentEndpoint) lookUp(ctx context.Context) {
 		if withoutPort, _, err := net.SplitHostPort(name); err == nil {
 			name = withoutPort
 		}
-		// A failed lookup is tolerable: the kernel keeps its FDB entry for a known gateway as long as that host is one of the
-		// nodes.
+		// A failed lookup is tolerable. A gateway that was found before keeps its FDB entry, as long as its host is one of the
+		// cluster's nodes.
 		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]"))
 		joined = append(joined, addrs...)
 	}
@@ -138,7 +138,7 @@ func (e *segmentEndpoint) describe(s *status.Status, _ cluster.Plan) {
 	if refused, err := e.segment.Refused(); err == nil && s.Dropped != nil {
 		s.Dropped[segment.Refused] = netfilter.Counts(refused)
 	}
-	if peers := e.cfg.Segment.Peers; peers != nil { // SortProblems also removes those that the view has reported already
+	if peers := e.cfg.Segment.Peers; peers != nil { // SortProblems also removes duplicates: the status may have these already
 		s.Problems = cluster.SortProblems(append(s.Problems, peers.Problems()...))
 	}
 	if err := e.loop.Err(); err != nil {

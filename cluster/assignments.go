@@ -28,7 +28,7 @@ type assignment struct {
 
 // Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative: from the next Update on,
 // that pod owns the addresses. If the view still shows an old pod with one of them, the old pod loses it. The usual delay for an
-// address that has moved to another interface (ReturnAfter) does not apply.
+// address that has moved to another interface (RegainAfter) does not apply.
 //
 // It is safe to call Assigned during Update.
 func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {

@@ -9,7 +9,7 @@ import (
 // A block is a CIDR of further egress IPs that moves with a VIP. Each gateway and agent gets the blocks from its own --vip
 // flag. This file lets them compare their blocks, and builds the Problems that report a difference.
 
-// Undelivered is the reason of a problem with a router that does not send a block's packets to the gateways.
+// Undelivered is a Problem's Reason if a router does not send a block's packets to the gateways.
 const Undelivered Reason = "Undelivered"
 
 // Encode encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and

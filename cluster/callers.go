@@ -9,8 +9,8 @@ import (
 // This file turns the planned callbacks (inbound connections to a VIP) into input for nftables: a lookup of the allowed source
 // CIDRs, and the DNAT to the Services' pods.
 
-// listID identifies a list of callers (the source CIDRs of a callback) by its backing array. Ports that share a list are so
-// found without comparing its elements.
+// listID identifies a list of callers (the source CIDRs of a callback) by its backing array. Callbacks that share one slice get
+// the same listID, so their CIDRs need not be compared.
 type listID struct {
 	first *netip.Prefix
 	size  int
@@ -24,7 +24,8 @@ func idOf(list []netip.Prefix) listID {
 }
 
 // CallerLists groups the callbacks that have the same VIP, route and list of callers (From). lists has the first callback of
-// each group, and index[i] is the position in lists of the group of callbacks[i].
+// each group. index[i] is the number of the group that callbacks[i] is in. If the ports 80 and 443 share their callers and port
+// 22 has others, lists has the callbacks of 80 and 22, and index is [0 0 1].
 func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []int) {
 	type key struct {
 		list  listID
@@ -45,8 +46,8 @@ func CallerLists(callbacks []PlannedCallback) (lists []PlannedCallback, index []
 // CallerClassifier returns a classifier (an nftables lookup) that matches an inbound packet if its source may connect to that
 // VIP and port. value gives the number that a match yields.
 //
-// An inbound classifier swaps the roles that its field names suggest: Sources match the packet's destination, and Targets its
-// source. A class is one list of callers, which several ports can share.
+// The classifier's fields are named for outbound packets, so their roles are swapped here. A Source is the VIP and port that the
+// packet goes to. It points to a class, which is one list of callers. Each Target of that class is a CIDR that may send.
 func CallerClassifier(name string, callbacks []PlannedCallback, value func(PlannedCallback, netip.Prefix) uint32) netfilter.Classifier {
 	out := netfilter.Classifier{Name: name, Inbound: true}
 	lists, index := CallerLists(callbacks)
@@ -67,6 +68,7 @@ func CallerClassifier(name string, callbacks []PlannedCallback, value func(Plann
 func CallbackDNAT(name string, callbacks []PlannedCallback) netfilter.LoadBalancer {
 	out := netfilter.LoadBalancer{Name: name}
 	for _, c := range callbacks {
+		// By are the endpoints. Ports with the same Group, here those of one Service, share a client's session affinity.
 		out.Ports = append(out.Ports, netfilter.BalancedPort{
 			Addr: c.VIP, Protocol: uint8(c.Protocol), Port: c.Port, By: c.Pods, Affinity: c.Affinity, Group: c.Service,
 		})

@@ -26,6 +26,8 @@ func groupPodsByRoutes(name string, plan Plan) (c netfilter.Classifier, routesOf
 	classOf, classOfSlice := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {
 		pod := &plan.Pods[i]
+		// Many pods share one slice of routes. Look that slice up by its address first, and compare its contents only if it is
+		// new.
 		id := sliceID{&pod.Routes[0], len(pod.Routes)}
 		class, known := classOfSlice[id]
 		if !known {
@@ -80,8 +82,8 @@ type sliceID struct {
 }
 
 // The tiers rank targets that overlap. A listed destination wins over one that 0.0.0.0/0 or ::/0 implies for the other address
-// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.Blocks), such as a deleted
-// route.
+// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.BlocksOnly), such as a
+// deleted route.
 const (
 	_ = iota // listed destinations
 	impliedTier

@@ -10,7 +10,7 @@ import (
 
 // Helm, Argo CD and editors replace a route by deleting it and creating it again, perhaps with another name. In between,
 // its pods would use the node's IP. A node therefore drops their new connections to the route's destinations for a while.
-// A route that stays deleted looks the same, so its pods get to use the node's IP only after that while.
+// The node cannot tell whether a route will come back, so it does the same for a route that is deleted for good.
 
 // DeletedRouteBlocksFor is how long a node blocks the destinations of a deleted route.
 const DeletedRouteBlocksFor = 30 * time.Second
@@ -24,13 +24,15 @@ const DeletedRouteBlocksFor = 30 * time.Second
 //   - Route.Created is when the route was deleted.
 //   - Route.FailOpen means that the route is in its second phase.
 //   - Routes have no VIPs, and addresses in place of FQDNs.
-//   - Pods has the terminating pods of the second phase. It also has the hand-written Pods (those without a UID) from the time
-//     of the deletion, because they may have been in the route's deleted file. Namespaces has the Namespaces of those.
+//   - Pods has the terminating pods of the second phase.
+//   - Pods also has the hand-written Pod manifests of a plain host, which have no UID, as they were at the deletion. They may
+//     have been in the same file as the route, and so be deleted too. Namespaces has their Namespaces.
 type DeletedRoutes Snapshot
 
-// Follow returns the deleted routes after the node's cluster state has changed from before to now, at the time at.
+// Follow returns v updated for a change of the node's cluster state. before and now are the old and the new state, and at is the
+// present time.
 func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes {
-	// gone are the routes that only before has. withMissing appends those to now.Routes.
+	// gone are the newly deleted routes. withMissing appends them to now.Routes, and the slice expression keeps only that tail.
 	gone := withMissing(now.Routes, before.Routes, func(r Route) string { return r.Name })[len(now.Routes):]
 	if len(v.Routes)+len(gone) == 0 {
 		return DeletedRoutes{}
@@ -50,6 +52,7 @@ func (v DeletedRoutes) Follow(before, now Snapshot, at time.Time) DeletedRoutes 
 			r.FailOpen = true // the second phase begins
 			v.Pods = withMissing(r.terminatingPods(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
 		}
+		// Keep the route in its first phase, and in the second for as long as it has terminating pods.
 		if !r.FailOpen || len(r.terminatingPods(v.Pods, now.Namespaces)) > 0 {
 			kept = append(kept, r)
 		}
@@ -85,7 +88,8 @@ func addressesOf(resolved []Destination) []Destination {
 	return all
 }
 
-// isReplacedBy reports whether a resolved route is the deleted one again, with its name or with another.
+// isReplacedBy reports whether next is the deleted route r, created again. It is if it has the same name. It also is if it fails
+// closed and has the same selectors and destinations. next must have addresses in place of FQDNs.
 func (r *Route) isReplacedBy(next Route) bool {
 	return next.Name == r.Name || (!next.FailOpen && reflect.DeepEqual(next.NamespaceSelector, r.NamespaceSelector) &&
 		reflect.DeepEqual(next.PodSelector, r.PodSelector) && reflect.DeepEqual(addressesOf(next.Destinations), r.Destinations))
@@ -95,6 +99,7 @@ func (r *Route) isReplacedBy(next Route) bool {
 // may then run for minutes.
 func (r *Route) terminatingPods(pods []Pod, namespaces []Namespace) []Pod {
 	sel := newSelection([]*Route{r}, namespaces, new(problems))
+	// sel.class(p).all lists the routes that select p, which can only be r.
 	return filter(pods, func(p *Pod) bool { return p.Terminating && !p.Ended && len(sel.class(p).all) > 0 })
 }
 
@@ -120,8 +125,9 @@ func (v DeletedRoutes) selectingRoutes(now Snapshot) []Route {
 	})
 }
 
-// WithBlockingRoutes returns the plan for the node's rules, which is the only plan that has the deleted and the invalid routes.
-// They have PlannedRoute.Blocks set, so the node drops their traffic. base is the ordinary plan that b has built from now.
+// WithBlockingRoutes returns the plan from which the node's rules are made. Unlike any other plan, it also has the deleted and
+// the invalid routes. They are marked BlocksOnly, so the node drops their traffic. base is the ordinary plan, which b has built
+// from the cluster state now.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
 	routes := v.selectingRoutes(now)
 	for _, r := range now.Invalid {

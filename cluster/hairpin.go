@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Hairpin has the callbacks, a VIP's ports for inbound connections, to which one node's own pods may connect, in one address
-// family. The node's agent DNATs these connections, so they never reach the holder. If they went through the holder, an endpoint
-// on the client's node would reply to the client directly, from the wrong address.
+// Hairpin describes the connections from one node's own pods to a VIP, in one address family. Pods may connect to a callback: a
+// port of a VIP that a Service answers. The node's agent DNATs these connections, so they never reach the holder. If they went
+// through the holder, an endpoint on the client's node would reply to the client directly, from the wrong address.
 type Hairpin struct {
 	Ranges    []netip.Prefix    // the node's pod ranges, for pods that are not known yet
 	Pods      []netip.Addr      // the node's pods, sorted
-	Callbacks []PlannedCallback // From has only CIDRs that concern the node's pods
+	Callbacks []PlannedCallback // those that the pods may connect to; From is narrowed to the node's pods
 }
 
-// Hairpin returns the callbacks of one family's plan that a node's pods may connect to. A pod may connect to a port if the
-// allowed sources include the pod's address, or an address of its node, to which the pod is masqueraded.
+// Hairpin returns the Hairpin of a node. p must be the plan of one address family. A pod may connect to a callback if the allowed
+// sources (From) include the pod's address. An address of its node counts too, because pods are masqueraded to it.
 func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairpin {
 	out := Hairpin{Ranges: podRanges.Ranges, Pods: podRanges.Known}
 	if len(p.Callbacks) == 0 {
@@ -33,7 +33,7 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 	}
 	pods = normalize(pods)
 	// Many ports share one list of allowed sources. Narrow each list once to the node's pods, and then give it to its ports.
-	lists, index := CallerLists(p.Callbacks)
+	lists, index := CallerLists(p.Callbacks) // one callback for each distinct list; index maps each callback to its entry
 	for i, c := range lists {
 		if slices.ContainsFunc(own, func(a netip.Addr) bool { return inRanges(c.From, a) }) {
 			lists[i].From = pods
@@ -49,8 +49,8 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 	return out
 }
 
-// MayHairpin reports whether the sources that a route's callbacks allow include a node, its pod ranges or one of the pods. Only
-// then does the node's agent need the Services.
+// MayHairpin reports whether any of a node's pods could connect to a callback. Only then does the node's agent need the Services.
+// That is so if a callback's allowed sources include an address of the node, a part of its pod CIDRs, or one of its pods.
 func MayHairpin(routes []Route, node Node, pods []Pod) bool {
 	for _, r := range routes {
 		for _, c := range r.Callbacks {

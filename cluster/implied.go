@@ -42,8 +42,10 @@ func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 					except = append(slices.Clip(except), netip.PrefixFrom(addr, addr.BitLen()))
 				}
 			}
+			// position is the place of the /0 in the spec, counted from 1, so that messages can name its field.
 			all = append(all, Destination{CIDR: cidr, Except: normalize(except), Ports: d.Ports, position: cmp.Or(d.position, i+1), implied: true})
 		}
+		// ::/0 implies all of IPv4 but the private ranges. 0.0.0.0/0 implies global IPv6, and the NAT64 form of itself.
 		if v6 {
 			add(netip.PrefixFrom(netip.IPv4Unspecified(), 0), privateIPv4)
 			continue
@@ -65,11 +67,14 @@ func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
 }
 
 // planImplied returns the route's implied destinations that are usable. They must pass the same check against the cluster's own
-// addresses (own) as listed ones. That check's problems are discarded, because they advise editing a destination that is not in
-// the spec. pods are the pod addresses outside own. If an implied destination contains one, planImplied reports that.
+// addresses (own) as listed ones. That check's problems are discarded, because they would advise editing a destination that is
+// not in the spec.
+//
+// pods are the pod addresses that lie outside own. If an implied destination contains one of them, planImplied adds a problem to
+// found, but keeps the destination.
 func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) (planned []Destination) {
 	for _, d := range r.implied(apiServers) {
-		d.excluded = within(own.ranges, d.CIDR)
+		d.excluded = within(own.ranges, d.CIDR) // the cluster's own ranges inside the destination
 		if _, usable := own.reserved.check(r, 0, d, nil, new(problems)); !usable {
 			continue
 		}

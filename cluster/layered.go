@@ -21,21 +21,22 @@ import (
 // single lookup.
 const minClassesToShare = 16
 
-// LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class.
+// LayeredClassifier is like Classifier, but stores the destinations of widely used routes once instead of once per class. value
+// gives the result of a lookup that matches a route.
 func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c, routeSets := groupPodsByRoutes(name, plan) // routeSets has each distinct set of routes of a pod
-	setsWithRoute := make([]int, len(plan.Routes))
+	c, routeSets := groupPodsByRoutes(name, plan)  // each distinct set of routes that some pod has, as indexes into plan.Routes
+	setsWithRoute := make([]int, len(plan.Routes)) // by route: how many of those sets have it
 	for _, routes := range routeSets {
 		for _, r := range routes {
 			setsWithRoute[r]++
 		}
 	}
-	add := func(targets []rankedTarget) int {
+	add := func(targets []rankedTarget) int { // adds a class, and returns its index
 		c.Classes = append(c.Classes, plainTargets(targets))
 		return len(c.Classes) - 1
 	}
-	commons := map[string]*commonClass{}
-	sources := make([]netfilter.Source, len(routeSets))
+	commons := map[string]*commonClass{}                // by the set of common routes
+	sources := make([]netfilter.Source, len(routeSets)) // the one or two classes of each set of routes
 	for i, routes := range routeSets {
 		isCommon := func(r int) bool { return setsWithRoute[r] >= minClassesToShare }
 		if !slices.ContainsFunc(routes, isCommon) {
@@ -69,7 +70,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 			sources[i].Class = add(rankedTargets(plan, routes, value))
 		}
 	}
-	// So far each pod's Class is an index into routeSets.
+	// c.Sources has the pods. So far, each one's Class is an index into routeSets. Replace it by the classes of that set.
 	for i := range c.Sources {
 		s := &c.Sources[i]
 		s.Class, s.Fallback = sources[s.Class].Class, sources[s.Class].Fallback
@@ -79,7 +80,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 
 // commonClass has the targets of a set of common routes.
 type commonClass struct {
-	class  int
+	class  int                      // its index in the classifier's Classes
 	sorted []rankedTarget           // by address, and then the widest first
 	tiers  map[netip.Prefix][]uint8 // the Tier of each target, by CIDR
 	bits   []int                    // the prefix lengths, sorted
@@ -107,11 +108,12 @@ type overlap struct {
 	inside []rankedTarget
 	// mayGoFirst means that the common class may be looked up first, because no own target wins over a common one.
 	mayGoFirst bool
-	// mayGoSecond means that the common class may be looked up second, once the targets in inside are copied to the own class.
-	// For that, no common target that contains an own target may win over it, or over one of the copies.
+	// mayGoSecond means that the common class may be looked up second, if the own class gets copies of the list inside. It is
+	// false if a wider common target, such as 10.0.0.0/8, would win over an own 10.1.0.0/16, or over a copy within that /16.
 	mayGoSecond bool
 }
 
+// overlapWith works out in which orders the common class and a class with the targets own may be looked up.
 func (l *commonClass) compare(own []rankedTarget) overlap {
 	found := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {

@@ -17,17 +17,17 @@ type MissingAddrs struct {
 
 // WithBlockingRoutes returns a copy of the plan that guards against connections to the missing addresses. The node's rules are
 // built from that copy. It makes two changes:
-//   - A fail-closed route with an awaited hostname gets AwaitsAddrs: see AddAwaiting.
+//   - A fail-closed route with an awaited hostname is marked AwaitsAddrs, so that AddAwaiting blocks its pods.
 //   - A route with evicted addresses gets a companion, NAME/evicted, that rejects its pods' connections to them.
 func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
 		return plan
 	}
 	plan.Routes = slices.Clone(plan.Routes)
-	// view.resolved returns the routes with each hostname replaced by its addresses in view.Names. Give it only the evicted
-	// addresses. Names is keyed by VIP, but resolved merges all VIPs' entries, so any key will do.
+	// Find each route's evicted addresses. view.resolved replaces the routes' hostnames by their addresses in view.Names, so put
+	// only the evicted ones there. Names is keyed by VIP, but resolved merges all VIPs' entries, so the zero Addr will do.
 	view.Names = Names{{}: m.Evicted}
-	isInternal := view.IsInternalFunc()
+	isInternal := view.IsInternalFunc() // reports whether an address is inside the cluster
 	evicted := map[string][]Destination{}
 	for _, r := range view.resolved() {
 		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !isInternal(d.CIDR.Addr()) })
@@ -37,7 +37,7 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 		plan.Routes[i].AwaitsAddrs = len(m.awaitedBy(r)) > 0
 		if len(evicted[r.Name]) > 0 {
 			rejecting[i] = len(plan.Routes)
-			// With Blocks and Rejects, the node rejects the connections to these destinations that no other route matches.
+			// With BlocksOnly and Rejects, the node rejects the connections to these destinations that no other route matches.
 			plan.Routes = append(plan.Routes, PlannedRoute{
 				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, BlocksOnly: true, Rejects: true,
 			})
@@ -75,9 +75,11 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	return found
 }
 
-// AddAwaiting blocks the pods of the routes that wait for a hostname's addresses, since any external address might be one of
-// those. It adds them to r, which lists the pods whose traffic out of the cluster the node drops. If there are such pods, it also
-// adds the node's pod CIDRs, because a pod that is not known yet may have the same route. plan must be of one address family.
+// AddAwaiting adds to r the pods whose route still waits for a hostname's addresses. The node drops all traffic from r's pods out
+// of the cluster. That is necessary here, because any external address might belong to the hostname.
+//
+// If there are such pods, it also adds the node's pod CIDRs, because a pod that is not known yet may have the same route. plan
+// must be of one address family.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.AwaitsAddrs && r.Pods > 0 }) {
 		return

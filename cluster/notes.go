@@ -26,8 +26,8 @@ func Notes(s Snapshot) []Problem {
 	for i := range s.Routes {
 		r := &s.Routes[i]
 		var blocked []string              // the CIDRs of a family in which the route has no VIP
-		families := map[bool]bool{}       // of the route's CIDRs; the key is true for IPv6
-		hosts, everything := false, false // the route has an FQDN destination; it has 0.0.0.0/0 or ::/0
+		families := map[bool]bool{}       // the address families of the route's CIDRs; the key is true for IPv6
+		hosts, everything := false, false // a default CIDR is 0.0.0.0/0 or ::/0
 		for _, d := range r.Destinations {
 			if hosts = hosts || d.Host != ""; d.Host != "" {
 				continue
@@ -47,6 +47,8 @@ func Notes(s Snapshot) []Problem {
 			found.add(routeObject(r.Name), "spec.destinations", OneFamily,
 				"blocked for the route's pods, because the route has no %s VIP: %s; dual-stack clients fall back to the other address family at once", lacks, strings.Join(blocked, ", "))
 		}
+		// If the pods have both families and the route lists only one, say what happens to the other. found.bypass is found.add
+		// for a note about traffic that leaves without the VIP.
 		if dual && len(families) == 1 && !hosts {
 			has, lacks := "IPv4", "IPv6"
 			if families[true] {
@@ -78,11 +80,12 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 	}
 	var ignored problems // Build reports these
 	sel := newSelection(byPrecedence(s.Routes, &ignored), s.Namespaces, &ignored)
-	// selects says of each route whether it selects a pod. A pod whose Namespace is unknown counts as permitted.
+	// selects says of each route whether it selects a pod. That takes a matching podSelector, and a namespace that the route
+	// admits. A pod whose Namespace is unknown counts as admitted.
 	selects := make([]bool, len(sel.routes))
 	for i := range s.Pods {
 		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.podMatch(s.Pods[i].Labels)
-		for _, r := range sel.matchedRoutes[choice] {
+		for _, r := range sel.matchedRoutes[choice] { // the routes whose podSelector matches the pod
 			selects[r] = selects[r] || !ns.known || sel.admitted(ns, r)
 		}
 	}

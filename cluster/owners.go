@@ -35,8 +35,8 @@ func ownersOf(pods []Pod, only map[netip.Addr]bool) Owners {
 	return s
 }
 
-// assign gives each address to its eligible pods. s is changed only at the end, so eligible sees s as it was before the
-// call.
+// assign gives each address to those of its pods for which eligible is true. It skips the pods that have ended (phase Succeeded
+// or Failed). s is changed only at the end, so eligible sees s as it was before the call.
 func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod, netip.Addr) bool) {
 	assigned := map[netip.Addr]Owner{}
 	var shared map[netip.Addr][]string
@@ -70,8 +70,8 @@ func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod,
 	maps.Copy(s, assigned)
 }
 
-// Follow updates s for the change of the pods from before to now. It is cheap if few of them differ. It returns the former
-// owners of the addresses that changed or lost their owner.
+// Update changes s from the owners of the pods in before to the owners of those in now. It is cheap if few pods differ. It
+// returns the former owners of the addresses that changed or lost their owner.
 func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	touched := map[netip.Addr]bool{}
 	touch := func(pods []Pod, i int) {
@@ -131,8 +131,8 @@ func AddrsOf(pods []Pod) []netip.Addr {
 	return addrs
 }
 
-// Ended reports whether the address had an owner in before and no longer has the same one. If before is nil, the earlier owners
-// are unknown, and Ended reports whether the address has no owner now.
+// OwnershipEnded reports whether the address had an owner in before, and has another or none now. If before is nil, the earlier
+// owners are unknown. The result is then true if the address has no owner now.
 func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 	if before == nil {
 		return s[addr] == Owner{}
@@ -141,7 +141,7 @@ func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 	return owner != Owner{} && owner != s[addr]
 }
 
-// EndedAddrs returns the addresses for which Ended is true. It returns none if before is nil.
+// EndedAddrs returns the addresses for which OwnershipEnded is true. It returns none if before is nil.
 func (s Owners) EndedAddrs(before Owners) []netip.Addr {
 	var over []netip.Addr
 	for addr, owner := range before {

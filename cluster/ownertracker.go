@@ -32,8 +32,8 @@ type PodLink struct {
 	// Routed is true if the address has a host route to the interface. Otherwise the interface is a bridge port, and the bridge
 	// forgets the address when the pod has been silent.
 	Routed bool
-	// Learned is true if the interface is known only because BPF programs have seen the pod's packets on it, as with Cilium. The
-	// programs watch only the pods that the agent knows. So the address may be in use although NodeNetwork lacks it.
+	// Learned is true if only BPF programs show the interface, because they have seen the pod's packets on it, as with Cilium.
+	// Those programs watch only the pods that the agent knows. So such an address may be in use although NodeNetwork lacks it.
 	Learned bool
 }
 
@@ -65,18 +65,21 @@ type OwnerUpdate struct {
 	RecheckIn time.Duration
 }
 
-// ReturnAfter is how long a pod waits to regain an address that has reappeared on another interface. Either the pod's sandbox was
-// recreated, or a new pod has the address. If the API still shows the old pod after this time, it was the sandbox.
+// RegainAfter is how long a pod waits to regain an address that has reappeared on another interface. Either the pod's sandbox was
+// recreated, or a new pod has the address. If the API still shows the old pod after this time, the sandbox was recreated.
 const ReturnAfter = 10 * time.Second
 
-// UnseenAfter is the wait instead of ReturnAfter if NodeNetwork does not show the address at all, as after a boot. With some CNIs
-// it never shows any.
+// RegainUnseenAfter replaces RegainAfter if NodeNetwork does not show the address at all, as after a boot. With some CNIs,
+// NodeNetwork never shows a pod's address.
 const UnseenAfter = time.Minute
 
 // Update compares the pods of the cluster state with the node's network, and returns the pods without the addresses that they
-// have lost. For an address that the network has never shown, Update trusts the cluster state. live means that the pods are the
-// API server's current ones, and not a saved copy. If live is false, no pod regains its address on another interface.
+// have lost. For an address that the network has never shown, Update trusts the cluster state.
+//
+// podsAreCurrent means that the pods come from the API server, and not from a saved copy. If it is false, no pod regains its
+// address on another interface.
 func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now time.Time) OwnerUpdate {
+	// First take in the addresses that the CNI plugin has reported.
 	t.applyAssignments(pods, now)
 	var out OwnerUpdate
 	links, gone := make(map[PodIP]PodLink, len(t.links)), map[PodIP]*lostAddr{}
@@ -109,7 +112,7 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now ti
 			case wasLost && loss.replaced: // another pod has the address, so the loss is final
 			case p.isHandWritten(): // the next container has the same routes, so only the home changes
 				// A hand-written Pod object stands for any container with the address, so it never loses the address. Its
-				// link is the interface of the current container.
+				// link, or "home", is the interface of the current container.
 				if seen {
 					link = currentLink
 				}
@@ -127,8 +130,8 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now ti
 				if !seen {
 					after = UnseenAfter
 				}
-				// Regaining needs the API server's current pods, and a pod that is not terminating. The network must also show
-				// the address, except where it may never do so: after a boot (loss.link is zero), or with a Learned interface.
+				// The pods must be current, and this one must not be terminating. The network must also show the address
+				// (seen). That is waived where it may never do so: after a boot (loss.link is zero), or for a Learned link.
 				if (seen || loss.link == PodLink{} || loss.link.Learned) && live && !p.Terminating {
 					left := after - now.Sub(loss.since)
 					if left <= 0 {

@@ -28,7 +28,7 @@ func (c podAddr) routes() []int {
 // nonPodAddrs maps the addresses that can never be a pod's own to their owner: a Node, or "a VIP".
 type nonPodAddrs map[netip.Addr]string
 
-// newNonPodAddrs takes the VIPs that routes use, and the known ones, which the gateways are configured with.
+// newNonPodAddrs collects the nodes' addresses, the VIPs that routes use (vips), and those that the gateways are configured with.
 func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddrs {
 	f := nonPodAddrs{}
 	for _, v := range slices.Concat(vips, known) {
@@ -36,8 +36,8 @@ func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddr
 	}
 	for _, n := range nodes {
 		for _, a := range n.Addrs {
-			// If two nodes have one address, which nodesOf reports, the lower name wins, so that the order of the map does not
-			// matter.
+			// Two nodes may have one address by mistake, which nodesOf reports. The name that sorts first then wins, so that
+			// the result does not depend on the order of the map.
 			if what := nodeObject(n.Name).String(); f[a] == "" || f[a] == "a VIP" || what < f[a] {
 				f[a] = what
 			}
@@ -60,7 +60,8 @@ func (f nonPodAddrs) describe(a netip.Addr) string {
 }
 
 // podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod. It also reports
-// mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP.
+// mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP. s.found collects those Problems. Its
+// methods bypass and drop name a Problem's effect on the traffic.
 func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 	addrs := make([]podAddr, 0, len(pods))
 	for i := range pods {
@@ -68,13 +69,14 @@ func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 		if p.Ended {
 			continue
 		}
-		if p.MisspeltKey != "" { // an annotation whose key resembles ours
+		if p.MisspeltKey != "" { // the pod has an annotation that looks like a typo of sallyport.dev/egress-routes
 			s.reportMisspeltKey(podObject(p), p.MisspeltKey)
 		}
-		if p.Labels[annotation] != "" && !p.Annotated { // our annotation, written as a label
+		if p.Labels[annotation] != "" && !p.Annotated { // sallyport.dev/egress-routes is a label instead of an annotation
 			s.reportLabel(podObject(p))
 		}
-		// c.all are the pod's routes, and c.unusable the routes in its annotation that it cannot use.
+		// A class is the result of route selection, shared by similar pods. c.all are the pod's routes, and c.unusable the
+		// routes in its annotation that it cannot use.
 		c := s.class(p)
 		for _, w := range c.unusable {
 			s.report(podObject(p), p.Namespace, w)
@@ -137,6 +139,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 	}
 	counted := map[podRoute]bool{} // so that a pod with several addresses counts once for a route
 	for len(addrs) > 0 {
+		// Take the next run of equal addresses. Its pods are the address's claimants, and usually there is only one.
 		n := 1
 		for n < len(addrs) && addrs[n].addr == addrs[0].addr {
 			n++

@@ -6,8 +6,9 @@ import (
 	"sort"
 )
 
-// PodFilter decides which pods a gateway must keep in memory, so that it need not keep all pods of the cluster. Build must give
-// the same selected pods, inbound connections (callbacks), Problems and Notes as with all pods. For that, it needs:
+// PodFilter decides which pods a gateway must keep in memory, so that it need not keep all pods of the cluster. The function
+// Build turns the kept pods into the gateway's plan. Its result must be the same as with all pods: the same selected pods,
+// inbound connections (callbacks), Problems and Notes. For that, the gateway keeps:
 //   - the pods for which Needs is true,
 //   - the pods at Snapshot.ReferencedAddrs,
 //   - one example pod for each Fact, such as "pods are dual-stack",
@@ -19,7 +20,7 @@ type PodFilter struct {
 	callbacks    bool // a route allows inbound connections
 	namespaces   []Namespace
 	sel          *selection // matches pods against the routes' selectors
-	nonPodLabels []string   // keys in podSelectors that pods usually lack; see reportForeignLabels
+	nonPodLabels []string   // keys that a podSelector requires, but that are a namespace's or Cilium's, not a pod's
 
 	ownCIDRs     reserved // the cluster's own CIDRs
 	destinations []Destination
@@ -41,14 +42,14 @@ type factKind int
 const (
 	anyPod factKind = iota
 	dualStackPod
-	foreignLabel  // a pod has the label PodFilter.nonPodLabels[n]
+	foreignLabel  // a pod has the label PodFilter.foreignLabels[n]
 	addressedPod  // a pod has an address of n bits; the check of rp_filter needs one such address
 	localPod      // a pod on this node has an address of n bits; the pods' MTU is read from such a pod
 	inDestination // a pod's address is in a destination, in the interval that ends at PodFilter.bounds[n]
 )
 
-// NamedInProblem reports whether a Problem's message names the fact's example pod. Build names the pod with the lowest address,
-// so that pod must be the example.
+// NamedInProblem reports whether the fact causes a Problem whose message names a pod. Of all pods that show the fact, Build names
+// the one with the lowest address. So the gateway must keep that pod as the example, and not just any.
 func (f Fact) NamedInProblem() bool { return f.kind == inDestination }
 
 // NewPodFilter returns the PodFilter of the gateway on a node. It depends only on the Snapshot's Routes, Namespaces, Nodes and
@@ -66,7 +67,7 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 				return cure == "" || slices.Contains(c.nonPodLabels, key)
 			})...)
 		}
-		// A route to all of one address family implies the other family's public addresses as destinations.
+		// If a route lists 0.0.0.0/0, it also matches the public IPv6 addresses, and vice versa. Those are "implied".
 		for _, d := range slices.Concat(r.Destinations, r.implied(nil)) {
 			if d.Host != "" {
 				continue
@@ -82,11 +83,11 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 	return c
 }
 
-// maxCachedClasses bounds the caches of PodFilter.sel. A class is the result of matching a pod: its routes. The caches would grow
-// for ever if a selector looks at a label with ever new values, such as a Job's name.
+// maxCachedClasses bounds the caches of PodFilter.sel. A class is the cached result for pods that look the same to the routes. It
+// has their routes. The caches would grow for ever if a selector looks at a label with ever new values, such as a Job's name.
 const maxCachedClasses = 1 << 15
 
-// Needs reports whether the pod is selected, has a Problem of its own, or may call a VIP from the gateway's node.
+// Needs reports whether the gateway must keep the pod for its own sake, and not just as an example of a Fact.
 func (c *PodFilter) Needs(p *Pod) bool {
 	if len(c.sel.classes) > maxCachedClasses {
 		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
@@ -94,7 +95,7 @@ func (c *PodFilter) Needs(p *Pod) bool {
 	class := c.sel.class(p)
 	// A pod is needed if:
 	//   - it has a route (class.all),
-	//   - it asks for a route wrongly: for an unusable one, with a misspelt key, or by a label in place of the annotation,
+	//   - it has a Problem: its annotation names an unusable route, has a misspelt key, or is written as a label,
 	//   - it is on this node, and so may connect to a VIP for which a route allows inbound connections, or
 	//   - a podSelector matches it, but its Namespace is unknown.
 	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||

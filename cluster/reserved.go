@@ -70,16 +70,16 @@ func (r reserved) containing(addr netip.Addr) (reservedRange, bool) {
 	return reservedRange{}, false
 }
 
-// check reports what is wrong with d, the i-th destination of the route, and normalizes its exceptions. It returns false if
-// nothing of d is left. pods are the pod addresses outside every reserved range.
+// check validates d, the route's destination at index i, and adds its problems to found. It returns d with its exceptions
+// normalized, and false if no address of d can ever match. pods are the pod addresses that lie in no reserved range.
 func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, found *problems) (Destination, bool) {
 	problem := func(reason Reason, format string, args ...any) {
 		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		advice := "remove it"
-		// A partner may have addresses inside the CNI's pod address pool, but a destination there may have 256 addresses at
-		// most.
+		// A destination may lie inside the CNI's pod address pool, but only if it has at most 256 addresses. Say so if this one
+		// is wider, because it may be a real partner.
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
 			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
 		}
@@ -87,7 +87,7 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 		return d, false
 	}
 	d.Except = normalize(d.Except)
-	if fullyExcepted(d.CIDR, d.Except, d.excluded) {
+	if fullyExcepted(d.CIDR, d.Except, d.excluded) { // d.excluded has the cluster's own ranges inside d.CIDR
 		problem(Misconfigured, "nothing is left of %s after its exceptions and the cluster's own addresses are excluded: remove it, or shorten except", d.text())
 		return d, false
 	}
@@ -110,7 +110,7 @@ func normalize(ps []netip.Prefix) []netip.Prefix {
 	return outermost(slices.SortedFunc(slices.Values(ps), netip.Prefix.Compare), func(p netip.Prefix) netip.Prefix { return p })
 }
 
-// outermost drops, in place, the sorted ranges that lie inside others.
+// outermost drops the ranges that lie inside others. Its input must be sorted, and is changed in place.
 func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	kept := sorted[:0]
 	for _, r := range sorted {
@@ -121,9 +121,10 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	return kept
 }
 
-// fullyExcepted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range. It stops
-// at the first address that no exception covers. Building a set of addresses for each destination, as with go4.org/netipx,
-// would take time in proportion to destinations times nodes, because the exceptions include every node.
+// fullyExcepted reports whether the lists of exceptions together cover all of whole. Each list must be normalized.
+//
+// It stops at the first address that no exception covers. Building a set of addresses for each destination, as with
+// go4.org/netipx, would take time in proportion to destinations times nodes, because the exceptions include every node.
 func fullyExcepted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
 	for next := whole.Addr(); whole.Contains(next); {
 		in, excepted := rangeOf(next, lists...)

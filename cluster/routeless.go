@@ -11,15 +11,15 @@ import (
 // cannot tell which destinations the pod meant to reach through a VIP, so it drops all their traffic out of the cluster.
 type Routeless struct {
 	Pods []netip.Addr // sorted
-	// Ranges are the node's pod CIDRs. They are set only while a routeless pod has no known address yet, because any unknown
-	// sender in them may then be that pod.
+	// Ranges is set while one of these pods has no known address yet. It has the node's pod CIDRs, because any unknown sender in
+	// them may be that pod.
 	Ranges []netip.Prefix
 	// Outside matches the addresses outside the cluster. Its Value is 1, because only the fact of a match counts. It is set
 	// only if Any is true.
 	Outside netfilter.Target
-	// InPool covers the partners that Outside misses because their addresses are in the CNI's pod address pool
-	// (Snapshot.PodPool). A pool such as Cilium's 10.0.0.0/8 can have both pods and partners. A packet to it counts as going to
-	// a partner only if the node masquerades it.
+	// InPool matches the CNI's pod address pool (Snapshot.PodPool), which Outside leaves out. A wide pool, such as Cilium's
+	// 10.0.0.0/8, can contain partners as well as pods. A packet to the pool is dropped only if the node masquerades it, which
+	// shows that it goes to a partner.
 	InPool []netfilter.Target
 	// APIServers stay reachable wherever they are.
 	APIServers []netip.AddrPort
@@ -53,8 +53,8 @@ func NewRouteless(s Snapshot, buildProblems []Problem, v6 bool, podRanges Unknow
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	r.Outside, r.InPool = outsideCluster(s, v6, podRanges), nil
-	// An InPool target is the pool, except the addresses that are known to be the cluster's own. outsideCluster finds those,
-	// but would count the pool itself among them. So remove the pool from the local copies of podRanges and s.
+	// An InPool target is the pool without the cluster's known addresses, such as those of nodes and pods. outsideCluster lists
+	// those in its Except, but would list the pool too. So first remove the pool from podRanges and s, which are copies.
 	pools := s.PodPool
 	podRanges.Ranges = filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
 	s.PodPool = nil
@@ -97,7 +97,7 @@ func outsideCluster(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.T
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	// A pod CIDR that is the CNI's whole pool may contain partners. InternalRanges has the pool without them.
+	// Skip a pod CIDR that is the CNI's whole pool, because it may contain partners. s.InternalRanges adds the pool without them.
 	ownPodCIDRs := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) })
 	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), ownPodCIDRs)) {
 		if r.Addr().Is6() == v6 {

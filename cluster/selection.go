@@ -7,12 +7,16 @@ import (
 	"strings"
 )
 
-// selection finds the routes of pods. A pod has a route if two things hold: the route's namespaceSelector admits the pod's
-// namespace, and either an annotation names the route or its podSelector matches.
+// selection finds the routes of pods. A pod has a route if two things hold:
+//   - The route's namespaceSelector admits the pod's namespace.
+//   - The route's podSelector matches, or the annotation sallyport.dev/egress-routes names the route. A pod without that
+//     annotation uses its namespace's.
 //
 // There can be very many pods, so equal pods form a class, which is evaluated once. Pods are equal if they have the same
-// namespace, the same annotation, and match the same podSelectors. Routes are also indexed by one label that their selector
-// requires, so that most need not be tested at all. A route is identified by its index in routes.
+// namespace, the same annotation, and match the same podSelectors.
+//
+// There can be many routes too, so each is indexed by the first label that its selector requires. A route for app=shop,tier=web
+// is tested only against pods that have app=shop. A route is identified by its index in routes.
 type selection struct {
 	routes []*Route
 	byName map[string]int
@@ -36,14 +40,14 @@ type selection struct {
 
 	missingRouteMentions map[string][]mention // the annotations that name a missing route, by that name
 
-	keyBuffer []byte // scratch buffer of podMatch
+	keyBuffer []byte // scratch buffer of podMatchIndex
 }
 
 type namespace struct {
 	Namespace
 	index  int32
 	known  bool      // the cluster state has the Namespace object, and so its labels
-	admits []verdict // by route
+	admits []verdict // by route: whether it admits this namespace; filled in on demand
 }
 
 // verdict says whether a route admits a namespace.
@@ -58,7 +62,7 @@ const (
 // classKey identifies a class by three indexes: namespace.index, one into annotationNames, and one into matchedRoutes.
 type classKey struct{ namespace, annotation, podMatch int32 }
 
-// noAnnotation is the annotation of a pod that has none: its namespace's applies.
+// noAnnotation is the annotationIndex of a pod that has no annotation, so that its namespace's applies.
 const noAnnotation = -1
 
 // class is the result for one class of pods: their routes, and the names in their annotation that cannot be used.
@@ -122,7 +126,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			s.reportMisspeltKey(namespaceObject(name), ns.MisspeltKey)
 		}
 		if !ns.Annotated {
-			if ns.Labels[annotation] != "" { // the user has set a label instead of the annotation
+			if ns.Labels[annotation] != "" { // if the user has set a label with the annotation's key
 				s.reportLabel(namespaceObject(name))
 			}
 			continue
@@ -155,8 +159,8 @@ func (n Namespace) sortKey() string {
 	return b.String() + strconv.FormatBool(n.Annotated) + n.Annotation
 }
 
-// namespace returns the named namespace. One that is not in the cluster state has no known labels, so only a route for every
-// namespace admits it.
+// namespace returns the named namespace. If the cluster state lacks it, its labels are unknown, and only a route with an empty
+// namespaceSelector admits it.
 func (s *selection) namespace(name string) *namespace {
 	ns := s.namespaces[name]
 	if ns == nil {
@@ -169,8 +173,8 @@ func (s *selection) namespace(name string) *namespace {
 // admitted reports whether the route admits the namespace's pods.
 func (s *selection) admitted(ns *namespace, route int) bool {
 	if ns.admits == nil {
-		// This is the first use of the namespace. Every route that requires labels starts as notAdmitted. If the namespace has
-		// the route's first label, the route may match after all, and is evaluated below when it is asked for.
+		// On the first use of the namespace, rule out most routes at once. Every route that requires labels starts as
+		// notAdmitted. It becomes unevaluated only if the namespace has the route's first label.
 		ns.admits = slices.Clone(s.initialVerdicts)
 		for key, value := range ns.Labels {
 			for _, r := range s.routesByNamespaceLabel[label{key, value}] {
@@ -187,7 +191,7 @@ func (s *selection) admitted(ns *namespace, route int) bool {
 	return ns.admits[route] == admitted
 }
 
-// annotation parses a value of the annotation, once, and returns its index into annotationNames.
+// annotationIndex parses a value of the annotation, once, and returns its index into annotationNames.
 func (s *selection) annotation(value string) int32 {
 	i, ok := s.annotations[value]
 	if !ok {
@@ -236,8 +240,8 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 	}
 }
 
-// podMatch returns the index into matchedRoutes of the routes whose podSelector matches the labels. The result is cached by the
-// values of the labels that any podSelector looks at.
+// podMatchIndex finds the routes whose podSelector matches the labels, and returns that list's index in matchedRoutes. The result
+// is cached by the values of the labels that any podSelector looks at.
 func (s *selection) podMatch(labels map[string]string) int32 {
 	// Build the cache key: LENGTH:VALUE for each label key that the pod has, and "-" for each that it lacks.
 	s.keyBuffer = s.keyBuffer[:0]

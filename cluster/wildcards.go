@@ -2,10 +2,11 @@ package cluster
 
 import "slices"
 
-// While a node's agent is down, nobody can inspect the DNS responses for a route's wildcard hostnames, so nftables rules must
-// recognise those responses by their query name. MostWildcardRules limits the number of those rules, because each takes the
-// agent some kilobytes of memory. Beyond the limit, a node without a running agent drops all responses that it would inspect,
-// whatever their name.
+// MostWildcardRules limits the nftables rules for wildcard hostnames, because each takes the agent some kilobytes of memory.
+//
+// The agent normally inspects the DNS responses for a route's hostnames. While it is down, those responses must be dropped, so
+// the rules recognise them by their query name. If the wildcards need more rules than this, a node without a running agent drops
+// all responses that the agent would inspect, whatever their name.
 const MostWildcardRules = 10_000
 
 // maxLabel and maxName are the longest DNS label and name, in bytes, including the length bytes (RFC 1035, 2.3.4).
@@ -16,7 +17,7 @@ const (
 
 // DomainOffsets returns a hostname without its wildcard, and the range of byte offsets at which that domain can begin in the
 // QNAME of a matching DNS query. The shortest label takes 2 bytes, and the domain itself takes len(domain)+2. For a hostname
-// without a wildcard, both offsets are 0.
+// without a wildcard, both offsets are 0. In a query for a.example.com, for example, example.com begins at offset 2.
 func DomainOffsets(host string) (domain string, first, last int) {
 	switch domain, depth := CutWildcard(host); depth {
 	case OneLabel:

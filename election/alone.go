@@ -21,7 +21,7 @@ func (m *Machine) MayRunAlone() error {
 	}
 	for _, c := range m.vipStates {
 		// Refuse if any other gateway is known to hold the VIP. That includes a foreign holder, which is configured with a
-		// different set of voters. m.last is the current time.
+		// different set of voters.
 		if c.stage != holding && (c.holder.id != "" || m.last < c.foreignHolderUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}

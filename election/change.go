@@ -10,12 +10,13 @@ import (
 // This file changes the set of voters safely, like Raft's joint consensus. A member is one gateway in the election. To go from
 // the voters a, b, c to a, b, d takes two rollouts:
 //   - The first gives each member Config.Voters = a, b, d and Config.PreviousVoters = a, b, c. The member then needs a majority
-//     of both lists, so its quorums overlap with those of members that still have the old list. Once it has heard that none of a,
-//     b and c runs with the old list any more, a majority of the new list is enough.
+//     of both lists, so its quorums overlap with those of members that still have the old list. Once it has heard that a, b and c
+//     all have the new list, a majority of that list is enough.
 //   - The second removes Config.PreviousVoters.
 //
-// m.members.voterDigests has the digests of this member's previous (From) and present (To) voters. m.members.seatsFixed is true
-// if Config.Voters is set. Otherwise the configuration gives only the number of voters, Config.Replicas.
+// A list of voters is compared by its hash, the "digest". m.members.voterDigests has the digests of this member's previous (From)
+// and present (To) voters. m.members.seatsFixed is true if Config.Voters names the voters. Otherwise the configuration gives only
+// their number, Config.Replicas.
 
 // Change identifies a change of the voters by the digests of the two lists. The zero value is no change.
 type Change struct {
@@ -47,8 +48,9 @@ func (m *Machine) Involves(c Change) bool {
 	return m.members.seatsFixed && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
 }
 
-// voterCountFits reports whether the sender's configuration is compatible with this member's. A sender with a change must involve
-// this member. Any other must have as many voters as this member has now, or had before its own change.
+// voterCountFits reports whether the sender's configuration is compatible with this member's. If the sender is changing its
+// voters, that change must concern this member (see Involves). Otherwise the sender must have as many voters as this member has
+// now, or had before its own change.
 func (m *Machine) voterCountFits(msg Message) bool {
 	if msg.Change != (Change{}) {
 		return m.Involves(msg.Change)
@@ -71,8 +73,8 @@ func (m *Machine) isOutgoingVoter(id string) bool {
 	return len(m.cfg.PreviousVoters) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
-// noteChange records from a message whether its sender p has left the previous list of voters behind. It sets p.changedAt to the
-// time from which p can hold no lease under that list, or to 0 while p still runs with it.
+// noteChange records from a message whether its sender p has left the previous list of voters behind. It sets p.newVotersSince
+// to the time from which p can hold no lease under that list, or to 0 while p still runs with it.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.change = msg.Change
 	if len(m.cfg.PreviousVoters) == 0 {
@@ -90,11 +92,11 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 		p.changedAt = now
 	case list == 0: // only the periodic message lists the voters
 	case list != m.members.voterDigests.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
-		// The sender's list is not the new one. Nor is it the previous one, which has another length. The sender runs with only a
-		// number of voters, and no names. That is no rollback, so nothing changes.
+		// The sender has neither the new list nor the previous one, whose length differs. So it is configured with only a number
+		// of voters, and no names. That is no rollback, so p.changedAt stays.
 	case list != m.members.voterDigests.To: // the sender has not changed yet, or was rolled back
 		p.changedAt = 0
-	case p.changedAt == 0:
+	case p.changedAt == 0: // the first message with the new list
 		p.changedAt = now + max(m.previousRunPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
 	}
 }
@@ -102,10 +104,10 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 // mayUseOldVoters reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
 func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
-		return p.changedAt == 0 || m.last < p.changedAt
+		return p.changedAt == 0 || m.last < p.changedAt // m.last is the current time
 	}
-	// This member has not heard from id since it started. Assume the worst, unless this member's previous run has already seen
-	// the first rollout end.
+	// This member has not heard from id since it started. Assume that id has not changed, unless this member's previous run has
+	// seen the first rollout end. That run has then saved the change as PreviousRun.Changed.
 	return id != m.cfg.ID && m.cfg.PreviousRun.Changed != m.change()
 }
 

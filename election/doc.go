@@ -36,9 +36,8 @@
 //
 // If the assumptions fail, two holders can meet (rival.go). The one that is configured with more replicas wins, or else the one
 // with the newer term. The winner objects to the loser's heartbeat, and announces the VIP again when the loser has let go. A
-// rival's heartbeat alone could be a replay. So a holder that gets no objection gives up only if two things are true: the rival's
-// heartbeats keep coming for two leases, and the rival has another list of voters. That covers a rival that cannot hear this
-// holder, and so never objects.
+// rival's heartbeat alone deposes nobody, because it could be a replay. But a rival that cannot hear this holder never objects.
+// So a holder also gives up if a rival with another list of voters keeps sending heartbeats for two leases.
 //
 // # Who becomes a candidate first
 //
@@ -50,24 +49,23 @@
 // doubles with each further handover for a fault. The next holder's faults must be a strict subset of the present holder's. So a
 // fault that all members share moves no VIP, and does not prevent a move for another fault. Some faults show only on a holder. A
 // member reports such a fault for five minutes after the VIP has left, or it would look healthy again and the VIP would move back
-// and forth for ever. As an exception, a holder with another kind of fault may hand over to that member, because the member may
-// have been repaired since.
+// and forth for ever. That report may be out of date, so a holder that has no such fault itself ignores it.
 //
 // The evidence of a fault can have a harmless cause: a missing route to a destination that no pod uses, cached cluster state
 // that lags, a firewall rule that blocks the only traffic there is, or a wrong clock that makes a token look expired. Such a
 // mistake costs only a handover, which keeps the connections.
 //
 // A member rejects a message with a field that it does not know, so a new field would break a group of mixed releases. That is
-// why faults, a holder's uptime and a digest of its VIPs travel in fields that have another meaning in other messages. CBOR key
-// 12 of a message is reserved for further facts that safety does not depend on.
+// why faults, a holder's uptime and a digest of its settings travel in fields that have another meaning in other messages. CBOR
+// key 12 of a message is reserved for further facts that safety does not depend on.
 //
 // # Spreading
 //
 // Spreading evens out the VIPs among the members, and needs no message of its own. Each holder considers only its own VIPs, and
 // moves one by an ordinary handover, so one ineligible member blocks no other move. A pool is the set of VIPs of one route.
 // Imbalance is measured as a sum of squares: members that hold 3, 1 and 0 VIPs of a pool score 10, and with 2, 1 and 1 they score
-// 6. A move must lower the total score of all pools. If that stays the same, it must lower the score of all used VIPs taken as
-// one pool. A series of such moves always ends.
+// 6. A move is allowed if it lowers the total score of all pools. A move that leaves this total the same is allowed if it lowers
+// the score of all used VIPs, taken as one pool. A series of such moves always ends.
 //
 // One delay (Config.SpreadDelay) paces the spreading. Nothing is spread until all members have been up for that long, and a VIP
 // stays with a new holder for as long. Moves are a sixth of the delay apart. A flapping host must soon get no more VIPs, so the

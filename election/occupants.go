@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// A gateway must not claim a VIP that is already configured on another gateway's host. So the members tell each other of such
-// addresses.
+// A gateway must not claim a VIP that is already configured on another gateway's host. So the members of the election tell each
+// other of such addresses. There are two kinds:
+//   - "own": the address is the host's own;
+//   - "floating": other software, such as keepalived, has added it.
 
 // addressReport is a list of VIP addresses that are configured on another member's host. That member is their "occupant". It
 // repeats the list with each periodic hello message, and sends nothing if the list is empty.
 type addressReport struct {
 	addrs []string
-	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
+	heard time.Duration // when the list last arrived; also reset when the member restarts or returns
 }
 
 // update stores the list from a message, and reports whether it has changed. Most messages have no list. So a message without
@@ -29,16 +31,15 @@ func (r *addressReport) update(now time.Duration, addrs []string, expiry time.Du
 	return changed
 }
 
-// SetAddresses sets the VIP addresses that this member's host has. own are the host's own addresses, and replace Config.Own.
-// floating are those that other software, such as keepalived, has added. The next hello tells the other members.
+// SetAddresses records which VIPs are configured on this member's host, by kind. own replaces Config.Own. The next hello tells
+// the other members.
 func (m *Machine) SetAddresses(own, floating []string) {
 	m.cfg.Own = own
 	m.floatingAddrs = floating
 }
 
-// Occupants returns two names of other members, each "" if there is none. own is a member whose host has addr as its own
-// address. floating is a member on whose host other software has added addr. The caller decides whether a floating address makes
-// the gateways ineligible for a VIP.
+// Occupants returns the names of two other members whose hosts have addr: one as its own address, and one as a floating address.
+// A name is "" if there is no such member. The caller decides whether a floating address makes the gateways ineligible for a VIP.
 func (m *Machine) Occupants(addr string) (own, floating string) {
 	return m.owner(addr), m.occupant(addr, func(p *member) addressReport { return p.floating })
 }
@@ -48,8 +49,8 @@ func (m *Machine) owner(vip string) string {
 	return m.occupant(vip, func(p *member) addressReport { return p.own })
 }
 
-// occupant returns the member with the lowest name whose report, as selected by of, has the address. A silent member counts,
-// because its host may still be up.
+// occupant returns the member that has reported the address, or the one with the lowest name if several have. reportOf picks the
+// kind of report. A silent member counts too, because its host may still be up.
 func (m *Machine) occupant(addr string, of func(*member) addressReport) (first string) {
 	if !m.members.anyAddressReport {
 		return ""

@@ -8,7 +8,10 @@ import (
 	"time"
 )
 
-// abstainReason returns why this member neither votes nor campaigns, or "" if it takes part. m.last is the present time.
+// This file explains to operators what is wrong with the election. Throughout, m.last is the present time, and heard is the time
+// of another member's last message.
+
+// abstainReason returns why this member neither votes nor campaigns, or "" if it takes part.
 func (m *Machine) abstainReason() string {
 	ms := &m.members
 	switch {
@@ -28,8 +31,8 @@ func (m *Machine) abstainReason() string {
 	return ""
 }
 
-// hasConfigMismatch reports whether p was heard recently and contradicts this member's configuration. p may have a slower
-// timing and so send less often. The timeout is therefore the longer of the two members' timeouts, which are five leases each.
+// hasConfigMismatch reports whether p was heard recently and contradicts this member's configuration. Recently means within five
+// leases, as in memberTimeout. The longer of the two members' leases counts, because a member with a longer one sends less often.
 func (m *Machine) hasConfigMismatch(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
 	return p.mismatch != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
@@ -57,7 +60,7 @@ func (m *Machine) Problems() []string {
 	var surplus []string // live members that have no vote, because there are more than --replicas
 	for _, id := range slices.Sorted(maps.Keys(ms.known)) {
 		p := ms.known[id]
-		if m.hasConfigMismatch(p) && p.change != (Change{}) { // p is in a change of the voters
+		if m.hasConfigMismatch(p) && p.change != (Change{}) { // p runs with --previous-members
 			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag", id, m.cfg.ID)
 		} else if m.hasConfigMismatch(p) && p.mismatch.replicas != m.cfg.Replicas {
 			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
@@ -69,7 +72,7 @@ func (m *Machine) Problems() []string {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",
 				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
-		if ms.seatsAssigned && m.isLive(id) && !m.exchangesVotesWith(id) { // settled: the voters (seats) have been chosen
+		if ms.seatsAssigned && m.isLive(id) && !m.exchangesVotesWith(id) { // the seats are the voters
 			surplus = append(surplus, id)
 		}
 	}
@@ -85,7 +88,7 @@ func (m *Machine) Problems() []string {
 	if ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout() {
 		add("member %s: another member has the same name: both abstain; give every node its own --node-name", m.cfg.ID)
 	}
-	for _, id := range m.UnchangedVoters() {
+	for _, id := range m.UnchangedVoters() { // the previous voters that may still run with the old --members
 		if !m.isLive(id) && m.last-m.started > discoveryTime {
 			add("member %s: is in --previous-members and does not answer, so a holder still needs a majority of the previous voters: "+
 				"start it with the new flags; if it can never start again, finish the rollout and then remove --previous-members", id)
@@ -98,7 +101,7 @@ func (m *Machine) Problems() []string {
 		add("member %s: its --replicas or --timing differs from the majority's, so it abstains; correct its configuration", m.cfg.ID)
 	}
 	for _, c := range m.vipStates {
-		if m.last < c.foreignHolderUntil() {
+		if m.last < c.foreignHolderUntil() { // a member with other voters, c.rival, holds the VIP
 			add("VIP %s: is held by member %s, which counts other voters than %s: give every member the same --replicas, --members and --join", c.vip, c.rival.id, m.cfg.ID)
 		}
 		if owner := m.owner(c.vip); owner != "" {

@@ -29,7 +29,7 @@ func (m *Machine) SetReach(vip string, reach Reach) {
 func (c *vipState) learnReach(heartbeat Entry) {
 	for reach, text := range reachTexts {
 		if text == heartbeat.Successor && c.reach != Reach(reach) {
-			// addressesChanged tells the Machine's caller to read the VIP's state again (Ready.Occupants).
+			// addressesChanged tells the Machine's caller to read the VIP's state again (Ready.AddressesChanged).
 			c.reach, c.m.out.addressesChanged = Reach(reach), true
 		}
 	}

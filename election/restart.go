@@ -16,12 +16,13 @@ type Memory struct {
 	// Danger: the stored value must never be too short. If a run has a longer lease than the last, the caller must replace or
 	// delete the stored value before that run votes.
 	Promise time.Duration `json:"promise,omitempty"`
-	// Changed concerns a change of the list of voters (Config.PreviousVoters). It is set to that change once all previous voters
-	// have been restarted with it. It is stored because a voter that has left since cannot confirm its restart again.
+	// Changed is set while the list of voters is being changed (see change.go), once all previous voters have been restarted with
+	// the new list. It identifies the change. The next run could not find that out again, because a removed voter may have left
+	// by then.
 	Changed Change `json:"changed,omitzero"`
 	// Reach says of each VIP whether it has been announced on its network. The VIPs that are Unannounced are left out.
 	Reach map[string]Reach `json:"reach,omitempty"`
-	// Distrusted are the VIPs for which this member has had a fault as the holder. Rebalancing does not return them to it.
+	// Distrusted are the VIPs that this member has had a fault with while it held them. Rebalancing does not return them to it.
 	Distrusted []string `json:"distrusted,omitempty"`
 }
 
@@ -36,21 +37,22 @@ func (m *Machine) Memory() (memory Memory) {
 			memory.Distrusted = append(memory.Distrusted, c.vip)
 		}
 	}
-	if len(m.UnchangedVoters()) == 0 {
+	if len(m.UnchangedVoters()) == 0 { // if no previous voter still runs with the old list
 		memory.Changed = m.change()
 	}
 	if !m.mayHaveUnknownPromise() {
 		memory.Promise = m.rules.abstention // how long a member with this run's timing must abstain
-		if m.last < m.abstainEnds {         // m.last is the current time: the previous run's promise may still last
+		if m.last < m.abstainEnds {         // m.now is the current time: the previous run's promise may still last
 			memory.Promise = max(memory.Promise, m.previousRunPromise)
 		}
 	}
 	return memory
 }
 
-// mayHaveUnknownPromise reports whether a promise of this member's previous run may still last, for an unknown time. The doubt
-// arises if that run has stored no Memory.Promise. It ends after Config.LongestPreviousLease, or once the lease lengths of all
-// voters are known, because no holder relies on a promise for longer than its own lease.
+// mayHaveUnknownPromise reports whether a promise of this member's previous run may still last, for an unknown time. That doubt
+// arises if the previous run has stored no Memory.Promise. It ends in either of two ways:
+//   - Config.LongestPreviousLease has passed since the start.
+//   - The lease lengths of all voters are known. No holder relies on a promise for longer than its own lease.
 func (m *Machine) mayHaveUnknownPromise() bool {
 	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.LongestPreviousLease {
 		return false
@@ -62,8 +64,9 @@ func (m *Machine) mayHaveUnknownPromise() bool {
 	})
 }
 
-// waitOutPromise lengthens the abstention at this member's start. promise is a length that a promise of its previous run may have
-// had, such as another member's lease. Once the member has stopped abstaining and has no doubt left, the call does nothing.
+// waitOutPromise lengthens the abstention at this member's start. Say the member abstains for 1 s, and hears that another
+// member's lease is 3 s. Its previous run may have promised that long, so it abstains until 3 s after its start. The call does
+// nothing once the abstention is over and mayHaveUnknownPromise is false.
 func (m *Machine) waitOutPromise(promise time.Duration) {
 	if promise > m.previousRunPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
 		m.previousRunPromise = min(promise, maxLease)

@@ -7,8 +7,9 @@ import (
 )
 
 // A voter promises a holder to support no other member (gateway) for one lease. That rules out two holders of a VIP, but only
-// if all members have the same list of voters, and their clocks run. Where that fails, a second holder is a "rival". Three
-// rules then leave one holder among the members that hear each other:
+// if all members have the same list of voters, and no clock stops, as in a paused VM. Otherwise there can be a second holder, a
+// "rival". A member "with other voters" is one whose list differs from this member's. Three rules leave one holder among the
+// members that hear each other:
 //
 //   - Nobody campaigns for a VIP while a member with other voters holds it.
 //   - Of two holders, the one with precedence answers the other's heartbeat with an objection, and the other lets go.
@@ -17,27 +18,28 @@ import (
 
 const reasonRival = "another gateway holds it"
 
-// rival is another holder of a VIP than the one that this member's voters have elected.
+// rival is a second holder of a VIP, besides the one that this member's voters have elected. leadership has its name (id), its
+// election term, and its incarnation, a random number for each run of its process.
 type rival struct {
 	leadership
 	otherVoters bool          // it has another list of voters than this member
 	sent        time.Duration // Entry.Sent of its latest heartbeat
 	since       time.Duration // when the present series of its heartbeats began
-	until       time.Duration // when it counts as gone; 0 once that was handled
+	until       time.Duration // when it counts as gone; announceAfterRival then sets this to 0
 }
 
 // StepNonVoter processes a message of a gateway that has no vote here, and does what has become due.
 func (m *Machine) StepNonVoter(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
-	// A gateway without a vote here counts other voters.
+	// The sender is not in this member's list of voters, so it must have another list: otherVoters is true.
 	m.watchRivals(now, msg, true)
 	m.run(now)
 	return m.flush()
 }
 
 // NameTaken makes this member abstain for a lease, starting with the next Tick or Step, because an older member has the same
-// name. The other members ignore the younger namesake. But if it is its own only voter, it would still elect itself.
+// name. The other members ignore this one anyway. But if it is the only voter in its own list, it could still elect itself.
 func (m *Machine) NameTaken() { m.nameTakenUntil = m.last + m.cfg.Timing.Lease }
 
 // hasOtherVoters reports whether a known member has a different set of voters than this one.
@@ -59,7 +61,7 @@ func (m *Machine) hasOtherVoters(id string) bool {
 }
 
 // watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. otherVoters is true
-// if the sender has a different set of voters, or if its message was not accepted.
+// if the sender has a different list of voters. Step also sets it for a sender that recordSender has rejected.
 func (m *Machine) watchRivals(now time.Duration, msg Message, otherVoters bool) {
 	if msg.From == m.cfg.ID {
 		return
@@ -74,6 +76,7 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, otherVoters bool) 
 		c := m.vipState(e.VIP)
 		switch {
 		case c == nil:
+		// Only holders send heartbeats. The sender is a rival if it has other voters, or if this member holds the VIP too.
 		case e.Kind == Heartbeat && (otherVoters || c.stage == holding):
 			c.onRival(now, msg, e, otherVoters)
 		case e.Kind == Release && c.rival.belongsTo(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
@@ -102,7 +105,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, otherVoters 
 	*r = rival{leadership: other, otherVoters: otherVoters, sent: e.Sent, since: r.since, until: now + lease}
 	switch {
 	case c.stage != holding:
-		c.abandon(now, reasonRival)
+		c.abandon(now, reasonRival) // ends this member's candidacy, if it has one
 	// If the rival has kept holding for two leases, it does not hear objections.
 	case otherVoters && now-r.since > 2*max(lease, c.m.cfg.Timing.Lease):
 		c.resign(now, reasonRival)

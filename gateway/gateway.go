@@ -64,8 +64,8 @@ type Gateway struct {
 	wasReady        atomic.Bool // Ready has succeeded at least once
 
 	view          *view.View       // the cached cluster state
-	pods          *podstore.Store  // the cluster's pods; the view has only those that concern a gateway
-	loop          *reconcile.Loop  // applies the view; see applier
+	pods          *podstore.Store  // all pods of the cluster; view has only those that a gateway needs
+	loop          *reconcile.Loop  // runs an apply whenever the view changes; see applier
 	tunnel        *vxlan.Applier   // maintains the VXLAN device, ip rules and kernel routes
 	filter        *apply.Filter    // maintains the gateway's nftables tables
 	markConflicts *check.Conflicts // finds other software that uses our fwmarks or conntrack zone
@@ -79,13 +79,13 @@ type Gateway struct {
 	cloud    *cloud.Announcer  // announces VIPs that a cloud's API moves
 	splitter *splitter         // splits GRO-merged packets before they are relayed
 	nextHops *nexthop.Watch    // checks that the VIPs' routers answer
-	// assess is the loop that checks this host for faults and tells the election. assessing keeps an older result from
-	// replacing a newer one.
+	// assessLoop runs the health checks, and tells the election which faults this host has. assessMu is held during a run, so
+	// that an older result cannot replace a newer one.
 	assess    *reconcile.Loop
 	assessing sync.Mutex
-	stale     staleView // times an outage of the API server
-	// outageSearch finds the routes whose traffic cannot pass at all. It runs only with Config.Reporter, which writes the status
-	// of the Kubernetes objects.
+	stale     staleView // decides when an outage of the API server counts as a fault
+	// outageSearch finds the routes whose traffic cannot pass at all. It runs only if there is a Config.Reporter, the component
+	// that writes the status of the Kubernetes objects.
 	outageSearch *reconcile.Loop
 
 	mu             sync.Mutex         // guards the fields from plan to desired
@@ -151,16 +151,16 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	a := &applier{Gateway: r, familyHasRules: map[bool]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
 	r.loop = reconcile.New("gateway", log, a.reconcile)
 	r.loop.RateLimited = true
-	// The rules list the other gateways (snat.Config.Relays), so a new one needs an apply. The periodic apply removes former
-	// ones.
+	// The nftables rules list the other gateways (snat.Config.Relays), so a new gateway needs an apply at once. A gateway that
+	// has left is removed by the next periodic apply.
 	cfg.Gossip.PeerAdded = r.loop.Kick
-	cfg.Gossip.Advert = cfg.blocks().Encode() // what this gateway advertises to the others
+	cfg.Gossip.Advert = cfg.blocks().Encode() // tells the other gateways each VIP's CIDR of further egress IPs
 	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }
 	if r.gossip, err = gossip.New(cfg.Gossip); err != nil {
 		return nil, err
 	}
 	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
-	// A plan without an address and without pods only says which routing tables are the gateway's.
+	// Tables only has to say which routing tables are the gateway's. So it is a tunnel plan without a local address or pods.
 	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.GatewayPlan(netip.Addr{}, nil)}
 	r.markConflicts = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
@@ -169,18 +169,19 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	r.outageSearch = reconcile.New("outages", log, r.findOutages)
 	r.outageSearch.Resync = time.Second
 	r.view = view.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
-	r.view.AddOutside(cfg.Outside)
+	r.view.AddOutside(cfg.Outside) // adds the gateways outside the cluster as Nodes
 	r.pods = podstore.New(cfg.NodeName)
-	r.view.UseRoster(r.pods)
-	// The DNS cache starts with the routes of the view that the last run has saved.
+	r.view.UseRoster(r.pods) // makes the view keep the pods in that store
+	// The DNS cache (a.names) starts with the routes that the previous process saved.
 	saved, _ := r.view.Saved()
-	r.arrivals = arrivals.New(r.loop.Hurry)
+	r.arrivals = arrivals.New(r.loop.Hurry) // Hurry is a Kick that skips the rate limit
 	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), OnGateway: true, Changed: r.loop.Hurry, Log: log})
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
-	r.fence.Own() // keeps other software from changing its tables
+	r.fence.Own() // keeps other software from changing the fence's nftables tables
 	r.fence.SetBlocks(cfg.blocks(), cfg.SNAT.ReplyMark())
+	// Unplanned is called for a replicated connection whose pod the plan lacks. OwnEnd returns this node's VXLAN endpoint.
 	if r.mirror, err = replication.New(replication.Config{
 		Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
 		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
@@ -190,6 +191,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}, log); err != nil {
 		return nil, err
 	}
+	// Examine is called when a holder has found a fault that this host may have too.
 	if r.owner, err = holder.New(holder.Config{
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
 		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), SlowestLease: election.SlowestLease(cfg.Timing),
@@ -211,7 +213,8 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		r.notLockedReason = err.Error()
 		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLockedReason)
 	}
-	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP) // or the heartbeats' garbage would cause frequent collections
+	// Let more garbage accumulate between collections. Otherwise the election's heartbeats would cause frequent ones.
+	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP)
 	if r.priority, r.priorityRaised = priority.Raise(cfg.Priority); r.priorityRaised {
 		log.Info("priority", "in_force", r.priority)
 	} else {

@@ -24,8 +24,11 @@ import (
 // This file connects the Gateway to holder.Owner, which runs the election and adds and removes the VIPs. It also has the
 // accessors through which replication and the HTTP server read the election's state.
 
-// addAnnouncers creates the Announcer for each kind of VIP: moved by ARP or NDP, routed by the network, or moved by a cloud's
-// API. An Announcer makes the network send a VIP's packets to its holder. A cloud VIP is a routed VIP too.
+// addAnnouncers creates an Announcer for each kind of VIP. An Announcer makes the network send a VIP's packets to its holder.
+//   - r.arp is for the VIPs that move by ARP or NDP.
+//   - r.routed is for the "routed" VIPs, which move by BGP or by a cloud's API. They live on the "segment", a VXLAN network
+//     between the gateways.
+//   - r.cloud calls the cloud's API. A cloud VIP is a routed VIP too.
 func (r *Gateway) addAnnouncers() (err error) {
 	r.arp, err = holder.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env holder.Env) (*arp.Announcer, error) {
@@ -49,7 +52,7 @@ func (r *Gateway) addAnnouncers() (err error) {
 	return err
 }
 
-// routedConfig returns the settings for the routed VIPs, which live on the segment: the VXLAN network between the gateways.
+// routedConfig returns the settings for the routed VIPs.
 func (r *Gateway) routedConfig() routed.Config {
 	// With a mover, the cloud accepts a VIP's packets from one gateway only. SendsCopies makes a new holder copy its outgoing
 	// packets to the other gateways, until the cloud has moved the VIP.
@@ -60,7 +63,8 @@ func (r *Gateway) routedConfig() routed.Config {
 	for _, v := range r.cfg.VIPs {
 		if v.Routed {
 			resolved := r.owner.VIPs()[v.Addr.String()]
-			// The owner may have no interface for the VIP on a gateway that only votes. Such a gateway is on the segment too.
+			// On a gateway that only votes, the owner clears each VIP's interface. Such a gateway joins the segment too, so
+			// restore the interface, which is the segment's device.
 			resolved.Interface = v.Interface
 			cfg.VIPs = append(cfg.VIPs, resolved)
 		}
@@ -74,11 +78,12 @@ func (r *Gateway) State(addr netip.Addr) election.Status { return r.owner.State(
 // Changed implements replication.Election. The channel is closed when the holder or term of any VIP next changes.
 func (r *Gateway) Changed() <-chan struct{} { return r.owner.Changed() }
 
-// ExcludedByNodeSelector implements replication.Election. It reports whether the VIP's option node= keeps this gateway from
-// holding it. sure is false if that may only be because the labels of this gateway's Node are not known yet.
+// ExcludedByNodeSelector implements replication.Election. It reports whether this gateway may not hold the VIP because of a node
+// selector, as in --vip ADDRESS,node=NAME_OR_LABEL. Until the labels of this gateway's Node are known, no label can match. An
+// exclusion may then be a mistake, and sure is false.
 func (r *Gateway) ExcludedByNodeSelector(addr netip.Addr) (excluded, sure bool) {
-	// Read this first. If the labels arrived between the two reads, the other order would call an exclusion sure that was
-	// decided without them.
+	// The order matters, because the labels may arrive between the two reads. In the other order, an exclusion that was decided
+	// without the labels would be reported as sure.
 	knowsLabels := r.owner.KnowsLabels()
 	excluded = r.owner.ExcludedByNodeSelector(addr)
 	return excluded, knowsLabels || !excluded
@@ -96,7 +101,8 @@ func (r *Gateway) MarkSynced(addr netip.Addr) { r.owner.MarkSynced(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
 func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
-	// An address of a block, a CIDR of further egress IPs, moves only with the block's VIP.
+	// A VIP may have a block: a CIDR of further egress IPs that moves with it. Reject an address of a block. For any other
+	// address, blocks().VIP returns the address itself.
 	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
 		return status.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
 	}
@@ -132,7 +138,7 @@ func (r *Gateway) planAndLatestView() (cluster.Plan, cluster.Snapshot) {
 	return plan, snap
 }
 
-// planAndView returns the plan and the snapshot that it was built from.
+// planAndView returns the plan (which pods use which routes), and the view (the cached cluster state) that it was built from.
 func (r *Gateway) planAndView() (cluster.Plan, cluster.Snapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,7 +23,7 @@ func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 		snap, _ := r.view.Snapshot()
 		nodes := make([]string, 0, len(snap.Nodes))
 		for _, n := range snap.Nodes {
-			if !n.Outside {
+			if !n.Outside { // Outside marks a gateway's host outside the cluster
 				nodes = append(nodes, n.Name)
 			}
 		}

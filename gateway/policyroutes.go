@@ -21,7 +21,7 @@ import (
 // resolveAnchors finds the uplinks of cloud VIPs, and their anchors: the private addresses of this host that the cloud maps the
 // VIPs to. Conntrack entries contain the anchors, so a change needs a restart: see watchHostAddresses.
 func (c *Config) resolveAnchors(host *layer2.Host) error {
-	if c.VoteOnly {
+	if c.VoteOnly { // this gateway never holds a VIP
 		return nil
 	}
 	seen, err := host.Interfaces()
@@ -30,7 +30,8 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	}
 	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
 	for i, v := range c.VIPs {
-		// The mover, the helper program that calls the cloud's API, must be told an interface. Use that of the default route.
+		// The mover, the helper program that calls the cloud's API, must be told an interface. If the VIP has neither an uplink
+		// nor CIDRs in which to find an anchor, use the interface of the default route.
 		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil {
 			c.VIPs[i].DefaultUplink = true
 			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
@@ -39,9 +40,12 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	return nil
 }
 
-// reserveMarks reserves an fwmark for each VIP on this host, and sets c.policyRoutes, which the rest of the gateway relies on.
+// reserveMarks reserves an fwmark for each VIP on this host. It sets c.policyRoutes, which has each VIP's fwmark and routing, in
+// the order of c.VIPs.
 func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
+	// The agent on this host may reserve fwmarks at the same time. So Reserve works in rounds. In each, it passes the existing
+	// reservations to this function, and writes the missing ones of the returned plan to the kernel.
 	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
 		c.policyRoutes, err = cfg.PolicyRoutes(tunnelRemotes(c.VIPs))

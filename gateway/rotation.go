@@ -12,8 +12,9 @@ import (
 )
 
 // The gateways encrypt their gossip with the first key of a key file, and accept all its keys. A rotation edits that file in
-// steps, which reach the gateways at different times. A gateway therefore delays a step that would cut another gateway off. A
-// key file without any of the current keys is applied at once, because it means that a key has leaked.
+// three steps: [old] becomes [old new], then [new old], then [new]. Each step reaches the gateways at different times, so a
+// gateway delays a step that would cut another gateway off. A key file without any of the current keys is applied at once,
+// because it means that a key has leaked.
 
 // othersKeys returns, by name, what each live gateway has advertised about its keys: the fingerprints of those in its file
 // (Keys), and of the one that it encrypts with (Encrypts).
@@ -34,8 +35,8 @@ func fingerprints(keys [][]byte) (all []string) {
 	return all
 }
 
-// safeKeys returns the keys to use: those of the file, changed so that no other gateway is cut off. It keeps encrypting with the
-// current key, or keeps accepting a removed one, while another gateway needs that. waitsFor names those gateways, sorted.
+// safeKeys returns the keys to use: those of the file, changed so that no other gateway is cut off. current are the keys in use
+// so far. waitsFor names the gateways for whose sake the result differs from the file, sorted.
 func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byte, waitsFor []string) {
 	inFile := fingerprints(file)
 	// A file without any of the current keys is applied at once.
@@ -44,8 +45,8 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 	}
 	keys = slices.Clone(file)
 	for name, other := range others {
-		// If the file has a new first key, and the other gateway neither lists nor uses it, that gateway could not decrypt it.
-		// Keep the current key first.
+		// If the file has a new first key, and the other gateway neither lists nor uses it, that gateway could not decrypt our
+		// messages. Keep encrypting with the current first key.
 		if !slices.Contains(other.Keys, inFile[0]) && other.Encrypts != inFile[0] && inFile[0] != gossip.Fingerprint(current[0]) {
 			keys = slices.Insert(slices.DeleteFunc(keys, func(key []byte) bool { return slices.Equal(key, current[0]) }), 0, current[0])
 			waitsFor = append(waitsFor, name)
@@ -65,7 +66,7 @@ func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byt
 // describeRotation adds to a status the gateways whose key files differ from this one's. That is a problem if this gateway
 // delays a step of the rotation for them, and otherwise a note.
 func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
-	state := r.keys.Load()
+	state := r.keys.Load() // the result of the last reload of the key file
 	if state == nil {
 		return
 	}

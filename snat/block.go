@@ -12,8 +12,8 @@ import (
 
 // blockRules are the parts of a table that exist only if a VIP has a block: a CIDR of further egress IPs that move with it.
 type blockRules struct {
-	// Partners' replies to a block's addresses need the same fwmark as replies to a VIP. The rules in outer run before conntrack,
-	// and set it. The rules in unmatched run after conntrack, and drop the marked packets that belong to no connection.
+	// Partners' replies to a block's addresses need the same fwmark as replies to a VIP. The rules in beforeConntrack set it. The
+	// rules in afterConntrack drop the marked packets that turn out to belong to no connection.
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain
 	maps             []nf.AddrMap
@@ -23,6 +23,7 @@ type blockRules struct {
 // egressMap returns the name of the nftables map from a route's ID, in the ct mark, to the route's egress IP.
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
+// blockRulesOf builds the blockRules of one address family. vips has each VIP with its fwmark. replyMark is for replies.
 func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, replyMark nf.Masked) (b blockRules) {
 	for _, w := range vips {
 		block, has := plan.Blocks[w.VIP]
@@ -54,7 +55,8 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	if b.maps == nil {
 		return b
 	}
-	// A block may overlap the cluster's own addresses by mistake (NotInBlocks). Packets to those are left alone.
+	// The chain to-block passes packets on to the chain "reply", which marks them. A block may overlap the cluster's own
+	// addresses by mistake (NotInBlocks), and packets to those are left alone.
 	var clusterParts []nf.Rule
 	for _, p := range plan.NotInBlocks {
 		if p.Addr().Is6() == v6 {
@@ -63,7 +65,8 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	}
 	b.chains = []nf.Chain{
 		{Name: "to-block", Rules: append(clusterParts, nf.Rule{Action: nf.Goto{Chain: "reply"}})},
-		// The addresses are not local, so the host would send these packets back to the router.
+		// Drop the packets that belong to no connection. A block's addresses are not local, so the host would otherwise send
+		// them back to the router.
 		{Name: "block-unmatched", Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
 			{Count: RefusedUnmatched, Action: nf.Drop{}},
@@ -79,9 +82,9 @@ func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []
 	if _, has := plan.Blocks[w.VIP]; !has {
 		return slices.Concat(reserve, lowerRangeRules(cfg, w.Source(), plan.Callbacks), snatRules(cfg, w.Source()))
 	}
-	// A destination is crowded if it uses about half or more of an egress IP's upper range of source ports. Some of its
-	// connections then get ports from the lower range, below the NodePorts. c.VIP is that egress IP, which may be any address
-	// of the block.
+	// SNAT normally takes source ports from the range above the NodePorts. If one destination uses about half of them or more, it
+	// is "crowded", and some of its connections get ports from the range below. Collect this VIP's egress IPs that have a crowded
+	// destination. c.VIP is such an egress IP, and Blocks.VIP returns the VIP that it moves with.
 	var crowded []netip.Addr
 	for _, c := range cfg.Crowded {
 		if plan.Blocks.VIP(c.VIP) == w.VIP {
@@ -96,15 +99,15 @@ func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []
 		}
 	}
 	rules := slices.Concat(reserve, lowerRange, snatRules(cfg, w.VIP))
-	// Keep each rule's port range, but take the address from the map.
+	// Keep each rule's port range, but take the address from the map. The last rule drops a packet whose route is not in the map.
 	for i := range rules {
 		rules[i].Action = nf.SNAT{By: egressMap(w.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
 	}
 	return append(rules, nf.Rule{Count: RefusedVIP, Action: nf.Drop{}, Why: "the route has just gone"})
 }
 
-// fromSource narrows a match to the new connections that will be SNATed to source. mark is the ct mark of the VIP that source
-// moves with.
+// fromSource narrows a match to the new connections that will be SNATed to source, an egress IP. It matches their ct mark, which
+// has the VIP's mark and the route's ID. mark is that of the VIP that source moves with.
 func fromSource(cfg Config, plan cluster.Plan, m nf.Match, source netip.Addr, mark uint32) nf.Match {
 	m.ConnMark = &nf.Masked{Value: mark, Mask: cfg.Tunnel.Marks.Mask}
 	vip := plan.Blocks.VIP(source)
@@ -123,7 +126,7 @@ func fromSource(cfg Config, plan cluster.Plan, m nf.Match, source netip.Addr, ma
 // WorstIn returns the n destinations that use the largest share of a source port range, over a VIP and all addresses of its
 // block.
 func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse {
-	uses := c.Worst(vip, n)
+	uses := c.Worst(vip, n) // those of the VIP itself
 	for key := range c.used {
 		if !block.Contains(key.vip) {
 			continue

@@ -34,7 +34,7 @@ type callbacks struct {
 	toPod      []nf.Rule // exempt the tunnel's packets for an endpoint pod from the rules for egress traffic
 	atVIP      []nf.Rule // for packets that arrive at a VIP
 	intoTunnel []nf.Rule // for packets that leave into the tunnel
-	hairpin    []nf.Rule // leave the packets of this node's pods in the host's conntrack zone
+	hairpin    []nf.Rule // keep this node's pods' packets to a VIP out of the gateway's conntrack zone
 	keepSource []nf.Rule // preserve the caller's source address
 }
 
@@ -45,17 +45,18 @@ type callbacks struct {
 //
 //   - Until the pod has answered, they have the VIP's mark. That makes the VIP the tunnel's outer source, from which the pod's
 //     node learns which VIP the connection belongs to.
-//   - After that they have the same mark as the partners' replies in outbound connections. So a connection survives when its pod
-//     is not ready for a moment.
+//   - After that they have the "reply mark", like the partners' replies in outbound connections, and are routed to the pod as
+//     those are. So a connection survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
-	// toPod is that second fwmark. Every packet that arrives at a VIP from outside begins with it.
+	// The variable toPod matches the reply mark. Every packet that arrives at a VIP from outside has that fwmark at first. noMark
+	// matches a mark in which Sallyport's bits are zero.
 	noMark, toPod := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
 		return c
 	}
-	// An allowed caller's connection gets a ct mark with the route's ID in the upper 16 bits, and with the VIP's mark.
+	// This classifier gives an allowed caller's connection its ct mark: the route's ID in the upper 16 bits, plus the VIP's mark.
 	callers := cluster.CallerClassifier(callersClassifier, planned, func(b cluster.PlannedCallback, from netip.Prefix) uint32 {
 		return uint32(b.RouteAllowing(from))<<16 | marks[b.VIP]
 	})
@@ -109,11 +110,13 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	firstPacket := nf.Match{NotIn: device, NotMark: &noMark, DstSet: vipSet}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
+			// If the DNAT map has no pod for the port, the packet goes on to the next rule.
 			{Match: firstPacket, Action: nf.DNAT{By: endpointPods}},
 			{Match: firstPacket, Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
 		}},
 		nf.Chain{Name: callChain, Rules: []nf.Rule{
 			{Match: nf.Match{State: nf.MidStream}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "unknown TCP connection: a pod would answer with a reset"},
+			// An allowed caller gets its ct mark, and goes to the chain of its VIP. Any other caller reaches the last rule.
 			{Action: nf.Classify{By: callersClassifier}},
 			{Action: nf.GotoByConnMark{Mask: mask, To: chainOfMark}},
 			{Count: RefusedCaller, Action: nf.Drop{}},

@@ -21,8 +21,8 @@ const (
 // ExcessCounter returns the name of the counter that has one route's part of LimitBandwidth.
 func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
 
-// Limits finds the pods that have reached a route's connectionsPerPod in u, a count of the connections. It returns a Restriction
-// for each, which rejects the pod's new connections on that route.
+// Limits enforces connectionsPerPod. u is a count of the gateway's connections. For each pod that has reached a route's limit,
+// Limits returns a Restriction, which rejects the pod's new connections on that route.
 //
 // The caller must count again after untilRecount new connections, because another pod could then have reached its limit. With a
 // limit of 100, and 70 connections of the busiest unrestricted pod, that is after 30.
@@ -38,8 +38,8 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, untilRecount int) {
 	if len(limitOfRoute) == 0 {
 		return nil, untilRecount
 	}
-	// Count the conntrack entries by route and pod; a Restriction serves as the key. connecting counts those of them that are TCP
-	// connections without an answer yet.
+	// Count the conntrack entries by route and pod. The key is the Restriction that the pod would get. connecting counts only the
+	// TCP connections that have no answer yet, which do not count as open.
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
 		// A Brief flow, such as a DNS lookup, does not count, because its conntrack entry outlives its socket.
@@ -57,7 +57,7 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, untilRecount int) {
 			untilRecount = min(untilRecount, max(0, r.Size-n)) // n, not open: a connecting entry opens as soon as it is answered
 			continue
 		}
-		r.PodHolds = open
+		r.PodHolds = open // the pod's open connections on the route
 		all = append(all, r)
 	}
 	slices.SortFunc(all, Restriction.compare)
@@ -66,9 +66,11 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, untilRecount int) {
 
 func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 }
 
-// bandwidthChains returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
-// and VIP has its own chain. Rewriting a chain refills its rules' token buckets, and a change of one route must not do that to
-// the others. Each direction has its own bucket.
+// bandwidthChains returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. marks has
+// each VIP's ct mark.
+//
+// Each pair of a route and a VIP gets its own chain, with a token bucket for each direction. Rewriting a chain refills its
+// buckets, so in a shared chain, a change of one route would refill those of the others.
 func bandwidthChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains []nf.Chain) {
 	routes := nf.GotoByConnMark{Mask: RouteMask | cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
 	for _, r := range plan.Routes {

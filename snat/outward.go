@@ -5,15 +5,16 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// outwardChains returns the chains that make a packet to a partner use its VIP's own routing table, on a gateway with several
-// networks (tunnel.Config.OutwardTable). They set the VIP's fwmark, which selects that table, and clear it again after routing.
-// An agent on this host uses the same fwmark for the packets that it sends into the tunnel, so the packet must not keep it.
+// outwardChains is for a gateway with several networks, where a VIP can have its own routing table for packets to partners
+// (tunnel.Config.OutwardTable). The VIP's fwmark selects that table. The returned chains set the fwmark before routing, and clear
+// it afterwards. The packet must not keep it, because to an agent on this host the same fwmark means "send into the tunnel".
 func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
-	// The gateway sets this further fwmark bit on its own ICMP errors to a partner. With only the VIP's fwmark, they would match
-	// the ip rule of an agent on this host, and enter the tunnel.
+	// errorBit is one more fwmark bit, for the gateway's own ICMP errors to a partner. With only the VIP's fwmark, they would
+	// match the ip rule of an agent on this host, and enter the tunnel.
 	errorBit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
-	// mark leads to the chain that sets a VIP's fwmark before routing, and unmark to the one that clears it afterwards.
+	// mark and unmark are verdict maps. mark goes by the ct mark to the chain that sets the VIP's fwmark. unmark goes by that
+	// fwmark to the chain that clears it.
 	mark := nf.GotoByConnMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	unmark := nf.GotoByMark{Mask: noMark.Mask, To: map[uint32]string{}}
 	for _, v := range vips {

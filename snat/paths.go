@@ -11,12 +11,14 @@ import (
 // checkSender), is decapsulated (innerPacket), must match an EgressRoute (admit), and is SNATed to the VIP (chooseSource). A
 // partner's reply gets the replies' fwmark (replies), which routes it back into the tunnel (forward).
 //
-// The gateway's connections are in their own conntrack zone, b.cfg.Zone. Each VIP has its own mark value, for both the fwmark
-// and the ct mark. b.noMark matches a mark in which Sallyport's bits are zero, so NotMark or NotConnMark with it means "is
-// marked". b.device and b.port are the tunnel's. Other files add the rules of four features to these chains:
+// The gateway's connections are in their own conntrack zone, b.cfg.Zone. b.device and b.port are the tunnel's device and UDP
+// port. Each VIP has its own mark value, for both the fwmark and the ct mark. b.noMark matches a mark in which Sallyport's bits
+// are zero. So NotMark: &b.noMark matches a packet that has a fwmark, and NotConnMark: &b.noMark one that has a ct mark.
 //
-//   - b.callbackRules: inbound connections to a VIP ("callbacks"). Its list toPod exempts the packets that the tunnel brings to
-//     a callback's pod on this node from the rules for egress traffic.
+// Other files add the rules of four features to these chains:
+//
+//   - b.callbackRules: inbound connections to a VIP ("callbacks"). If a callback's pod is on this node, its packets come out of
+//     the tunnel as egress traffic does. The rules in toPod exempt them from the checks for egress traffic.
 //   - b.agentPortRules: the holder's TCP port, at which agents fetch the addresses of FQDN destinations.
 //   - b.blocks: CIDRs of further egress IPs that move with a VIP.
 //   - b.closedPorts: keeps the host's own DNAT rules, such as those of NodePorts, from taking packets for a VIP.
@@ -32,6 +34,7 @@ func (b *builder) withVIPs(rules ...nf.Rule) []nf.Rule {
 // outerPacket sorts arriving packets before conntrack: tunnel packets, packets for a VIP, and decapsulated packets.
 func (b *builder) outerPacket() nf.Chain {
 	return nf.Chain{Name: "outer", Hook: nf.PreroutingRaw, Early: true, Rules: slices.Concat(
+		// On a cloud, DHCP replies may go to the private address that stands for the VIP. dhcpRules lets those reach the host.
 		dhcpRules(b.vips), b.agentPortRules.outer,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
@@ -42,7 +45,8 @@ func (b *builder) outerPacket() nf.Chain {
 	)}
 }
 
-// checkSender accepts a tunnel packet for a VIP only from the node of its pod, and gives it the VIP's fwmark.
+// checkSender accepts a tunnel packet for a VIP only from the node of its pod, and gives it the VIP's fwmark. The set peers has
+// the nodes' addresses.
 func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 	return nf.Chain{Name: outerOf + v.VIP.String(), Rules: []nf.Rule{
 		{Match: nf.Match{NotSrcSet: peers}, Count: RefusedPeer, Action: nf.Drop{}},
@@ -52,7 +56,8 @@ func (b *builder) checkSender(v tunnel.PolicyRoute) nf.Chain {
 	}}
 }
 
-// innerPacket sorts marked packets after conntrack: those of pods go to admit, and replies are counted.
+// innerPacket sorts marked packets after conntrack. A pod's packet goes to the admit chain of its VIP. A reply is counted for its
+// route and accepted, by the action countRoute.
 func (b *builder) innerPacket() nf.Chain {
 	return nf.Chain{Name: "inner", Hook: nf.PreroutingMangle, Early: true, Rules: slices.Concat(
 		b.closedPorts.restoreMark, // sets the replies' fwmark again if the host has overwritten it
@@ -70,22 +75,22 @@ func (b *builder) innerPacket() nf.Chain {
 }
 
 // admit accepts a pod's packet only if its connection belongs to this VIP, or if a route allows a new connection. multiVIPRules
-// handle the routes that have several VIPs: if this VIP is one of them, they give the new connection its ct mark. The action
-// countRoute counts a packet for its route and accepts it.
+// handle the routes that have several VIPs: if this VIP is one of them, they give the new connection its ct mark.
 func (b *builder) admit(v tunnel.PolicyRoute, multiVIPRules []nf.Rule) nf.Chain {
 	m, abandoned := b.mark(v.Mark), b.cfg.AbandonedMark()
 	return nf.Chain{Name: b.toAdmit[v.Mark], Rules: slices.Concat([]nf.Rule{
 		{Action: nf.SetMark(b.noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
 		{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
-		// If the connection has any other ct mark, it belongs to another VIP, and the packet is dropped. A UDP entry is first
-		// marked for deletion, or a sender with a fixed port would never recover.
+		// If the connection has any other ct mark, it belongs to another VIP, and the packet is dropped. A UDP entry first gets
+		// the ct mark abandoned, which has it deleted. Otherwise a sender with a fixed source port would never recover.
 		{Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		// From here on the connection has no ct mark. Only a new one may get one, from the route that the classifier finds.
 		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 		{Action: nf.Classify{By: classifier}},
 	}, multiVIPRules, []nf.Rule{
+		// Accept the connection if it now has this VIP's ct mark. The other rules drop it, and differ only in their counters.
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
@@ -96,8 +101,9 @@ func (b *builder) admit(v tunnel.PolicyRoute, multiVIPRules []nf.Rule) nf.Chain 
 // chooseSource leads a new connection to the SNAT rules of its VIP, and drops it if it has lost its ct mark.
 func (b *builder) chooseSource() nf.Chain {
 	unmarkedCounter := RefusedUnmarked
-	// If a VIP is by mistake a machine's own address (HasOccupiedVIP), the table has no rules for it. Its packets then get no
-	// mark. Do not count them as RefusedUnmarked, which blames other software.
+	// A packet without a mark normally counts as RefusedUnmarked, which blames other software. But there is another cause if a
+	// VIP is by mistake a machine's own address (HasOccupiedVIP): the table has no rules for that VIP, so its packets get no
+	// mark.
 	if b.cfg.HasOccupiedVIP {
 		unmarkedCounter = RefusedVIP
 	}

@@ -36,9 +36,9 @@ func (c Config) portRanges() []nf.Ports {
 // kernelPortRanges approximates the ranges within which the kernel keeps a source port if the SNAT rule names none.
 var kernelPortRanges = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
 
-// portRangesOf is like portRanges, for one protocol. For UDP they also leave out the tunnel's port, because a reply to that port
-// would be taken for a forged tunnel packet. The ports of the host's other sockets need no exception: a reply on a SNATed flow
-// never reaches such a socket.
+// portRangesOf is like portRanges, for one protocol. For UDP the ranges also leave out the tunnel's port, because a reply to that
+// port would be taken for a forged tunnel packet. The ports of the host's other sockets need no exception: a reply on a SNATed
+// flow never reaches such a socket.
 func (c Config) portRangesOf(protocol cluster.Protocol) (parts []nf.Ports) {
 	portRanges, port := c.portRanges(), c.Tunnel.Port
 	if protocol != cluster.UDP {
@@ -85,23 +85,23 @@ type PortUse struct {
 	Range        nf.Ports
 	Used, Usable int
 	TimeWait     int // the part of Used that closed TCP connections still hold
-	// Source is the address whose ports these are, if that is not the VIP but one of the further egress IPs that move with it
-	// (its block).
+	// Source is usually zero, for the VIP's own ports. A VIP may have a block: further egress IPs that move with it. If the ports
+	// are those of such an address, Source is that address.
 	Source netip.Addr
 }
 
 // Share returns the fraction of the range that is in use, from 0 to 1.
 func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 
-// PortCount counts the source ports that SNATed connections use, by VIP, destination and range.
+// PortCount counts the source ports that SNATed connections use, by VIP, destination and range. The gateway makes a new count
+// from conntrack at intervals.
 type PortCount struct {
 	portRanges []nf.Ports
-	tunnelPort uint16
+	tunnelPort uint16 // for crowded.go: SNAT does not give this port to UDP flows
 	used       map[rangeKey]*tally
 }
 
-// tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that will still be in use at the next
-// count (lasting).
+// tally counts the used ports of one range: all of them, those in TIME_WAIT, and those that are not Expiring (lasting).
 type tally struct{ all, timeWait, lasting int }
 
 // Port is the source port of a translated connection.

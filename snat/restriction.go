@@ -70,9 +70,9 @@ func (r Restriction) Problem() cluster.Problem {
 		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.NamespaceHolds, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
 }
 
-// restrictionChains returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none.
-// After that they stay for good. Removing a base chain would empty all NFQUEUEs, and so drop the DNS responses that this host's
-// agent has queued there.
+// restrictionChains returns the chains and sets that carry out cfg.Restrictions. It returns none until this gateway has had its
+// first restriction. From then on the chains stay, even without restrictions. Removing a base chain would empty all NFQUEUEs, and
+// so drop the DNS responses that this host's agent has queued there.
 //
 // marks has each VIP's ct mark. replyMark is the fwmark that routes a packet into the tunnel to its pod, and noMark clears it.
 func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, noMark, replyMark nf.Masked) ([]nf.Chain, []nf.Set) {
@@ -89,6 +89,7 @@ func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint3
 	}
 	device := cfg.Tunnel.Device
 	return []nf.Chain{
+		// Check the first packet (Unconfirmed) of each connection from the tunnel against the restrictions.
 		{Name: "restrict", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{
 			{Match: nf.Match{Zone: cfg.Zone, Unconfirmed: true, In: device}, Action: nf.Goto{Chain: "restrictions"}},
 		}},
@@ -96,6 +97,8 @@ func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint3
 			{Match: nf.Match{State: nf.MidStream}, Action: nf.Return{}, Why: "an open connection that was not replicated"},
 		}, rules...)},
 		{Name: "rejection", Rules: []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp"}}, Action: nf.Reset{}}, {Action: nf.Reject{}}}},
+		// The kernel answers a rejected packet with a reset or an ICMP error. These two chains send that answer to the pod
+		// through the tunnel, by setting replyMark and clearing it after routing.
 		{Name: "rejection-back", Hook: nf.OutputRoute, Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(false), DstSet: own.Name}, Action: nf.Return{}, Why: "from the tunnel, this host's address would be a martian source"},
 			{Match: nf.Match{Zone: cfg.Zone, Direction: nf.Reply, Unconfirmed: true, DstSet: podSet}, Action: nf.SetMark(replyMark), Why: "a rejection returns through the tunnel"},
@@ -108,7 +111,8 @@ func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint3
 
 // restrictionRules returns a rule and a set for each restricted namespace and resource, and for each route with restricted pods.
 func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (rules []nf.Rule, sets []nf.Set) {
-	addrs := map[Pod][]netip.Addr{} // by Restriction.Scope().Pod
+	// Collect the addresses of each restricted pod and namespace. A namespace's key is a Pod without a name.
+	addrs := map[Pod][]netip.Addr{}
 	for _, r := range cfg.Restrictions {
 		addrs[r.Scope().Pod] = nil
 	}
@@ -130,12 +134,13 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 	limited := map[string][]netip.Addr{} // by route: the pods that have reached its connectionsPerPod
 	for _, r := range cfg.Restrictions {
 		pods := addrs[r.Scope().Pod]
-		m := nf.Match{Above: nf.Rate{PerSecond: uint64(r.PerSecond)}}
+		m := nf.Match{Above: nf.Rate{PerSecond: uint64(r.PerSecond)}} // with a rate, only the packets above it match
+		// Resource.VIP may be a further egress IP that moves with a VIP. Blocks.VIP then returns that VIP.
 		mark := marks[plan.Blocks.VIP(r.Resource.VIP)]
 		switch to := r.Resource.To; {
 		case r.Route != "":
 			limited[r.Route] = append(limited[r.Route], pods...)
-		case r.PerSecond > 0 && cfg.WithoutRates: // the kernel has no rate limits
+		case r.PerSecond > 0 && cfg.WithoutRates: // no rule, because this kernel cannot limit rates
 		case r.Resource == Resource{}: // the conntrack table
 			reject(m, pods, RefusedShare)
 		case mark != 0: // the VIP is of this table's family

@@ -22,11 +22,18 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	var vipChains []nf.Chain
 	var sockets []nf.SocketSet
 	for _, v := range vips {
+		// A pool is the VIPs of a route that has several. The pool rules allow such a route's connections through this VIP. The
+		// reserve rules keep SNAT from using the ports at which the VIP accepts callbacks.
 		poolRules, poolChains := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.countByRoute)
 		reserveRules, reserveSets := reservePorts(cfg, v.Source(), plan.Callbacks)
 		vipChains = append(append(vipChains, poolChains...), b.checkSender(v), b.admit(v, poolRules), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserveRules)})
 		sockets = append(sockets, reserveSets...)
 	}
+	// The next four calls return the rules and sets for:
+	//   - pods' connections to an address of the holder itself
+	//   - a load balancer's health checks
+	//   - the check that a node tunnels only the packets of its own pods
+	//   - the pods and namespaces whose new connections are rejected (cfg.Restrictions)
 	ownAddressOutput, ownAddressChains := ownAddressRules(cfg, plan, vips)
 	healthIn, healthOut := healthRulesOf(cfg)
 	senderSets, senderPairs := sendersOf(cfg, plan)
@@ -42,7 +49,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 		LoadBalancers: b.callbackRules.balancers,
 		SocketSets:    sockets,
 		AddrMaps:      b.blocks.maps,
-		Classifiers:   append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.WithoutDisputed(), b.connMarkOf)}, b.callbackRules.classifiers...),
+		// The first classifier maps a pod and a destination to a route. It leaves out the addresses that two pods claim.
+		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.WithoutDisputed(), b.connMarkOf)}, b.callbackRules.classifiers...),
 		// The kernel gets the chains in this order.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
@@ -68,7 +76,7 @@ type builder struct {
 	port               uint16    // the tunnel's UDP port
 	noMark, replyMark  nf.Masked // noMark matches if Sallyport's bits are zero; replyMark is on replies to pods
 	tcp, udp           nf.Protocols
-	marks              map[netip.Addr]uint32 // each VIP's mark, by the VIP and by its anchor
+	marks              map[netip.Addr]uint32 // each VIP's mark, by the VIP and by its anchor (PolicyRoute.Source)
 	addrs, tunnelAddrs []netip.Addr          // the VIPs with their anchors, and the addresses that nodes tunnel to
 	countByRoute       nf.CountConnMark      // counts a packet for the route in its ct mark
 

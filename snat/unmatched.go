@@ -16,7 +16,8 @@ const unmatched = "unmatched"
 type unmatchedRules struct {
 	// Partners' packets to a VIP get the fwmark cfg.ReplyMark before conntrack. These rules follow:
 	//   - restoreMark, at prerouting after conntrack, sets that fwmark again if the host has overwritten it.
-	//   - toUnmatched, in the same chain, sends the packets that have it to the chain unmatched.
+	//   - toUnmatched, in the same chain, sends the packets with that fwmark to the chain unmatched. It comes after the rules
+	//     that accept replies and callbacks.
 	//   - forward, at the forward hook, drops a load balancer's health checks if the host has DNATed them to a container.
 	restoreMark, toUnmatched, forward []nf.Rule
 	chains                            []nf.Chain

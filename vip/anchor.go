@@ -9,10 +9,14 @@ import (
 	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
-// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop filled in, or with the reason in NoAnchor.
-// An anchor is the private address that a cloud maps the VIP to. Each gateway has its own, within the CIDRs of the option anchor=
-// (AnchorRanges). The node's own address is never an anchor: all of its masqueraded traffic would use the VIP, and the VIP's
-// traffic would leave with the node's public address while the VIP is elsewhere.
+// An anchor is the private address that a cloud maps a VIP to. Each gateway has its own, within the CIDRs of the option anchor=
+// (VIP.AnchorRanges). With anchor=10.0.1.8/29, one gateway may have 10.0.1.9, and another 10.0.1.10.
+//
+// The node's own address is never an anchor. While the node held the VIP, all of its masqueraded traffic would use the VIP. While
+// the VIP was elsewhere, the VIP's traffic would leave with the node's public address.
+
+// ResolveAnchors returns a copy of the VIPs with this host's Anchor, Uplink and next hop filled in. If it cannot find a VIP's
+// anchor, it puts the reason into NoAnchor.
 func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 	vips = slices.Clone(vips)
 	for i, v := range vips {
@@ -30,9 +34,9 @@ func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 	return vips
 }
 
-// sharesAnchors reports whether an address could be an anchor of both VIPs, on any host. That must not be: until the cloud has
-// moved a VIP, its holder sends copies of its packets through the other gateways. Those tell a copy's VIP only by the CIDR that
-// contains the holder's anchor.
+// sharesAnchors reports whether the anchor= CIDRs of two different VIPs overlap, which is a mistake. Until the cloud has moved a
+// VIP, its new holder sends copies of its packets through the other gateways. A copy has the holder's anchor, and they find its
+// VIP only by the CIDR that contains that anchor.
 func (v VIP) sharesAnchors(other VIP) bool {
 	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) })
 }

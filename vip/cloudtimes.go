@@ -36,8 +36,8 @@ var LabCloudTimes = CloudTimes{
 	Settle: 2 * time.Second, GiveUpAfter: 10 * time.Second, ReportFor: 2 * time.Minute, CallInterval: 200 * time.Millisecond,
 }
 
-// A gateway's movers may make a burst of totalBurst calls beyond their average rate, which for three gateways also fits into
-// Hetzner's limit. Each VIP gets an equal part, between minBurst, which is enough for a few failovers, and maxBurst.
+// A gateway may make totalBurst calls of the mover beyond its average rate. For three gateways, that still fits into Hetzner's
+// limit. Each VIP gets an equal part, but at least minBurst and at most maxBurst. minBurst is enough for a few failovers.
 const totalBurst, minBurst, maxBurst = 280, 20, 40
 
 // budget limits the rate of one VIP's calls, like a token bucket that is measured in time. Each call runs up a debt of cost,
@@ -48,8 +48,8 @@ type budget struct {
 	paidOffAt time.Duration // when the debt will be zero
 }
 
-// newBudget returns one VIP's budget. All vips share the gateway's rate, so with 3 VIPs each call costs 3 times cost. The first
-// call of a burst runs without any debt, hence the -1.
+// newBudget returns one VIP's budget. cost is the gateway's CallInterval, which all VIPs share. With 15 s and 3 VIPs, each call
+// costs 45 s. The first call of a burst runs without any debt, hence the -1.
 func newBudget(now, cost time.Duration, vips int) budget {
 	cost *= time.Duration(vips)
 	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), paidOffAt: now}

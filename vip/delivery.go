@@ -39,18 +39,19 @@ const (
 // cloud has followed, packets still arrive at the previous gateway, which forwards ("relays") them to the holder. The delivery is
 // "settled" once the checks have answered Yes for CloudTimes.Settle, and nothing was relayed meanwhile. A standby only checks.
 //
-// All times are of one monotonic clock. A "call" is one run of the mover, and at most one runs at a time.
+// All times are of one monotonic clock. A "call" is one run of the mover, and at most one runs at a time. A "lease" is the whole
+// time from Hold to Release, in which this gateway is the holder.
 type Delivery struct {
 	times  CloudTimes
 	budget budget // limits the rate of calls
 
-	next    Verb          // the verb of the next call
+	next    Verb          // of the next call
 	nextDue time.Duration // the time of the next call, if the budget allows it
 	pause   time.Duration // the wait that will follow the next call; it doubles each time
 	running Verb          // the verb of the running call; "": none
 
-	answer   Answer // of the last check; "": none since the start or the last change of lease
-	eligible bool   // a check has succeeded on this host, and no run has answered Unsafe since
+	answer   Answer // of the last check; "": none since the start, Hold or Release
+	eligible bool   // a check has answered Yes or Elsewhere, and no call has answered Unsafe since
 	failures map[Verb]failure
 
 	lease    *leaseState // nil on a standby
@@ -69,13 +70,13 @@ type leaseState struct {
 	settled           bool          // the cloud has delivered here for at least CloudTimes.Settle
 	relayedSinceCheck bool          // another gateway has relayed a packet since the last check
 	lastRelay         optionalTime  // when another gateway last relayed a packet
-	hereSince         optionalTime  // the start of a run of Yes answers without a relayed packet
-	undeliveredSince  optionalTime  // set by a new lease or a sign of delivery elsewhere; a Yes without relays clears it
-	contradictedSince optionalTime  // the first packet that was relayed although the checks answer Yes
+	hereSince         optionalTime  // since when the checks have answered Yes, and nothing was relayed
+	undeliveredSince  optionalTime  // since when packets may go elsewhere; a Yes without relayed packets clears it
+	contradictedSince optionalTime  // when a packet was first relayed although the checks answer Yes
 	retryHandoverAt   optionalTime  // when to repeat a handover that has failed
 }
 
-// failure is the latest of one verb's consecutive failed runs.
+// failure counts the calls of one verb that have failed in a row, and has the time and the output of the last one.
 type failure struct {
 	count  int
 	at     time.Duration
@@ -135,7 +136,7 @@ func (d *Delivery) Stop(now time.Duration) {
 	}
 }
 
-// runNoLaterThan brings the next call forward to due, and restarts the backoff between checks.
+// runNoLaterThan brings the next call forward to nextDue, and restarts the backoff between checks.
 func (d *Delivery) runNoLaterThan(nextDue time.Duration) {
 	d.nextDue, d.pause = min(d.nextDue, nextDue), d.times.FirstPause
 }
@@ -150,7 +151,7 @@ func (d *Delivery) Relayed(now time.Duration) {
 	if l.settled {
 		d.runNoLaterThan(now)
 	}
-	if l.lastRelay.olderThan(now, d.times.GiveUpAfter) { // after so long a pause, a new series of relayed packets begins
+	if l.lastRelay.olderThan(now, d.times.GiveUpAfter) { // nothing was relayed for that long, so this is a new incident
 		l.contradictedSince = optionalTime{}
 	}
 	if d.answer == Yes {
@@ -209,6 +210,7 @@ func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
 	if answer == Yes {
 		d.drainedAt = optionalTime{}
 	}
+	// If this is a standby and the cloud delivers elsewhere, it may stop once that has had time to settle.
 	if l == nil {
 		if answer == Elsewhere {
 			d.drainedAt.setOnce(now + d.times.Settle)
@@ -255,7 +257,7 @@ func (d *Delivery) longestPause() time.Duration {
 	switch {
 	case d.lease != nil && !d.lease.settled, d.stopping:
 		return d.times.MaxPauseUnsettled
-	case d.lease == nil && d.answer == Yes:
+	case d.lease == nil && d.answer == Yes: // a standby to which the cloud still delivers
 		return d.times.StandbyPause
 	}
 	return d.times.MaxPauseSettled

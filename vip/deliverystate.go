@@ -17,23 +17,24 @@ const (
 // CloudStates lists every CloudState.
 var CloudStates = []CloudState{CloudMoving, CloudHere, CloudSettled, CloudElsewhere, CloudUnknown}
 
-// contestedAfter is how often a holder must have found its address elsewhere before the address counts as contested, which means
-// that something else assigns it too. Fewer times are normal: a former holder's API call can take effect late.
+// contestedAfter is the threshold for reporting that something else keeps assigning the VIP to another host. The holder must have
+// found the VIP elsewhere this many times. Fewer times are normal: a former holder's API call can take effect late.
 const contestedAfter = 3
 
-// DeliveryReport tells an operator how moving a cloud VIP to its holder goes. A "run" is one call of the mover, the helper
-// program that checks or changes the VIP's assignment through the cloud's API.
+// DeliveryReport tells an operator whether the cloud delivers a VIP to its holder. The gateway talks to the cloud's API through a
+// helper program, the mover. Each run of the mover has a verb: Check asks where the VIP is assigned, and Move assigns it to this
+// host.
 type DeliveryReport struct {
 	State CloudState
-	// Verb (check or move) and Error describe a failed run, and are "" if there is none. If both verbs have failed, they describe
-	// the check if that counts as Failing, and otherwise the move.
+	// Verb and Error describe a failed run, and are "" if there is none. If both verbs have failed, a Failing check is reported,
+	// and otherwise the move.
 	Verb  Verb
 	Error string
-	// Failing is true if that verb has failed more than once in a row, or if this gateway is not eligible for the VIP. A single
-	// failure does not count, because any API has one now and then.
+	// Failing is true if the failure is serious. Any API fails now and then, so that takes two failures of Verb in a row. One is
+	// enough if this gateway is not eligible for the VIP anyway, as before its first successful check.
 	Failing bool
-	// WaitedForCloud is how long the holder has waited for the cloud to deliver here. It is 0 during the first half of
-	// CloudTimes.GiveUpAfter, the time after which the holder gives the VIP up, because a normal move takes time too.
+	// WaitedForCloud is how long the holder has waited for the cloud to deliver here. The holder gives the VIP up after
+	// CloudTimes.GiveUpAfter. For the first half of that time WaitedForCloud stays 0, because a normal move takes time too.
 	WaitedForCloud time.Duration
 	// Contradicted is true if packets arrive at another gateway although the API says that they arrive here.
 	Contradicted bool
@@ -53,7 +54,7 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 		}
 	}
 	if l := d.lease; l != nil && l.undeliveredSince.olderThan(now, d.times.GiveUpAfter/2) {
-		r.WaitedForCloud, r.Contradicted = now-l.undeliveredSince.at, d.answer == Yes
+		r.WaitedForCloud, r.Contradicted = now-l.undeliveredSince.at, d.answer == Yes // Yes: the last check said "assigned here"
 	}
 	for _, at := range d.movedAwayAt {
 		if now-at <= d.times.ReportFor {
@@ -66,8 +67,8 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 	return r
 }
 
-// state derives the CloudState. d.answer is the result of the last check, or "" before the first, and d.lease is nil on a
-// standby.
+// state derives the CloudState. d.lease is nil on a standby. d.answer is the result of the last check: Yes if the VIP is assigned
+// here, and "" if there has been no check yet.
 func (d *Delivery) state() CloudState {
 	switch {
 	case d.Settled():

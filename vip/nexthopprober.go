@@ -23,9 +23,9 @@ const RefusalLasts = 5 * time.Minute
 const (
 	steadyTicks  = 4 // between two repetitions of a request, while all is well
 	refusalTicks = int(RefusalLasts / ProbeTick)
-	// A next hop counts as Silent after this many missed replies in a row. The numbers differ so that no VIP moves when a router
-	// fails for all gateways. A standby must never look healthier than the holder then. So it reports the silence first, after 4
-	// misses against the holder's 6. It also reports the recovery last, recoveryTicks (3 s) after the next answer.
+	// These three keep a VIP from moving when a router fails for all gateways. It would move if a standby looked healthier than
+	// the holder, even briefly. So a standby reports Silent earlier: after 4 missed replies in a row, and the holder after 6. A
+	// standby also reports it for longer: until recoveryTicks (3 s) after the router's next answer.
 	standbyMisses = 4
 	holderMisses  = 6
 	recoveryTicks = 12
@@ -94,11 +94,10 @@ func NewNextHopProber(holds func(netip.Addr) bool) *NextHopProber {
 
 // Set replaces the requests, and keeps the state of those that stay.
 //
-// A working router may ignore some requests, such as ARP from outside its subnet. So a request's value in the map says whether an
-// answer is certain. If it is false, missing answers count only after the request has been answered once.
-//
-// mustAnswerHolder lists the next hops that the VIPs' traffic needs. Such a next hop may ignore the host's own address, or a VIP,
-// but not all of them. If it has never answered while this host holds a VIP, every missing answer counts.
+// A working router may ignore some requests, such as ARP from outside its subnet. Two rules say when a missing answer is a fault:
+//   - The request's value in the map is true, or the request has been answered before (probe.mustBeAnswered).
+//   - The next hop is in mustAnswerHolder, has never answered any request, and this host holds a VIP that uses it. The VIPs'
+//     traffic needs these next hops, so each must answer at least one address: the host's own, or a VIP.
 func (h *NextHopProber) Set(requests map[Request]bool, mustAnswerHolder ...netip.Addr) {
 	for _, nextHop := range h.hops {
 		nextHop.probes = slices.DeleteFunc(nextHop.probes, func(p *probe) bool { _, stays := requests[p.Request]; return !stays })
@@ -140,8 +139,8 @@ func (h *NextHopProber) probe(r Request) *probe {
 	return nil
 }
 
-// Claimed records that the caller has added a VIP and sent this request from it. If no reply comes, this request is repeated
-// first.
+// Claimed resets a request's state. Call it after this host has added a VIP and sent the request from it. The request then counts
+// as never asked, so unless a reply comes, Tick repeats it before the routine ones.
 func (h *NextHopProber) Claimed(r Request) {
 	if p := h.probe(r); p != nil {
 		*p = probe{Request: r, hop: p.hop, mustBeAnswered: p.mustBeAnswered}
@@ -191,8 +190,8 @@ func (h *NextHopProber) strike(p *probe) {
 	if p.strikes++; p.strikes < refusalStrikes {
 		return
 	}
-	// Also count as refused every other held VIP that this next hop should answer and has not answered yet. A switch port that
-	// drops one VIP may drop all 30, and collecting strikes for each would take too long.
+	// p is now Refused. A switch port that drops one VIP may drop all 30, and collecting strikes for each would take too long. So
+	// the other held VIPs are Refused too, if they must be answered and have had no answer yet.
 	for _, other := range p.hop.probes {
 		if other == p || (other.From.IsValid() && other.mustBeAnswered && !other.answered && h.canSend(other)) {
 			h.refusedUntil[other.Request] = h.now + refusalTicks
@@ -251,7 +250,7 @@ func (h *NextHopProber) next() *probe {
 	return nil
 }
 
-// missCounts reports whether a missing reply to the request counts against its next hop. Set describes the two cases.
+// missCounts reports whether a missing reply to the request counts against its next hop, by one of the two rules at Set.
 func (h *NextHopProber) missCounts(p *probe) bool {
 	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
 	return p.mustBeAnswered || (p.hop.mustAnswerHolder && !p.hop.everAnswered && slices.ContainsFunc(p.hop.probes, isHeld))
@@ -266,7 +265,8 @@ func (h *NextHopProber) silent(nextHop *hop, misses int) bool {
 	return nextHop.misses >= misses && h.now-nextHop.missedAt < refusalTicks
 }
 
-// Verdict judges a next hop for a VIP of which this host is the holder or a standby.
+// Verdict judges the next hop r.Hop for the VIP r.From. holder is false if this host is a standby for that VIP. A standby
+// reports Silent earlier and for longer: see standbyMisses.
 func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 	switch nextHop := h.hop(r.Hop); {
 	case nextHop == nil:

@@ -15,7 +15,7 @@ type Interface struct {
 	Prefixes []netip.Prefix
 }
 
-// Resolve fills in the interfaces that v leaves open. It picks the interface whose subnet contains the address; as in
+// Resolve fills in the interfaces that v does not name. It picks the interface whose subnet contains the address; as in
 // routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a layer 2 network
 // may carry a VIP although its hosts have no addresses in that subnet.
 func Resolve(v VIP, ifaces []Interface) (VIP, error) {
@@ -26,7 +26,7 @@ func Resolve(v VIP, ifaces []Interface) (VIP, error) {
 	if v.Interface, err = interfaceFor(v.Addr, v.Interface, ifaces); err != nil {
 		return VIP{}, fmt.Errorf("--vip %q: %w", v, err)
 	}
-	if v.Via.IsValid() {
+	if v.Via.IsValid() { // the VIP has a second address, to which nodes send their tunnel packets
 		if v.ViaInterface, err = interfaceFor(v.Via, v.ViaInterface, ifaces); err != nil {
 			return VIP{}, fmt.Errorf("--vip %q: via: %w", v, err)
 		}
@@ -40,6 +40,7 @@ func (v VIP) LacksSubnet(ifaces []Interface) (lacks bool) {
 		for _, p := range i.Prefixes {
 			switch {
 			case v.Routed || i.Name != v.Interface || p.IsSingleIP() || !p.Addr().IsGlobalUnicast() || p.Addr().Is6() != v.Addr.Is6():
+				// The VIP needs no subnet, or p is no subnet of the VIP's interface and family.
 			case p.Contains(v.Addr):
 				return false
 			default:
@@ -50,9 +51,12 @@ func (v VIP) LacksSubnet(ifaces []Interface) (lacks bool) {
 	return lacks
 }
 
-// MayBeElsewhere reports whether a VIP without a node selector (node= in --vip) seems to belong to a network that only other
-// gateways are on. That is so if this host is not in the VIP's subnet, and at least one of the gateways is outside all of this
-// host's subnets. It proves nothing, because one layer 2 network may carry several subnets.
+// MayBeElsewhere reports whether the VIP seems to belong to a network that only other gateways are on. That takes three things:
+//   - The VIP is not limited to certain nodes (by the option node= of --vip).
+//   - This host is not in the VIP's subnet.
+//   - At least one gateway is outside all of this host's subnets.
+//
+// It proves nothing, because one layer 2 network may carry several subnets.
 func (v VIP) MayBeElsewhere(ifaces []Interface, gateways []netip.Addr) bool {
 	offLink := func(addr netip.Addr) bool {
 		return !slices.ContainsFunc(ifaces, func(i Interface) bool {
@@ -64,7 +68,7 @@ func (v VIP) MayBeElsewhere(ifaces []Interface, gateways []netip.Addr) bool {
 
 // OnInterfaces reports whether the host has the interfaces that the VIP names.
 func (v VIP) OnInterfaces(ifaces []Interface) bool {
-	return !lacks(ifaces, v.Outside()) && !lacks(ifaces, v.ViaInterface)
+	return !lacks(ifaces, v.Outside()) && !lacks(ifaces, v.ViaInterface) // Outside is the interface towards the partners
 }
 
 // lacks reports whether an interface is named, and the host has none of that name.
@@ -132,8 +136,8 @@ func interfaceFor(addr netip.Addr, name string, ifaces []Interface) (string, err
 	return found[0], nil
 }
 
-// CheckGateway returns an error if the VIP's router (gateway= in --vip) is an address that the kernel refuses as a next hop.
-// floating are the VIPs' addresses.
+// CheckGateway returns an error if the VIP's router is an address that the kernel refuses as a next hop. That router is
+// v.Gateway, from the option gateway= of --vip, and is no Sallyport gateway. vipAddrs are the addresses of all VIPs.
 func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 	wrong := func(what string) error {
 		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
@@ -141,8 +145,8 @@ func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 	if slices.Contains(floating, v.Gateway) {
 		return wrong("an address of a VIP")
 	}
-	var links []string // whose subnets contain the address
-	var ownOn string   // the interface that has the address
+	var links []string // the interfaces whose subnets contain the router's address
+	var ownOn string   // the interface that has the router's address as its own, if any
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			if !p.Contains(v.Gateway) {
@@ -162,6 +166,7 @@ func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 	if ownOn != "" && !slices.Contains(links, v.Outside()) {
 		return wrong("this host's own address on " + ownOn)
 	}
+	// The kernel refuses a global IPv6 router that is on the link of other interfaces only.
 	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(links) > 0 && !slices.Contains(links, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
 		return wrong("in the subnet of " + links[0])
 	}

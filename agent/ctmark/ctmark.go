@@ -18,15 +18,17 @@ import (
 // Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.
 type Reader func(*conntrack.Entry) uint32
 
-// Marks keeps the node's steer.Marked: the pods whose connections can have the agent's ct mark. Those are the selected pods
-// (Senders), and the pods that can receive callbacks, which are inbound connections to a VIP (Callees). A pod is added before
-// the rules can mark its connections, and removed after package sweep has deleted them. Only the goroutine that applies the view
-// (the cached cluster state) changes a Marks.
+// Marks tracks the node's pods whose connections can have the agent's ct mark. It keeps them in a steer.Marked, in two lists:
+//   - Senders are the pods that a route selects or has selected.
+//   - Callees are the pods that can receive callbacks, which are inbound connections to a VIP.
+//
+// A pod is added before the rules can mark its connections, and removed after package sweep has deleted them. Only the goroutine
+// that applies the view (the cached cluster state) changes a Marks.
 type Marks struct {
 	Layout tunnel.Marks // which bits of the mark are the agent's
 
 	marked atomic.Pointer[steer.Marked] // nil before the first apply
-	called bool                         // see HadCallbacks
+	called bool                         // some route has had callbacks
 }
 
 // Get returns the addresses and ct mark values of the connections that the agent can have marked.
@@ -46,10 +48,11 @@ func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	}
 	m := c.Get()
 	knownValue := slices.Contains(m.Values, mark)
-	// A selected pod's connection counts if its value is known. With an overwritten value, it counts only if this node has not
-	// masqueraded it: a connection through a VIP keeps the pod's address as its source.
+	// A sender's connection counts if its mark is one that the agent uses. If other software has overwritten the mark, the
+	// connection counts only if this node has not masqueraded it. A connection through a VIP keeps the pod's address as its
+	// source.
 	outbound := m.IsSender(e.Original.Src) && (knownValue || e.Reply.Dst == e.Original.Src)
-	// A connection to a pod counts as a callback unless this node has DNATed it. A callback is DNATed by the gateway.
+	// called is true for a callback. Only the gateway DNATs a callback, so connections that this node has DNATed do not count.
 	called := knownValue && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
 	if outbound || called {
 		return mark
@@ -73,13 +76,13 @@ func (c *Marks) KnownMark(e *conntrack.Entry) uint32 {
 	return 0
 }
 
-// Forget removes the addresses of the pods that have ended. It removes the senders for which ended is true, unless the plan
-// selects their addresses again. It removes the callees that no pod in owners has.
+// Forget removes the addresses of the pods that have ended. A sender is removed if ended returns true for it, unless the plan
+// selects a new pod with that address. A callee is removed if its address has no pod in owners.
 func (c *Marks) Forget(ended func(netip.Addr) bool, owners cluster.Owners, plan cluster.Plan) {
 	m := c.Get()
 	m.Senders = slices.DeleteFunc(slices.Clone(m.Senders), ended)
 	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return owners.Ended(nil, addr) })
-	m = m.With(c.Layout, plan, nil)
+	m = m.With(c.Layout, plan, nil) // adds the plan's selected pods back
 	c.marked.Store(&m)
 }
 
@@ -97,7 +100,7 @@ type View struct {
 
 // AddView adds the pods and the ct mark values that the view's rules will use. policyRoutes has the mark of each VIP.
 func (c *Marks) AddView(v View, policyRoutes []tunnel.PolicyRoute) {
-	m := c.Get().With(c.Layout, v.Plan, policyRoutes)
+	m := c.Get().With(c.Layout, v.Plan, policyRoutes) // adds the selected pods and the VIPs' marks
 	c.called = c.called || hasCallbacks(v.Routes)
 	if c.called {
 		m.Callees = cluster.SortedAddrs(append(cluster.AddrsOf(v.Pods), m.Callees...))
@@ -116,9 +119,9 @@ func (c *Marks) Initialized() bool { return c.marked.Load() != nil }
 // Inherit initialises the Marks from the first view v, and adds the connections that the previous agent has marked. saved is
 // that agent's last view, and previousMarks says which fwmark it gave to each VIP.
 //
-// A pod that is no longer selected may still have marked connections, and no view lists such pods. Inherit finds them by their
-// conntrack entries, which have a VIP's ct mark, leave the cluster, and are not masqueraded. If the dump fails, it trusts the
-// ct marks of all pods.
+// A pod that is no longer selected may still have marked connections, and no view says which pods these "former senders" are. So
+// Inherit dumps conntrack. A pod is a former sender if it has a connection that has a VIP's ct mark, leaves the cluster, and is
+// not masqueraded. If the dump fails, all pods count as senders.
 func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, previousMarks tunnel.Marks) error {
 	var m steer.Marked
 	for _, slot := range previousMarks.Given {

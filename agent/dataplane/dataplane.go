@@ -1,6 +1,7 @@
 // Package dataplane handles the CNIs whose pods' packets bypass netfilter. The agent's nftables rules cannot "steer" such
 // packets, that is, send them into the tunnel to a VIP. Where possible, this package attaches BPF programs that return the
-// packets to netfilter. Otherwise it reports why the node's pods cannot be steered.
+// packets to netfilter. If that fails on a node with Cilium, it drops the packets with kernel routes of type prohibit, the
+// "blocking routes". It also reports why the node's pods cannot be steered.
 package dataplane
 
 import (
@@ -54,7 +55,7 @@ type Plane struct {
 	hasCilium bool
 	ovnShared bool  // OVN-Kubernetes runs in shared gateway mode
 	bpfErr    error // why the BPF programs could not be applied
-	blocking  bool  // prohibit routes block the packets that bypass netfilter
+	blocking  bool  // the blocking routes are installed
 }
 
 // New returns a Plane. It loads no program yet.
@@ -75,8 +76,8 @@ func HasDevice(name string) bool {
 // AddPodLinks adds to n the interface of each pod address, as the BPF programs have seen it. With other CNIs a kernel route shows
 // that interface, but Cilium has no route for each pod.
 //
-// It reports whether one of those interfaces is gone. It still adds such an interface, for the last time. cluster.OwnerTracker
-// takes a pod's address away when its interface disappears, and so must have seen that interface at least once.
+// It reports whether one of those interfaces is gone. Such an interface is still added, one last time. cluster.OwnerTracker
+// concludes from a vanished interface that the pod has lost its address, so it must have seen that interface at least once.
 func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 	if d.Catcher == nil || n.Interfaces == nil || d.Catcher.Load() != nil {
 		return false
@@ -97,10 +98,10 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 	return gone
 }
 
-// Begin starts an apply. It returns the policy routes that the node can use: none if Cilium's fwmarks could match their ip
-// rules.
+// Begin starts an apply. It normally returns policyRoutes, the VIPs' policy routing, unchanged. If Cilium's fwmarks could match
+// their ip rules, it returns none.
 func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
-	d.caught, d.loaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // apply reports the error
+	d.caught, d.loaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // Apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
@@ -117,7 +118,12 @@ func (d *Plane) marksClash() bool {
 }
 
 // Adapt adjusts one address family's finished nftables table for Cilium, and records which packets the BPF programs must return
-// to netfilter. The other arguments are those from which the table was built.
+// to netfilter. The other arguments are those from which the table was built. Each describes packets that its rules must see:
+//   - plan: from the selected pods
+//   - h: from the pods that the agent does not know yet
+//   - hairpin: from this node's pods to a VIP's inbound ports
+//   - r: the DNS responses that the agent inspects
+//   - routeless: from the pods whose annotation names a route that they cannot use
 func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
 	if d.loaded {
 		d.caught.Add(t.IPv6, plan, h, hairpin, r)
@@ -142,8 +148,8 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
-// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs prohibit
-// routes, which block the packets that would bypass the rules. It returns an error only if packets can still bypass them.
+// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs the blocking
+// routes for the traffic of families, the IPv4 and IPv6 tables. It returns an error only if packets can still bypass the rules.
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var bpfErr error
 	if d.Catcher != nil {
@@ -179,7 +185,7 @@ func (d *Plane) linksNeedApply() bool {
 	return d.blocking || hasCilium != d.hasCilium
 }
 
-// setBlockingRoutes installs prohibit routes for the traffic that the tables in families would steer. If families is empty, it
+// setBlockingRoutes installs blocking routes for the traffic that the tables in families would steer. If families is empty, it
 // removes those routes.
 func (d *Plane) setBlockingRoutes(ctx context.Context, routes *vxlan.Applier, families apply.Families) error {
 	none := families == apply.Families{}

@@ -45,11 +45,14 @@ type Config struct {
 	MarkOf    ctmark.Reader
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *holderapi.Client
-	// Unsteered returns the problems of the routes whose pods the node cannot steer at all.
+	// Unsteered returns a problem for each route whose traffic this node cannot send through the VIP at all.
 	Unsteered func() []cluster.Problem
 }
 
-// Service keeps one node's copy of the hostnames' addresses, and runs its DNS inspector.
+// Service keeps one node's copy of the hostnames' addresses, and runs its DNS inspector. The embedded Store has the addresses.
+//
+// An "apply" is one pass in which the agent writes its rules to the kernel. In each, the agent calls AddToView, Responses and
+// Prepare before it writes, and AfterApply afterwards.
 type Service struct {
 	*store.Store
 	cfg       Config
@@ -87,27 +90,27 @@ func New(cfg Config) *Service {
 
 // AddToView adds the addresses of the routes' hostnames to local, the node's view of the cluster state. It returns the hostnames
 // that still lack addresses. live is true if the view comes from the source, such as the API server, and false while it is the
-// copy saved on disk. Only the goroutine that writes the view's rules to the kernel may call AddToView.
+// copy saved on disk. Only the goroutine that runs the applies may call AddToView.
 //
-// It also changes local.Routes: if an edit has replaced a route's destinations with hostnames, the old destinations stay for a
-// while.
+// It also changes local.Routes. If an edit has replaced a route's CIDR with a hostname, pods may still use addresses that they
+// resolved earlier, so the CIDR stays for a while.
 func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
 	if !s.hadLiveState {
 		s.Await(local.Routes) // marks the hostnames that have no lookup result yet
 		s.hadLiveState = live
 	}
 	local.Routes = s.SetRoutes(local.Routes)
-	local.Names = s.BeginApply()
+	local.Names = s.BeginApply() // a snapshot of the addresses; AfterApply confirms that it is in the kernel
 	return s.Missing()
 }
 
-// Responses returns the rules for the DNS responses of a node's pods.
+// Responses returns the rules that send the DNS responses for a node's pods to the NFQUEUE.
 func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Responses {
 	r := steer.Responses{Tunnel: s.cfg.Tunnel}
 	if len(plan.Hosts()) == 0 {
 		return r
 	}
-	servers, _ := s.cfg.Resolver.Addrs() // on an error, the DNS servers' pods are still found by their labels
+	servers, _ := s.cfg.Resolver.Addrs() // on an error, DNSInspectedPods still finds the DNS servers' pods by their labels
 	r.Pods, r.Aliases = cluster.DNSInspectedPods(plan, local.Pods, servers), s.inspector.Aliases.List()
 	return r
 }
@@ -129,6 +132,8 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 		}
 	}
 	s.tableErr = nil
+	// Install the table with the NFQUEUE rule in each address family that needs it. Remove it in the others, unless it is known
+	// to be gone.
 	for v6, family := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		if hasHostnames && family != nil {
 			s.tableErr, s.queueTableMayExist[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
@@ -178,7 +183,8 @@ func (s *Service) holderClient(vip netip.Addr) *holderapi.Client {
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
 		s.clients[vip] = s.cfg.Client(vip)
-		// While this VIP has no holder, the holders of its routes' other VIPs stand in, and resolve the hostnames.
+		// A route may have several VIPs. While this one has no holder, the holders of the others "stand in", and resolve the
+		// hostnames. ForVIP makes a stand-in's client ask for this VIP's hostnames.
 		s.clients[vip].StandIns = func() (clients []*holderapi.Client) {
 			for _, other := range s.StandIns(vip) {
 				clients = append(clients, s.cfg.Client(other).ForVIP(vip))
@@ -190,7 +196,8 @@ func (s *Service) holderClient(vip netip.Addr) *holderapi.Client {
 	return s.clients[vip]
 }
 
-// Confirm implements inspector.Names.
+// Confirm implements inspector.Names. A claim has the addresses that a pod's DNS response gives for a hostname. Confirm asks the
+// VIP's holder to verify them by a lookup of its own.
 func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error {
 	return s.Store.Confirm(ctx, vip, claim, s.holderClient(vip))
 }
@@ -202,7 +209,7 @@ func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
 	routes, inspectErr := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
 	problems := s.inspector.Findings.Problems(s.cfg.Node, routes)
-	bypassCause := sync.OnceValue(knownBypass)
+	bypassCause := sync.OnceValue(knownBypass) // why this CNI hides DNS responses from netfilter, or ""
 	for _, r := range routes {
 		add := func(effect cluster.Effect, format string, args ...any) {
 			problems = append(problems, cluster.Problem{

@@ -32,11 +32,11 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 		now := time.Now()
 		hello := r.hello(plan)
 		vips := vipsNeedingHello(plan)
-		// While the node has faults, and in the round after they end, the holders of all used VIPs need a hello.
+		// If the node has faults, or had some in the previous round, tell the holders of all VIPs that its pods use.
 		if len(stopped)+len(hello.Stopped) > 0 {
 			vips = cluster.SortedAddrs(append(vips, usedVIPs(plan)...))
 		}
-		// A change of the faults is reported at once.
+		// If the faults have changed, all hellos are due at once.
 		if !maps.Equal(stopped, hello.Stopped) {
 			mu.Lock()
 			clear(nextHelloAt)
@@ -50,6 +50,7 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 			if notDueYet {
 				continue
 			}
+			// Send in the background. Go on to the next VIP when the request has ended, or after helloHeadStart.
 			headStart, answered := context.WithTimeout(ctx, helloHeadStart)
 			requests.Go(func() {
 				defer answered()
@@ -94,7 +95,7 @@ func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults 
 	stopped := map[netip.Addr]cluster.Faults{}
 	for _, o := range r.Outages() {
 		for _, vip := range vips {
-			// Ignore an outage whose evidence is old (Stale).
+			// Ignore an outage whose evidence is old (Stale), such as a firewall that has dropped no packet lately.
 			if o.Affects(vip) && !o.Stale {
 				stopped[vip] |= o.Fault
 			}

@@ -28,7 +28,7 @@ type Reporter struct {
 	Outages func() []cluster.Outage
 	Log     *slog.Logger
 
-	failedOver sync.Map // the VIPs whose failover ReportLost has yet to handle
+	failedOver sync.Map // the VIPs that have failed over, and that ReportLost has yet to handle
 	tickets    sync.Map // by VIP; see StoreTicket
 }
 
@@ -51,9 +51,9 @@ func (r *Reporter) clientWithTicket(vip netip.Addr) *holderapi.Client {
 // reportEvery is how often a new pod is reported, so that the next holder hears of it after a failover.
 const reportEvery = time.Second
 
-// NewPod reports a pod to the holders of its VIPs for as long as unconfirmed is true. Until the API server shows the pod's
-// addresses, these reports are the holders' only source for them. It calls ready after each round of reports, whether or not
-// the holders have answered.
+// ReportNewPod reports a new pod's addresses to the holders of its VIPs, which have no other source for them yet. It repeats that
+// while unconfirmed returns true, which is until the API server shows the addresses. It calls ready after each round of reports,
+// whether or not the holders have answered.
 func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)

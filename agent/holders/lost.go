@@ -46,8 +46,8 @@ func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
 // ReportLost makes the holders delete their entries of lost connections, until the context ends. After a failover, it compares
 // with the new holder. If the node has just booted, it compares with the holders of all VIPs.
 //
-// prompt must make the pods send a packet on the given connections. The holder then recreates any entry that it has deleted by
-// mistake.
+// A holder may delete an entry by mistake, if a pod has just opened a new connection with the same ports. ReportLost passes such
+// connections to prompt, which must make the pods send a packet on them. That packet recreates the holder's entry.
 func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
 	pending := map[netip.Addr]*comparison{}
 	began := time.Now()
@@ -72,7 +72,8 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
-			welcome, err := r.sendHello(ctx, vip, r.hello(plan)) // welcome.Held lists all VIPs of that holder
+			// The agent introduces itself to the holder. The reply lists all VIPs of that holder, in welcome.Held.
+			welcome, err := r.sendHello(ctx, vip, r.hello(plan))
 			if err == nil {
 				err = r.compare(ctx, vip, c, prompt)
 			}
@@ -85,11 +86,12 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			// The round has covered all VIPs of that holder, so its result applies to each of them.
 			for _, held := range append(welcome.Held, vip) {
 				switch other := pending[held]; {
-				case other != nil && other.giveUpAt.After(c.giveUpAt): // this VIP has failed over later, and needs its own rounds
-				case c.suspects == nil: // no further round is needed
+				// If that VIP has failed over after this comparison began, it keeps its own comparison.
+				case other != nil && other.giveUpAt.After(c.giveUpAt):
+				case c.suspects == nil: // if no further round is needed
 					completed[held] = true
 					delete(pending, held)
-				default:
+				default: // the VIPs share the second round
 					pending[held] = c
 				}
 			}
@@ -100,7 +102,7 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 // compare does one round, and leaves c.suspects non-nil if another round is needed. It reads the holder's connections before the
 // node's, so a connection that opens meanwhile cannot seem lost.
 func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, prompt func(context.Context, []conntrack.Entry) error) error {
-	holder := r.clientWithTicket(vip) // the ticket authorizes it to list and delete this node's connections
+	holder := r.clientWithTicket(vip) // the ticket lets the client list and delete this node's connections
 	defer holder.Close()
 	atHolder, err := holder.Connections(ctx)
 	if err != nil {
@@ -140,13 +142,13 @@ func (c *comparison) round(atHolder []holderapi.Connection, forget func([]holder
 }
 
 // lookUpLocally looks the connections up in this node's conntrack. lost has those that are closed or missing. open has the
-// entries of the others, but only those on which the pod can be made to send an ACK (conntrack.Entry.Promptable).
+// entries of the others, if the pod can be made to send an ACK on them (conntrack.Entry.Promptable).
 func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil
 	}
 	lacking := setOf(connections)
-	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { // the zero Mark matches all entries
 		c := connectionOf(e)
 		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !lacking[c] {
 			return false

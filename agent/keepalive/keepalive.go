@@ -1,13 +1,14 @@
-// Package keepalive keeps a node's idle TCP connections alive. After a failover it prompts each connection: it makes
-// the pod send an ACK, from which the new holder learns a connection that was not replicated. It also keeps conntrack
-// from expiring idle connections early.
+// Package keepalive keeps a node's idle TCP connections alive. After a failover, the new holder may lack a connection that was
+// not replicated. So the agent "prompts" each connection: it makes the pod send an ACK, from which the holder learns the
+// connection. The package also keeps conntrack from expiring idle connections early (TimeoutRefresher).
 //
 // An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
 // the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0.
 //
-// A new holder tells the nodes of a failover by an ICMP message, a "notice". An agent that has just started may have missed one.
-// It therefore prompts if conntrack has an entry for a notice that came while no agent ran. It also prompts if no agent ran for
-// so long that conntrack may have forgotten one, which takes about 30 seconds (nf_conntrack_icmp_timeout).
+// A new holder tells the nodes of a failover by an ICMP message, a "notice". An agent that has just started may have missed one,
+// so it also prompts in two cases:
+//   - Conntrack has an entry for a notice that came while no agent ran.
+//   - No agent ran for about 30 seconds or more (nf_conntrack_icmp_timeout), so such an entry may have expired.
 package keepalive
 
 import (
@@ -66,7 +67,8 @@ func (p *Prompter) Run(ctx context.Context) error {
 		return p.promptYoung(ctx, marks)
 	})
 	rounds.Failure = "cannot recover young connections after a failover"
-	// inside is the notice's source: the address to which nodes send a VIP's tunnel packets. The zero Addr stands for all VIPs.
+	// A notice identifies its VIP by its source, the VIP's "inside" address, to which nodes send the tunnel packets. The zero
+	// Addr stands for all VIPs.
 	onNotice := func(inside netip.Addr) {
 		_, policyRoutes := p.AppliedPlan()
 		for _, policyRoute := range policyRoutes {
@@ -106,27 +108,30 @@ func (p *Prompter) Run(ctx context.Context) error {
 		if !reconcile.Pause(ctx, staleVIPRemovedWithin) {
 			return
 		}
-		// Such a VIP's notice was lost too: the kernel drops a packet whose source is one of its own addresses.
+		// While that VIP was here, its notices were lost: the kernel drops a packet whose source is one of its own addresses.
 		for inside := range p.staleVIPAddrs.Range {
 			missed = append(missed, inside.(netip.Addr))
 		}
 		for _, inside := range missed {
 			onNotice(inside)
 		}
-		// Keep touching a file, from which the next agent learns for how long none has run.
+		// markAlive touches a file. From its age, the next agent learns for how long no agent has run.
 		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
 		p.markAlive()
 	})
 	return rounds.Run(ctx)
 }
 
-// promptYoung prompts the connections that a new holder may lack. marks has the fwmarks of the VIPs that have failed over. The
-// kernel does not record a connection's age, and an outage of any length may lie between a failure and the next holder. So any
-// connection may be young, and only those that are not Promptable are skipped. Those are the closed ones, and those that were
-// prompted twice since the partner last sent: conntrack would take a third ACK for a retransmission.
+// promptYoung prompts the connections that a new holder may lack. marks has the fwmarks of the VIPs that have failed over.
+//
+// Any connection may be young: the kernel does not record its age, and the outage may have had any length. So all are prompted,
+// with two exceptions (see Entry.Promptable):
+//   - connections that are not open;
+//   - connections that were already prompted twice since the partner's last packet. Conntrack would take a third equal ACK for
+//     a retransmission, and shorten its timeout.
 func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
 	plan, _ := p.AppliedPlan()
-	pods := leaks.Selected(plan)
+	pods := leaks.Selected(plan) // the addresses of the pods that routes select
 	if len(pods) == 0 {
 		return nil
 	}
@@ -145,11 +150,11 @@ func (p *Prompter) Prompt(ctx context.Context, young []conntrack.Entry) error {
 		return nil
 	}
 	slices.SortFunc(young, func(x, y conntrack.Entry) int { return cmp.Compare(y.Timeout, x.Timeout) })
-	if err := conntrack.CountPrompts(young); err != nil {
+	if err := conntrack.CountPrompts(young); err != nil { // stores the number of prompts in each entry, for Promptable
 		return err
 	}
 	for i := range young {
-		p.TimeoutRefresher.Add(young[i].Original)
+		p.TimeoutRefresher.Add(young[i].Original) // keeps the entry from expiring while it is established
 	}
 	sent, err := prompt.Send(ctx, young)
 	p.Log.Debug("prompted young connections after a failover", "connections", len(young), "prompted", sent)

@@ -21,12 +21,12 @@ import (
 // aliveEvery is how often an agent touches aliveFile, so that its time is recent after a crash too.
 const aliveEvery = 10 * time.Second
 
-// staleVIPRemovedWithin is how long a new agent takes to remove a dead gateway's VIP from this host. Until then, the pods' ACKs
-// would be delivered to that local address and be lost.
+// If a gateway dies on this host, its VIP may stay on an interface here: it is "stale". staleVIPRemovedWithin is how long a new
+// agent takes to remove it. Until then, the pods' ACKs would be delivered to that local address and be lost.
 const staleVIPRemovedWithin = 500 * time.Millisecond
 
-// FoundStaleVIP records that this host still had addr, an address of a dead gateway's VIP. At the agent's start that counts as a
-// missed notice. The new holder sends its notice from addr, and the kernel has dropped it as long as addr was a local address.
+// FoundStaleVIP records that this host still had the stale VIP address addr. At the agent's start, that counts as a missed
+// notice. The new holder sends its notice from addr, and the kernel drops a packet whose source is a local address.
 func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.staleVIPAddrs.Store(addr, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
@@ -53,8 +53,8 @@ func (p *Prompter) missedNotices() ([]netip.Addr, error) {
 	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
 	gap := remembered
 	if alive, err := os.Stat(p.aliveFile()); err == nil {
-		// Add a margin. The last agent may have received a notice and stopped while it waited promptPause to act on it. One more
-		// second is added because the kernel rounds timeouts down.
+		// Add two margins. An agent waits up to promptPause before it acts on a notice, and the last agent may have stopped
+		// during that wait. One second more is needed because the kernel rounds timeouts down.
 		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
 	}
 	if gap > remembered {

@@ -49,12 +49,10 @@ func (c destinationIndex) lookUp(conn Connection) (found routeDestination, bySer
 	if len(routes) == 0 {
 		return routeDestination{}, false, false
 	}
-	// A block is a CIDR of further egress IPs that belongs to a VIP, and the plan excludes it from all routes. But if an
-	// address in it answers, that may be a real host, which the route's author meant to reach through the VIP. So ignore the
-	// exclusion for such a connection.
+	// No route matches an address in a VIP's block, a CIDR of further egress IPs. But if such an address answers, it may be a
+	// real host that the block covers by mistake. The route's author meant to reach it through the VIP, so let it match here.
 	inBlock := conn.Answered && c.inBlock(conn.To.Addr())
-	// The destinations in the spec rank above the implied ones: those that a route to 0.0.0.0/0 or ::/0 gets in the other address
-	// family.
+	// A route to 0.0.0.0/0 also gets "implied" destinations in IPv6, and a route to ::/0 gets them in IPv4. Try those last.
 	for _, implied := range []bool{false, true} {
 		for _, bits := range c.lengths {
 			if found, ok = c.find(routes, bits, implied, conn.To, conn.Protocol, inBlock); ok {
@@ -74,9 +72,9 @@ func (c destinationIndex) lookUp(conn Connection) (found routeDestination, bySer
 // inBlock reports whether the address is in a VIP's block, and is not the VIP itself.
 func (c destinationIndex) inBlock(addr netip.Addr) bool { return c.plan.Blocks.VIP(addr) != addr }
 
-// find searches the routes' destinations with one prefix length. It searches only the implied destinations if implied is true,
-// and otherwise only those in the spec. The plan excludes the cluster's own CIDRs from every route. If ignoreExclusions is
-// true, an address in those CIDRs can match all the same.
+// find returns a destination of the routes that has the prefix length bits, and that matches a connection to the address.
+//   - implied selects which destinations to search: the implied ones, or those in the spec.
+//   - ignoreExclusions also matches the cluster's own CIDRs and the VIPs' blocks, which the plan excludes from every route.
 func (c destinationIndex) find(routes []int, bits int, implied bool, to netip.AddrPort, protocol cluster.Protocol, ignoreExclusions bool) (routeDestination, bool) {
 	for _, candidate := range c.byCIDR[netip.PrefixFrom(to.Addr(), bits).Masked()] {
 		if candidate.Implied() != implied || !slices.Contains(routes, candidate.route) || (c.ignore != nil && c.ignore(candidate)) {
@@ -84,7 +82,7 @@ func (c destinationIndex) find(routes []int, bits int, implied bool, to netip.Ad
 		}
 		d := *candidate.Destination
 		if ignoreExclusions {
-			d = cluster.Destination{CIDR: d.CIDR, Except: d.Except, Ports: d.Ports}
+			d = cluster.Destination{CIDR: d.CIDR, Except: d.Except, Ports: d.Ports} // drops the unexported exclusions
 		}
 		if d.Matches(to.Addr(), protocol, to.Port()) {
 			return candidate, true

@@ -18,8 +18,8 @@ type Config struct {
 	// Saved is this node's part of the cluster state (the view) that the previous agent has saved. It is empty if there was
 	// none.
 	Saved cluster.Snapshot
-	// OlderConnectionsLeft means that the previous agent has left work unfinished: a route had gained a hostname, and
-	// connections to it from before may still be open (see MayHaveOlderConnections).
+	// OlderConnectionsLeft means that the previous agent stopped shortly after a route had gained a hostname. Connections to that
+	// hostname that are older than the change may still be open, and bypass the VIP (see MayHaveOlderConnections).
 	OlderConnectionsLeft bool
 }
 
@@ -48,9 +48,10 @@ type Detector struct {
 	pods map[netip.Addr]*podHistory
 	// lastUsed has the time at which each address was last seen with a pod. An entry is dropped after closedFor.
 	lastUsed map[netip.Addr]time.Time
-	// initialUntil is the time by which a node that started without rules should have the addresses of the routes' hostnames.
+	// resolvedBy is set if the node started without rules. It is the time by which the agent should have the addresses of the
+	// routes' hostnames.
 	resolvedBy time.Time
-	hostnames  hostnameHistory
+	hostnames  hostnameHistory // tells a hostname's first addresses from those that appeared later
 	// needFullScan has the pods whose destinations have changed since the last search, which must then read all their
 	// connections. The value is the sequence number (hostnameHistory.planNumber) of the plan with the change.
 	needFullScan map[netip.Addr]int
@@ -97,13 +98,14 @@ func New(cfg Config) *Detector {
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
 	}
+	// If the previous agent's rules were in place and its work was done, its hostnames need no new check.
 	if !cfg.StartedWithoutRules && !cfg.OlderConnectionsLeft {
 		d.hostnames = inheritedHostnames(cfg.Saved.Routes)
 	}
 	return d
 }
 
-// Expect records the plan that is about to be applied. Connections that it no longer steers are not reported as leaks.
+// Expect records the plan that is about to be applied. A connection that this plan would not steer is not reported as a leak.
 func (d *Detector) Expect(plan cluster.Plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,7 +122,7 @@ func (d *Detector) RecordView(v View, now time.Time) {
 	case hadNoRules:
 		d.pods = nil
 		d.resolvedBy = now.Add(resolveWithin)
-	case d.pods == nil: // the previous agent may have known any of these pods
+	case d.pods == nil: // there is no saved view, but the previous agent may have known these pods, so none counts as new
 		d.pods = histories(v.Pods, nil, nil)
 	}
 	created := make(map[string]time.Time, len(v.Routes))
@@ -131,17 +133,18 @@ func (d *Detector) RecordView(v View, now time.Time) {
 	for addr := range d.pods {
 		d.lastUsed[addr] = now
 	}
-	// startedAfterRoute has the pods that began after one of their routes. The agent has seen all their DNS responses, so they
-	// need no newHosts.
+	// startedAfterRoute has the new pods that began after one of their routes. The agent has seen all their DNS responses, so
+	// they can have no connection from before a hostname was added, and need no newHosts.
 	startedAfterRoute := map[netip.Addr]bool{}
+	// The function fills in the history of each new pod. While it runs, d.pods still has the previous histories.
 	d.pods = histories(v.Pods, d.pods, func(h *podHistory, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
 			route := v.Plan.Routes[r].Name
-			// The route selected the pod before there were rules for it in three cases:
+			// In three cases, the route has selected the pod from its start, before the agent could write rules for it:
 			//   - The pod replaces another at this address.
 			//   - The route is older than the pod.
-			//   - The node started without rules, and the route is older than that.
+			//   - The node started without rules, and the route already existed then.
 			if d.pods[addr] != nil || precedes(created[route], pod.Created) || (hadNoRules && d.precedesRules(route, created[route])) {
 				h.routesAppliedLate = append(h.routesAppliedLate, route)
 			}
@@ -152,7 +155,7 @@ func (d *Detector) RecordView(v View, now time.Time) {
 	if hadNoRules {
 		before = cluster.Plan{}
 	}
-	// The hostnames that the previous agent already had do not count as new.
+	// inherited has the hostnames that the previous agent already had. They do not count as new.
 	inherited := d.hostnames.inheritedHosts()
 	d.hostnames = d.hostnames.afterPlan(v.Plan, now)
 	for _, addr := range podsWithNewDestinations(before, v.Plan) {
@@ -177,8 +180,9 @@ func (d *Detector) SearchDue(now time.Time) bool {
 	return !d.graceEnds.IsZero() && !now.Before(d.graceEnds)
 }
 
-// precedesRules reports whether a route is known to be older than the time for which the node had no rules. That holds on a new
-// or rebooted node. It does not hold at a first installation, where the pods ran before any route existed.
+// precedesRules reports whether a route is known to have existed when the node came up without rules: it is older than the boot,
+// or is in the saved view. That is so on a new or rebooted node. It is not so at a first installation, where the pods ran before
+// any route existed.
 func (d *Detector) precedesRules(route string, created time.Time) bool {
 	return precedes(created, d.cfg.Booted) || slices.ContainsFunc(d.cfg.Saved.Routes, func(r cluster.Route) bool { return r.Name == route })
 }

@@ -9,20 +9,21 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// This file finds the connections that were open before a pod's route gained a hostname. They bypass the VIP, but cannot always
-// be recognised at once, because a name under a wildcard is resolved only when a pod queries it.
+// This file finds the connections that were open before a pod's route gained a hostname. They bypass the VIP. They cannot always
+// be recognised at once, because a name under a wildcard is resolved only when a pod queries it. So they are recorded ahead, by a
+// "search": the agent's pass over conntrack that looks for connections which bypass the VIP.
 //
-// For example, a pod is connected to 203.0.113.9 when its route gains *.partner.example. The next search of conntrack records all
-// of the pod's connections that use no VIP ("unsteered" ones). An hour later, api.partner.example resolves to 203.0.113.9. The
-// recorded connection then counts as older than the route. It is ended after 20 s (Grace), so that the pod connects again through
-// the VIP. A connection to another site that shares the address, as on a CDN, looks the same, and is reset once.
+// For example, a pod is connected to 203.0.113.9 when its route gains *.partner.example. The next search records all of the pod's
+// connections that use no VIP ("unsteered" ones). An hour later, api.partner.example resolves to 203.0.113.9. The recorded
+// connection then counts as older than the route. It is ended after 20 s (Grace), so that the pod connects again through the VIP.
+// A connection to another site that shares the address, as on a CDN, looks the same, and is reset once.
 
 // connections is a set of Connection.IDs.
 type connections map[uint64]bool
 
-// gainedHosts returns the hostnames that the pod's routes have in the plan now, and did not have in the plan before.
+// gainedHosts compares two plans, and returns the hostnames that the routes of the pod at addr have gained.
 func gainedHosts(before, now cluster.Plan, addr netip.Addr) (gained []string) {
-	had := routesOf(before, addr)
+	had := routesOf(before, addr) // indexes into before.Routes
 	for _, r := range routesOf(now, addr) {
 		hosts := now.Routes[r].Hosts
 		if slices.ContainsFunc(had, func(b int) bool { return slices.Equal(before.Routes[b].Hosts, hosts) }) {
@@ -45,13 +46,14 @@ func (s *Search) RecordExisting(c Connection) {
 	}
 }
 
-// addedHosts has the hostnames that were added to a pod's routes before a search, and the pod's connections during that search.
+// addedHosts is what one search records for one pod whose routes have gained hostnames.
 type addedHosts struct {
-	hosts []string
-	had   connections // the connections that were open during the search
+	hosts []string    // the new hostnames
+	had   connections // the pod's connections that the search has found
 }
 
-// addedHostsOf returns an empty addedHosts for each of the addresses whose pod has new hostnames that no search has handled yet.
+// addedHostsOf prepares a search. It returns an addedHosts, still without connections, for each of podsToScan that has gained
+// hostnames since the last search. pods has what is remembered of each pod between searches, by its address.
 func addedHostsOf(pods map[netip.Addr]*podHistory, podsToScan []netip.Addr) map[netip.Addr]addedHosts {
 	gains := map[netip.Addr]addedHosts{}
 	for _, addr := range podsToScan {
@@ -72,15 +74,15 @@ func (s *Search) recordAddedHosts() {
 		for _, host := range g.hosts {
 			h.openBeforeHost[host] = g.had
 		}
-		h.newHosts = h.newHosts[len(g.hosts):] // keep those that Detector.RecordView has added during the search
+		h.newHosts = h.newHosts[len(g.hosts):] // hostnames that were added during this search stay for the next
 	}
 }
 
 // MayHaveOlderConnections reports whether a connection that is older than a route's hostname may still be open. That is so while
-// such a connection is in its Grace period, or a hostname still waits for its first addresses.
+// such a connection is in its Grace period, or while a hostname still waits for its first addresses.
 //
-// The answer matters to the next agent after a restart. If it is true, that agent must check the connections to all addresses of
-// the hostnames. Otherwise it assumes that they go to other sites, and spares them.
+// The next agent needs the result after a restart, when it finds unsteered connections to the hostnames' addresses. If the result
+// was true, it must check them. Otherwise it assumes that they go to other sites at the same addresses, and spares them.
 func (d *Detector) MayHaveOlderConnections(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

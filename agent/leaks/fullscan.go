@@ -26,20 +26,20 @@ func Selected(plan cluster.Plan) []netip.Addr {
 // Selected returns the addresses of the selected pods.
 func (s *Search) Selected() []netip.Addr { return Selected(s.viewAtStart.Plan) }
 
-// PodsToScan returns the addresses whose connections must all be read. Of other pods, the search needs only the new
-// connections and those for which MaySuspect was true.
+// PodsToScan returns the addresses of the pods whose connections must all be read. For any other pod, the search reads only the
+// new connections, and those for which MaySuspect was true in an earlier search.
 func (s *Search) PodsToScan() []netip.Addr { return s.podsToScan }
 
 // MaySuspect reports whether the connection may be a leak, either now or once the partner has answered it. The method Judge makes
 // the final decision.
 func (s *Search) MaySuspect(c Connection) bool {
 	c.Answered = true
-	return s.ShouldBeSteered(c)
+	return s.ShouldBeSteered(c) // true if a route should have sent it through a VIP
 }
 
 // podsWithNewDestinations compares two plans. It returns the addresses of the pods that have gained a route, or one of whose
-// routes has other destinations now. If the blocks of egress IPs or the excluded CIDRs have changed, it returns all selected
-// pods.
+// routes has other destinations now. It returns all selected pods if the VIPs' CIDRs of further egress IPs (Blocks) have
+// changed, or the CIDRs that no route matches (Excluded).
 func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
 		return Selected(now)
@@ -56,7 +56,7 @@ func podsWithNewDestinations(before, now cluster.Plan) (addrs []netip.Addr) {
 		}
 	}
 	for _, addr := range Selected(now) {
-		had := routesOf(before, addr)
+		had := routesOf(before, addr) // indexes into before.Routes
 		if slices.ContainsFunc(routesOf(now, addr), func(r int) bool {
 			was, same := unchanged[r]
 			return !same || !slices.Contains(had, was)

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
+// answersWithin is how long a hostname's first DNS answers may take to arrive, counted from the earliest. For example, the IPv6
+// addresses may come a little after the IPv4 ones.
 const answersWithin = 5 * time.Second
 
 // hostnameHistory helps to find leaks: connections that should use a VIP, but bypass it. Suppose that a route's hostname gets the
@@ -63,7 +64,7 @@ func (h hostnameHistory) afterPlan(plan cluster.Plan, now time.Time) hostnameHis
 	for _, r := range plan.Routes {
 		for _, host := range r.Hosts {
 			deadline, had := h.initialUntil[routeHost{r.Name, host}]
-			if !had {
+			if !had { // a new hostname, whose first address may take up to resolveWithin
 				deadline = now.Add(resolveWithin)
 			}
 			next.initialUntil[routeHost{r.Name, host}] = deadline
@@ -86,7 +87,8 @@ func (h hostnameHistory) afterPlan(plan cluster.Plan, now time.Time) hostnameHis
 	return next
 }
 
-// newSince reports whether a route's destination is a later address that was added after the plan with that number.
+// newSince reports whether a newer plan than the one with the given number has added the destination's address. It is false for
+// an initial address.
 func (h hostnameHistory) newSince(plan int, route string, d *cluster.Destination) bool {
 	return h.addedInPlan[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
 }

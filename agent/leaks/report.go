@@ -38,8 +38,8 @@ func (r Report) Problem() cluster.Problem {
 	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
-// report counts a leaked connection, and creates or extends its pod's Report. v has the leak's cause, and in v.last the time when
-// the connection was last seen.
+// report counts a leaked connection, and creates or extends its pod's Report. v.cause is why the connection has leaked, and
+// v.last is when it was last seen.
 func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, agentEndsIt bool) {
 	if !v.counted {
 		d.total++
@@ -49,8 +49,8 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	if r == nil && len(d.reports) >= maxReports {
 		return
 	}
-	// A report keeps its example, so that a pod with many connections gets one Event and one metric series. It is replaced in
-	// only two cases: the advice for the example has changed, or the example has not been seen for a minute (verdictLasts).
+	// A report keeps its example, so that a pod with many connections gets one Event and one metric series. A new report replaces
+	// it only if the advice for the example has changed, or if the example has not been seen for a minute (verdictLasts).
 	if r == nil || (r.exampleID == c.ID && r.advice != advice) || v.last.Sub(r.lastSeen) > verdictLasts {
 		r = &Report{
 			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, exampleID: c.ID, advice: advice,
@@ -63,7 +63,7 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	}
 	expires := v.last.Add(reportKeptFor)
 	if v.cause == predatesRoute && !agentEndsIt {
-		expires = v.last // the report ends with the connection
+		expires = v.last // the connection is merely older than its route, so the report ends with it
 	}
 	if expires.After(r.expires) {
 		r.expires = expires
@@ -75,6 +75,7 @@ func describeCause(c cause, agentEndsIt, failOpen bool) string {
 	switch {
 	case agentEndsIt:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
+	// The connection began while the route applied (beganInGap), or it is older than a route that fails closed.
 	case c == beganInGap || (c == predatesRoute && !failOpen):
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:

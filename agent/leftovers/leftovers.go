@@ -3,18 +3,21 @@
 // A gateway that stops leaves its rules and routing tables for its next start. They list pods and VIPs, and nobody updates them,
 // so they drop the traffic of new pods and of hosts that get a former VIP.
 //
-// The removal has two stages. The SNAT rules and the routing tables go first. The relay and the fence go later. The relay is the
-// nftables rules that forward the packets of a routed VIP to its holder. It works without a process, so it stays while it is in
-// use. The fence is the rules that block the VIPs that this host does not hold. It stays as long as the relay, because it also
-// blocks the private addresses that a cloud may still map to VIPs. Conntrack entries stay, so that a gateway that returns late
-// still has its connections.
+// The removal has two stages. The SNAT rules and the routing tables go first. These go later:
+//
+//   - The relay: the nftables rules that forward a routed VIP's packets to its holder, if BGP or a cloud delivers them here. It
+//     works without a process, so it stays while it is in use.
+//   - The fence: the rules that block the VIPs that this host does not hold. It stays as long as the relay, because it also
+//     blocks the private addresses that a cloud may still map to VIPs.
+//
+// Conntrack entries stay, so that a gateway that returns late still has its connections.
 //
 // A gateway counts as gone when the host has had no VIP and no gateway's process for 20 s. A slow restart looks the same, and
-// that gateway installs its rules again. A gateway that starts during the removal installs its fence, which changes the nftables
-// generation. The kernel then rejects the removal of the tables.
+// that gateway installs its rules again. If a gateway starts during the removal, it installs its fence, which changes the
+// nftables generation. The kernel then rejects the removal of the tables.
 //
-// A relay counts as unused after 10 minutes without a packet. So it is also removed if this host is only a backup route, or if
-// the VIP has no traffic.
+// A relay counts as unused after 10 minutes without a packet. So it is also removed if the VIP has no traffic, or if the
+// network would deliver the VIP here only as a backup.
 package leftovers
 
 import (
@@ -55,7 +58,7 @@ type Remover struct {
 
 	abandonedSince time.Time // when the leftovers were first seen without a gateway; zero if there are none
 	rulesGone      bool      // the first stage is done
-	relay          relayUse
+	relay          relayUse  // the relay's packet counts, and when they last changed
 }
 
 // Check removes the leftovers that are due. Call it every few seconds.
@@ -68,6 +71,7 @@ func (r *Remover) Check(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	// Start the clock if the leftovers are new. Restart it if the SNAT tables are back, because a gateway has run in between.
 	if ranBetweenChecks := r.rulesGone && len(tables) > 0; ranBetweenChecks || r.abandonedSince.IsZero() {
 		r.abandonedSince = now
 		r.rulesGone = false
@@ -92,7 +96,7 @@ func (r *Remover) hasLeftovers() (bool, error) {
 		return false, err
 	}
 	if len(tables) > 0 {
-		held, err := r.Fence.Held()
+		held, err := r.Fence.Held() // the VIPs whose lease still lasts
 		return len(held) == 0, err
 	}
 	rules, err := vxlan.Rules() // the ip rules, which outlive "nft flush ruleset"
@@ -106,10 +110,11 @@ func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
 	toPods := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
 	for _, v6 := range []bool{false, true} {
 		if r.Tunnel.CheckOutwardRoom() == nil { // otherwise the gateway cannot have had tables for packets to partners
-			plans = append(plans, r.Tunnel.Outward(v6, nil))
+			plans = append(plans, r.Tunnel.Outward(v6, nil)) // each VIP's table for packets to partners
 		}
 		plans = append(plans,
-			tunnel.OneTable(v6, r.Tunnel.TableBase),
+			tunnel.OneTable(v6, r.Tunnel.TableBase), // the table for packets to partners that all VIPs share
+			// The tables for packets to pods, which end just before a table of the agent's (ProhibitTable).
 			tunnel.Plan{IPv6: v6, FirstTable: toPods.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
 		)
 	}
@@ -129,9 +134,9 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 	}
 	if err := r.whileAbandoned(
 		func() error { return r.Fence.RemoveAbandoned(relay.RoutedRelayName) },
-		func() error { return segment.Remove(segment.Gateway) },
-		r.removeHandoverRelay,
-		grosplit.Remove,
+		func() error { return segment.Remove(segment.Gateway) }, // the VXLAN network that the relay uses
+		r.removeHandoverRelay, // another relay, which forwards packets just after a handover
+		grosplit.Remove,       // the relay's tc filters
 		func() error { return r.Fence.RemoveAbandoned(fence.TableName) }, // last, so that a failed step is retried
 	); err != nil {
 		return err
@@ -148,6 +153,7 @@ func (r *Remover) removeRules(ctx context.Context) error {
 		steps = append(steps, func() error { return r.Routes.ApplyRoutes(ctx, plan) })
 	}
 	for _, v6 := range []bool{false, true} {
+		// With false, Keep removes the gateway's ACCEPT rules from the host's iptables chains.
 		steps = append(steps, func() error { return hostfirewall.Accepts{Table: snat.TableName}.Keep(ctx, v6, false) })
 	}
 	return r.whileAbandoned(steps...)

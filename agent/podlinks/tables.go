@@ -16,8 +16,8 @@ type tables struct {
 	bridges    map[int]bool
 	hasCarrier map[int]bool            // bridges and bridge ports that have a carrier
 	routes     map[netip.Addr]int      // the interface of each host route
-	neighbours map[neighbourKey]string // hardware addresses
-	ports      map[fdbKey]int          // a bridge's forwarding database
+	neighbours map[neighbourKey]string // the MAC of each resolved neighbour
+	ports      map[fdbKey]int          // the bridges' forwarding databases: the port of each MAC
 }
 
 type neighbourKey struct {

@@ -16,7 +16,7 @@ import (
 // Watch finds the unanswered flows. To avoid dumping conntrack, it looks up a sample of each VIP's recent TCP connections, and
 // dumps only if the sample suggests trouble. It ignores errors, because other checks report an unreadable table.
 type Watch struct {
-	markOf ctmark.Reader
+	markOf ctmark.Reader // returns an entry's ct mark, which identifies its VIP; 0 without a VIP
 
 	mu       sync.Mutex
 	samples  map[sampleKey][]conntrack.Tuple // the most recent TCP connections
@@ -57,7 +57,8 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 	w.mustDump = w.mustDump || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
-// Check is a cheaper Dump. It returns only the sampled flows if those show no trouble, and otherwise dumps.
+// Check is a cheaper Dump. It first looks up only the sampled connections. If they show no unanswered flows, it returns them.
+// Otherwise it calls Dump.
 func (w *Watch) Check() *Flows {
 	w.mu.Lock()
 	tuples := slices.Collect(maps.Values(w.answered))
@@ -70,13 +71,13 @@ func (w *Watch) Check() *Flows {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-			// A new connection normally gets answerWithin to receive a reply. Here it counts as unanswered at once, because the
-			// entry's idle time, the second argument, is raised above that. The resulting dump then finds any older unanswered
-			// connections that have dropped out of the sample.
+			// add counts a connection as unanswered only if it has been idle for longer than answerWithin (2 s). The second
+			// argument is that idle time. It is raised here, so that even a brand-new connection without a reply causes a dump.
+			// New connections push older ones out of the sample, and only a dump can find those.
 			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin))
 		})
 	}
-	if err != nil || mustDump || sample.noteworthy() {
+	if err != nil || mustDump || sample.noteworthy() { // noteworthy: it has unanswered flows
 		return w.Dump()
 	}
 	return w.remember(sample)
@@ -91,7 +92,7 @@ func (w *Watch) Dump() *Flows {
 	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
 		_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			all.add(e, timeouts.Normal(*e)-e.Timeout) // the difference is the entry's idle time
-			return false
+			return false                              // Dump need not collect the entry
 		})
 	}
 	return w.remember(all)

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// Flows counts the conntrack entries of flows through a VIP that have had no reply. It groups them by ct mark, which identifies
-// the VIP.
+// Flows helps to find the VIPs that do not work for this node. It counts the conntrack entries of pods' flows that have had no
+// reply, and notes whether others have had one. It groups them by ct mark, which identifies the VIP.
 type Flows struct {
 	markOf ctmark.Reader
 	// Portless are the unanswered flows of protocols without ports. If two pods use such a protocol with the same partner, the
@@ -55,7 +55,8 @@ func (u *Flows) add(e *conntrack.Entry, idleFor time.Duration) {
 	}
 }
 
-// Count returns the number of unanswered connections through the mark's VIP, or 0 if any was answered recently.
+// Count returns the number of unanswered TCP connections through the mark's VIP. It returns 0 if another connection was answered
+// recently, because the VIP then works.
 func (u *Flows) Count(mark uint32) int {
 	if u.Answered(mark) {
 		return 0
@@ -79,6 +80,7 @@ func (u *Flows) noteworthy() bool {
 	return len(u.Portless) > 0
 }
 
+// ICMP counts as a protocol with ports, because conntrack and SNAT use its echo ID as one.
 var (
 	portlessNames      = map[uint8]string{unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE", unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP"}
 	protocolsWithPorts = []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6}

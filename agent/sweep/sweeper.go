@@ -9,14 +9,14 @@
 //   - Its pod has left the view, or the pod's interface is gone. An unreachable API server does not remove pods from the view.
 //   - No route gives the connection its VIP any more. The agent first waits 5 s, because the route may be about to be replaced.
 //     It does not wait if the VIP has no route left.
-//   - No route gives the connection its VIP, and the holder has no entry for it. A new holder may still be fetching its entries,
-//     so the holder is asked twice unless the pod has just lost a route.
+//   - No route gives the connection its VIP, and the holder has no conntrack entry for it. The holder is asked twice, because a
+//     new holder may still be fetching its entries. Once is enough if the pod has just lost a route.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
-//   - It is a TCP connection attempt (a "connect") to which an edit has given another VIP or none, and half a second later it
-//     still has no reply. If the partner was only slow, the client gets an error and can connect again.
+//   - It is a TCP connection attempt (a "connect"), and an edit of the routes has given it another VIP or none. It is ended if it
+//     still has no reply half a second later. If the partner was only slow, the client gets an error and can connect again.
 //   - It is a flow without a reply, and its route or VIP has changed. One-way UDP then continues as a new flow.
 //   - It uses a former VIP that seems dead, while a current VIP answers. A VIP seems dead if it answers neither pings nor TCP for
-//     30 s, or refuses the agents' TCP port. Only a firewall that blocks just the former VIP looks the same.
+//     30 s, or refuses connections to the holder's port for agents. That is wrong only if a firewall blocks just the former VIP.
 package sweep
 
 import (
@@ -109,10 +109,14 @@ func New(cfg Config, saved cluster.Plan) *Sweeper {
 // Sweep ends the connections that the view has made stale. The view's rules must be in the kernel.
 func (s *Sweeper) Sweep(v View) error {
 	s.recordView(v)
+	// c.Owners has the pod of each address now, and c.FormerOwners the pods that have lost an address since the last sweep.
 	c := &s.change
 	endedAddrs := c.Owners.EndedAddrs(c.FormerOwners)
-	// All entries are read in the first sweep (FormerOwners is nil), if a route may have stopped allowing a namespace, if the
-	// VIPs' policy routes have changed, and when the 5 s wait after a route's deletion is over.
+	// Usually only the entries of the affected pods are read. All entries are read in four cases:
+	//   - This is the first sweep (FormerOwners is nil).
+	//   - A route may have stopped allowing a namespace.
+	//   - The VIPs' policy routes have changed.
+	//   - The 5 s wait after a route's deletion is over (Due).
 	scope := Scope{
 		Everything: c.FormerOwners == nil || s.mayHaveRevoked || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
 		Pods:       append(c.AffectedPods(), endedAddrs...),
@@ -133,7 +137,7 @@ func (s *Sweeper) Sweep(v View) error {
 			unansweredConnects = append(unansweredConnects, e.Original)
 		case f == verdict.Delete:
 			return true
-		case f == verdict.Prompt, f == verdict.Ask:
+		case f == verdict.Prompt, f == verdict.Ask: // the holder may have lost its entry: see recoverConnections
 			toRecover = append(toRecover, e.Original)
 		default: // verdict.Reset
 			resets = append(resets, *e)
@@ -198,6 +202,8 @@ func isConnect(e *conntrack.Entry) bool {
 }
 
 // endStaleConnects handles the due batches of s.staleConnects. It judges each connect again, by the current plan.
+//
+// End's third argument selects the entries to reset. Here and below, the function "never" selects none, so End only deletes them.
 func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
 	// An earlier change has made these connects stale. With an empty Before, every route that matches them counts as new.
@@ -217,9 +223,9 @@ func (s *Sweeper) endStaleConnects(v View) error {
 	return nil
 }
 
-// promptAgainAfter is the delay between the two prompts that reset an idle connection. An nftables rule answers the pod's next
-// packet with a TCP reset, and End sends a first prompt to get such a packet. But for up to a second, the fast path may carry the
-// pod's ACK past that rule.
+// promptAgainAfter is the delay between the two prompts that reset an idle connection. To reset a connection, End makes an
+// nftables rule answer the pod's next packet with a TCP reset. An idle pod sends no packet, so End also sends it a prompt. But
+// for up to a second, the fast path may carry the pod's ACK past that rule, so reset sends a second prompt.
 const promptAgainAfter = 2 * time.Second
 
 // reset resets the connections. If the node has no rules for an entry's address family, it deletes the entry and leaves the

@@ -27,7 +27,7 @@ type VIPProbe struct {
 	changed     func()
 
 	mu              sync.Mutex
-	former, current []netip.Addr       // the VIPs, each as the address to which the node tunnels (Inside)
+	former, current []netip.Addr       // each VIP's PolicyRoute.Inside: the outer destination of its tunnel packets
 	misses          map[netip.Addr]int // consecutive probes that each former VIP did not answer
 }
 

@@ -20,9 +20,11 @@ const (
 	askAgainAfter = 3 * time.Second
 )
 
-// watched has the connections that began before their route was edited, and that the current plan would not allow as new ones.
-// They work only while the holder keeps their conntrack entries, and hang if it loses them. The node must poll for that loss:
-// nothing tells it, and the pod's own packets keep the node's entries alive.
+// watched has the connections that depend on their conntrack entry at the holder. Such a connection began before its route was
+// edited, and the current plan would not allow it as a new one. So it hangs if the holder loses the entry, as in a failover.
+//
+// The node must poll the holder for that loss. Nothing reports it, and the node's own entry does not expire, because the pod
+// keeps sending.
 type watched struct {
 	tuples map[conntrack.Tuple]bool
 	due    time.Time // of the next poll; zero if none is scheduled
@@ -35,9 +37,10 @@ func (w *watched) add(tuple conntrack.Tuple) {
 	w.tuples[tuple] = true
 }
 
-// pollHolders asks the holders about the watched connections if that is due, and forgets the connections that need it no longer.
+// pollHolders asks the holders about the watched connections, if a poll is due. It also stops watching the connections that have
+// ended, or no longer depend on the holder's entry.
 func (s *Sweeper) pollHolders() error {
-	c, w := &s.change, &s.watched
+	c, w := &s.change, &s.watched // c has the current plan, and each VIP's ct mark
 	if len(w.tuples) == 0 || time.Now().Before(w.due) {
 		return nil
 	}
@@ -47,7 +50,7 @@ func (s *Sweeper) pollHolders() error {
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
 			if verdict.DependsOnHolderEntry(c, e) {
 				stillWatched.add(e.Original)
-				vip := c.PolicyRoutes[c.MarkOf(e)].VIP
+				vip := c.PolicyRoutes[c.MarkOf(e)].VIP // the entry's ct mark identifies its VIP
 				byVIP[vip] = append(byVIP[vip], *e)
 			}
 		}); err != nil {
@@ -61,12 +64,12 @@ func (s *Sweeper) pollHolders() error {
 		}
 	}
 	w.due = time.Now().Add(watchEvery)
-	time.AfterFunc(watchEvery, s.cfg.Reapply) // an apply ends with a sweep, which calls pollHolders
+	time.AfterFunc(watchEvery, s.cfg.Reapply) // Reapply writes the agent's rules again, which ends in a call of pollHolders
 	return nil
 }
 
 // askTwice asks the VIP's holder twice which of the connections it lacks. It stores those that are missing both times, and
-// triggers an apply, in which handleMissingAtHolder decides about them.
+// calls Reapply. handleMissingAtHolder then decides what happens to each, such as a reset.
 func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()

@@ -19,23 +19,22 @@ type Store struct {
 	all    map[string]*Entry // by Key
 	owners addrIndex         // the pods at each address
 
-	// inView has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
+	// inView has the pods of the view. A pod keeps its index if it can, so that two views are cheap to compare.
 	inView    []cluster.Pod
 	viewIndex map[string]int // in inView, by Key
 
 	filter      *cluster.PodFilter // nil: the next call of UpdateView filters all pods again
 	filterInput cluster.Snapshot   // what filter was made from
-	// The gateway also has to know certain Facts about the cluster, such as "pods are dual-stack". One pod is enough to show a
-	// Fact, so the view includes one example of each.
+	// The gateway also needs some facts about all pods, such as "pods are dual-stack" (cluster.Fact). One pod is enough to show a
+	// fact, so the view includes one example pod for each.
 	examples    map[cluster.Fact]examplePod
 	wantedAddrs map[address]bool // the last call of UpdateView asked for the pods at these addresses
 
 	putCallbacks []*putCallback // the subscriptions of OnPut
 
-	// These two sets have the addresses that were passed to Keep, because they have connections through the gateway. They are
-	// sync.Maps, because Keep must not wait for mu.
-	connected sync.Map // the addresses whose pod is not known to be in the view yet
-	unchecked sync.Map // those of connected that UpdateView has not looked up yet
+	// These two sets have addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
+	connected sync.Map // an address stays here until its pod has been added to the view
+	unchecked sync.Map // those of pendingKeeps that came after the last UpdateView
 }
 
 // New returns an empty Store for the gateway on a node.
@@ -57,7 +56,8 @@ func (r *Store) Delete(key string) bool {
 	return r.remove(key)
 }
 
-// Replace removes the pods that are not among these, and puts the others. A nil Entry leaves its pod as it is.
+// Replace makes byKey the Store's content: it removes the pods that byKey lacks, and puts those that it has. If a key's Entry is
+// nil, the stored pod stays as it is.
 func (r *Store) Replace(byKey map[string]*Entry) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,7 +85,8 @@ func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 }
 
 // Keep brings the pod at the address into the view, now or when it appears. Call it for a pod that has connections through the
-// gateway. The filter may not pick that pod: for example, its route may have stopped selecting it before this process started.
+// gateway, because the filter alone may miss that pod. For example, its route may have stopped selecting it before this process
+// started.
 func (r *Store) Keep(addr netip.Addr) bool {
 	_, known := r.connected.LoadOrStore(addr.As16(), true)
 	if !known {
@@ -101,7 +102,7 @@ func (r *Store) Len() int {
 	return len(r.all)
 }
 
-// Find returns a pod as cluster.Snapshot.FindPod does, whether or not it is in the view.
+// Find returns a pod, whether or not it is in the view. If namespace is "", name may also be an address of the pod.
 func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,7 +110,7 @@ func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 		return e.unpack(nil), true
 	}
 	if addr, err := netip.ParseAddr(name); err == nil && namespace == "" {
-		for _, e := range r.all { // addrIndex lacks the pods with hostNetwork
+		for _, e := range r.all { // not podsByAddr, which lacks the pods with hostNetwork
 			if p := e.unpack(nil); !p.Ended && slices.Contains(p.Addrs, addr) {
 				return p, true
 			}
@@ -129,7 +130,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 		r.forget(old)
 	}
 	r.all[e.Key()] = e
-	r.notify(e)
+	r.notify(e) // calls the subscribers of OnPut
 	r.owners.add(e)
 	// Add the pod to the view if Keep has asked for it, if an older version is in the view, or if one of its addresses is wanted.
 	if r.takeConnected(e) || r.isInView(e) || r.atWantedAddress(e) {
@@ -138,7 +139,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 	if r.filter == nil {
 		return true
 	}
-	r.applyFilter(e, nil)
+	r.applyFilter(e, nil) // adds the pod to the view if the filter picks it
 	r.addExamplesToView()
 	return changed || r.isInView(e)
 }
@@ -162,7 +163,7 @@ func (r *Store) remove(key string) bool {
 func (r *Store) forget(e *Entry) {
 	delete(r.all, e.Key())
 	r.owners.remove(e)
-	// If the pod was the example of a Fact, the next view must filter all pods again to find another.
+	// If the pod was the example of a fact, the next UpdateView must filter all pods again to find another.
 	for _, w := range r.examples {
 		if w.pod == e {
 			r.filter = nil

@@ -10,7 +10,8 @@ import (
 
 // UpdateView brings the "view" up to date, and returns it. The view is the part of the Store's pods that the gateway needs:
 //   - the pods that cluster.PodFilter picks for the routes, namespaces and nodes of s (s.Pods is ignored),
-//   - the pods with an address in extraAddrs or s.ReferencedAddrs,
+//   - one example pod for each cluster.Fact, such as "pods are dual-stack",
+//   - the pods with an address in extraAddrs, or in s.ReferencedAddrs (Services' endpoints and hostnames' addresses),
 //   - the pods that have connections through the gateway (Store.Keep).
 //
 // A pod that has entered the view stays in it until it is deleted.
@@ -22,8 +23,8 @@ func (r *Store) UpdateView(s cluster.Snapshot, extraAddrs []netip.Addr) []cluste
 		r.wantedAddrs[addr.As16()] = true
 		r.addToViewAt(addr.As16())
 	}
-	// Add the pods that have connections. r.unchecked has the addresses that Store.Keep has received since the last call.
-	// r.connected has them too, and keeps an address until a pod with that address is in the view.
+	// Add the pods that Store.Keep has asked for since the last call. If no pod has such an address yet, the address stays in
+	// r.pendingKeeps, and Store.put adds the pod when it appears.
 	for key := range r.unchecked.Range {
 		r.unchecked.Delete(key)
 		if r.addToViewAt(key.(address)) {
@@ -32,7 +33,7 @@ func (r *Store) UpdateView(s cluster.Snapshot, extraAddrs []netip.Addr) []cluste
 	}
 	input := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
 	if r.filter == nil || !reflect.DeepEqual(input, r.filterInput) {
-		// The filter is missing or outdated, so all pods are filtered again.
+		// Make a new filter, and run all pods through it.
 		r.filter = cluster.NewPodFilter(input, r.node)
 		r.examples = map[cluster.Fact]examplePod{}
 		buffer := make([]netip.Addr, 2) // reused for each pod's addresses
@@ -55,9 +56,11 @@ type examplePod struct {
 	added bool
 }
 
-// isBetterThan reports whether w is a better example of the fact than other. If a Problem's message names the example, the lowest
-// address always wins. Otherwise the choice keeps the view small: an example that is already in the view stays, and a pod that
-// the view needs anyway comes next. The lowest address breaks a tie.
+// isBetterThan reports whether w is a better example of the fact than other, the current example. If a Problem's message names
+// the example, the pod with the lowest address wins. Otherwise the choice keeps the view small, by these rules in order:
+//   - If other has been added to the view, it stays.
+//   - A pod that the view needs anyway wins.
+//   - The lowest address wins.
 func (w examplePod) isBetterThan(other examplePod, f cluster.Fact) bool {
 	switch {
 	case f.NamedInProblem():
@@ -109,7 +112,7 @@ func (r *Store) addToView(e *Entry) {
 		r.viewIndex[e.Key()] = len(r.inView)
 		r.inView = append(r.inView, e.unpack(nil))
 	}
-	for addr := range e.owned {
+	for addr := range e.owned { // the pod's addresses; none if it has ended or uses hostNetwork
 		r.addToViewAt(addr)
 	}
 }
@@ -125,8 +128,7 @@ func (r *Store) addToViewAt(addr address) bool {
 	return len(pods) > 0
 }
 
-// takeConnected reports whether Store.Keep was called for one of e's addresses while no pod had it. It removes those addresses
-// from r.connected.
+// takePendingKeeps removes e's addresses from r.pendingKeeps, and reports whether one of them was there.
 func (r *Store) takeConnected(e *Entry) (awaited bool) {
 	for addr := range e.owned {
 		_, found := r.connected.LoadAndDelete(addr)

@@ -56,7 +56,8 @@ func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 	defaultPath, err := filepath.Abs(auditLogIn(stateDir))
 	errs, path := []error{err}, defaultPath
 	for i, log := range a.logs {
-		// The last file or "none" wins. A "-" does not replace an earlier file, but adds the standard output (AlsoStdout).
+		// The last file or "none" wins. A "-" (journal.Stdout) counts here only if it comes first, or after "none". After a file,
+		// it keeps that file and adds the standard output (AlsoStdout).
 		if i == 0 || log != journal.Stdout || path == noAuditLog {
 			path = log
 		}
@@ -68,7 +69,7 @@ func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 	if err != nil {
 		errs = append(errs, fmt.Errorf("--audit-keep %s: give a size such as 1Gi or 500M", a.keep))
 	}
-	// Dir is where the journal keeps its checkpoint if the log goes only to the standard output.
+	// CheckpointDir is where the journal keeps its checkpoint if the log goes only to the standard output.
 	c := &recorder.Config{
 		Config:     journal.Config{Path: path, KeepBytes: keep.Value(), KeepFor: a.keepFor, Gateway: name, CheckpointDir: filepath.Dir(defaultPath)},
 		AlsoStdout: path != journal.Stdout && slices.Contains(a.logs, journal.Stdout), Starts: a.starts, Queue: a.queue,

@@ -134,7 +134,7 @@ func printCoverage(w io.Writer, a auditCoverage, found int) {
 		fmt.Fprintln(w, "No such connection is recorded. Only routes with audit: true have records, and open connections need --audit-start.")
 	}
 	fmt.Fprintln(w)
-	for _, l := range mergeRotated(a.Looked) {
+	for _, l := range mergeRotated(a.Looked) { // a.Looked has a summary of each file that was read
 		about := pluralize(l.Lines, "line")
 		if !l.From.IsZero() {
 			about += fmt.Sprintf(" of %s, %s to %s", l.Gateway, formatTime(l.From), formatTime(l.To))

@@ -36,9 +36,9 @@ func (w *continuousFlags) register(cmd *cobra.Command) {
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 
-// requested reports whether the command line asks for a continuous probe. --max-gap, --max-loss or --udp without --for counts
-// too, so that validate rejects it. Those count only if they are on the command line, and not if they come from environment
-// variables.
+// requested reports whether the user asks for a continuous probe. That is so with --for. It is also so if --max-gap, --max-loss
+// or --udp is on the command line, so that validate can complain of the missing --for. Environment variables for those three do
+// not count.
 func (w *continuousFlags) requested(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
 }

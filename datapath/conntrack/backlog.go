@@ -15,10 +15,10 @@ import (
 // inserted in bursts, and each burst waits until other software has read the events of the burst before.
 
 const (
-	// A burst waits for a listener that has more than minBacklogToWait bytes queued, because it would leave little room for other
-	// events.
+	// If a listener has more than minBacklogToWait bytes queued, the next burst waits. It would otherwise leave little room for
+	// other events.
 	minBacklogToWait = 64 << 10
-	// It does not wait for one with more than maxBacklogToWait. Such a listener has a larger buffer, or has lost events already.
+	// Above maxBacklogToWait, the burst does not wait. Such a listener has a larger buffer, or has lost events already.
 	maxBacklogToWait = 200 << 10
 )
 
@@ -50,9 +50,11 @@ func listenerLags() bool {
 	return false
 }
 
-// isSallyport reports whether a netlink socket belongs to a Sallyport process. Such a process binds its sockets to port IDs in a
-// range that begins at sallyportPortBase, and has portsPerProcess of them for each PID. One in eight of the port IDs that the
-// kernel chooses for other software is in that range too, so the multicast groups must also be Sallyport's.
+// isSallyport reports whether a netlink socket belongs to this process (isOwn), or to another Sallyport process. Those bind their
+// sockets to port IDs in one range, which begins at sallyportPortBase and has portsPerProcess IDs for each PID.
+//
+// The range alone proves too little: one in eight of the IDs that the kernel chooses for other software falls into it. So the
+// socket must also subscribe to the same events as one of Sallyport's listeners: onlyNew or Changes.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
 	return isOwn(port) || (port&^(mostPIDs*portsPerProcess-1) == sallyportPortBase && (groups == onlyNew.groups() || groups == Changes.groups()))

@@ -9,9 +9,9 @@ import (
 )
 
 // An Index lists each pod's conntrack entries, so that Index.Forget can delete them without a "walk", a dump of the whole table.
-// Conntrack events keep the lists complete. But events can go missing unnoticed: other software may have added a rule that
-// suppresses them since Index.EventsSuppressed last looked, or nf_conntrack_events may have been off for a moment. So a later
-// walk confirms that Forget has missed no entry.
+// Conntrack events keep the lists complete, but events can go missing unnoticed. Other software may have just added a rule that
+// suppresses them, or nf_conntrack_events may have been off for a moment. So a later walk confirms that Forget has missed no
+// entry.
 
 const (
 	// confirmFactor limits those walks to 1% of a CPU: the pause after one is this many times its duration.
@@ -20,15 +20,15 @@ const (
 	distrustFor = time.Hour
 )
 
-// confirm checks that the recent calls of Forget have missed no entry. It walks the table for the entries of those calls' pods
-// (x.unconfirmed), and compares them with the lists. If the lists lack one, the Index is discarded for distrustFor.
+// confirm checks that the recent calls of Forget have missed no entry. x.unconfirmed has the pods of those calls. confirm walks
+// the table for their entries. If the lists lack one, the Index is discarded for distrustFor.
 //
-// A missed entry may belong to the previous pod with that address, so confirm deletes it if x.MayDelete allows that. If it
-// belongs to the present pod, the connection's next packet creates it again.
+// confirm also deletes a missed entry, if x.MayDelete allows that, because the entry may be left from the address's previous pod.
+// If it is the present pod's after all, the connection's next packet creates it again.
 func (x *Index) confirm() {
 	x.mu.Lock()
 	pods := x.unconfirmed
-	// Wait until confirmAt, unless the Index is retired. It is then about to drop its lists, so this is the last chance.
+	// Do nothing before confirmAt, unless this is the last chance: a retired Index is about to drop its lists.
 	if len(pods) == 0 || !x.retired && time.Now().Before(x.confirmAt) {
 		x.mu.Unlock()
 		return
@@ -48,8 +48,9 @@ func (x *Index) confirm() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.confirmAt = time.Now().Add(confirmFactor * time.Since(began))
-	// Add the waiting events to the lists. A comparison would prove nothing if the Index was dropped meanwhile, if the socket has
-	// lost events, or if there are too many addresses to list. Then discard the lists, but without the pause of distrustFor.
+	// Bring the lists up to date from the events in the socket. Then give up if the lists cannot be complete: the Index was
+	// dropped during the walk, the socket has lost events, or there are too many addresses to list. Those gaps are known
+	// ones, so distrustFor does not apply.
 	if x.listener == nil || x.listener.drain(x.add) != nil || x.tooManySources() {
 		x.drop()
 		return

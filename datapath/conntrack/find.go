@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// Find returns the entry of a zone that has the given reply tuple. If there is none, the error matches fs.ErrNotExist.
+// Find returns the entry of a zone that has the given reply tuple. The kernel searches both directions, so an original tuple
+// finds its entry too. If there is none, the error matches fs.ErrNotExist.
 func (w *Writer) Find(reply Tuple, zone uint16) (found Entry, err error) {
 	var r netlink.Request
 	r.BeginNetfilter(getEntries, unix.NLM_F_ACK, 1, reply.family())
@@ -54,6 +55,7 @@ func lookUp(zone uint16, tuples []Tuple, see func(*Entry)) error {
 // fs.ErrNotExist.
 func (w *Writer) MakeLiberal(original Tuple, zone uint16) error {
 	e := Entry{Original: original, Zone: zone}
+	// Entry.update builds a request that sets the liberal flag. refused has the kernel's error for each entry, by index.
 	refused, err := w.each([]Entry{e}, (*Entry).update)
 	if err = cmp.Or(err, refused[0]); err != nil {
 		return e.wrap("update", err)

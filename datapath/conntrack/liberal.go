@@ -20,8 +20,12 @@ import (
 //   - The entry gets a timeout of minutes instead of days if the last data was unacknowledged, if the last window was
 //     zero, or if the last segments were retransmissions.
 //
-// Netlink can clear the flags, but the next packet inside the window sets them again, and netlink cannot change the
-// window or the count of retransmissions. So Refresh has to correct the entries for as long as they live.
+// Netlink can clear the flags MAXACK_SET and DATA_UNACKNOWLEDGED (staleFlags), but the next packet inside the window sets them
+// again. Netlink cannot change the window or the count of retransmissions. So a periodic pass (Refresh) has to correct the
+// entries for as long as they live.
+//
+// A "prompt" is a packet that makes a pod send an ACK on an idle connection. An entry's promptFlags count the prompts since the
+// partner's last packet: see prompted.go.
 
 // TCP flags of an entry (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
 const (
@@ -124,8 +128,7 @@ func (t *Refresh) Finish() error {
 	return t.err
 }
 
-// MayExpireEarly reports whether an established connection is liberal, was prompted (its pod was made to send an ACK, see
-// prompted.go), or has a short timeout already.
+// MayExpireEarly reports whether an established connection is liberal, has had a prompt, or has a short timeout already.
 func (e *Entry) MayExpireEarly() bool {
 	return e.TCPState == TCPEstablished && (e.tcpFlags&(beLiberal|promptFlags) != 0 || e.Timeout <= 5*time.Minute)
 }
@@ -140,9 +143,8 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 		return t.correctionForStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
-	// promptFlags count the ACKs that the pod was made to send since the partner's last packet (prompted.go). If replyAcked is
-	// set, the partner has sent again and the count is void. replyAcked comes from maxAckSet, which this correction clears, so
-	// the count must be cleared with it.
+	// replyAcked shows that the partner has sent a packet since the last prompt, so the count of prompts is obsolete. This
+	// correction erases that evidence, because replyAcked is read from maxAckSet. So it must clear the count too.
 	if e.replyAcked {
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
@@ -166,25 +168,27 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 }
 
 // correctionForStrict is correctionFor for an entry that is not liberal, and so sees all packets. Conntrack shortens its timeout
-// wrongly in only one case: it takes repeated ACKs, such as a pod's answers to prompts, for retransmissions. No data is in flight
-// in that case, so an entry with the flag unacknowledged is never prolonged.
+// wrongly in only one case: it mistakes repeated ACKs, such as a pod's answers to prompts, for retransmissions. No data is in
+// flight in that case. So if the entry has the flag unacknowledged, its short timeout is right, and is never prolonged.
 //
-// The same flag also lets an entry expire: it is set here when the long timeout is running out. If the connection sends again,
-// conntrack clears the flag.
+// The flag prolongable is only for liberal entries, so this function sets unacknowledged itself to let an entry expire. If the
+// connection sends again, conntrack clears the flag.
 func (t Timeouts) correctionForStrict(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	c := Entry{Original: e.Original, Zone: e.Zone}
 	switch {
+	// Do nothing if the entry may expire, has a long time left, or has no long timeout to get back.
 	case e.tcpFlags&unacknowledged != 0 || e.Timeout > ending || t.Normal(*e) <= ending:
-	case e.Timeout > short:
+	case e.Timeout > short: // the long timeout is running out: let it expire
 		c.change = flagChange{unacknowledged, unacknowledged}
-	case e.Timeout > t.tcp[tcpClose] && t.hasIdled(e, idle): // a still shorter timeout comes from an RST
+	case e.Timeout > t.tcp[tcpClose] && t.hasIdled(e, idle): // prolong it, unless it is as short as after an RST
 		c.Timeout = t.Normal(*e)
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0
 }
 
-// shortAndEnding returns the longer of the short timeouts, and the time left from which a long timeout is running out.
+// shortAndEnding returns two thresholds for an entry's time left. short is the longer of conntrack's two short timeouts. A long
+// timeout counts as running out once it has fallen to ending.
 func (t Timeouts) shortAndEnding() (short, ending time.Duration) {
 	short = max(t.unacknowledged, t.retransmitted)
 	return short, short + 2*t.RefreshEvery()

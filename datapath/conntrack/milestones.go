@@ -17,24 +17,26 @@ import (
 
 // A "walk" is one netlink dump of the conntrack table. This file keeps a walk from blocking a CPU for long.
 //
-// The kernel does not give up the CPU until it has filled one receive buffer (ctnetlink_dump_table). It skips the entries of
-// other network namespaces, and those that a filter rejects, and they fill nothing. Skipping 250,000 takes as long as the
-// election's lease, and so could cause a failover. So a walk reads into a small buffer, and must return entries from all parts of
-// the table.
+// The kernel does not give up the CPU until it has filled one receive buffer (ctnetlink_dump_table). Entries that it skips fill
+// nothing: those of other network namespaces, and those that the walk's filter rejects. Skipping 250,000 entries takes as long as
+// the election's lease, and so could cause a failover. So a walk reads into a small buffer, and must return entries from all
+// parts of the table. There are two kinds of walk:
 //
-// A "plain" walk has no filter, and usually this namespace's own entries fill its buffers often enough. If they are too few for
-// that, or too many to read, the walk gets a filter and "milestones". Milestones are temporary dummy entries that match the
-// filter. The table's hash spreads them evenly, so they fill a buffer at regular intervals.
+//   - A "plain" walk has no filter. Usually this namespace's own entries fill its buffers often enough.
+//   - A filtered walk is used if the own entries are too few for that, or too many to read. It first inserts "milestones",
+//     temporary dummy entries that match its filter. The table's hash spreads them evenly, so they fill a buffer at regular
+//     intervals.
 
 // smallBuffer is the least that the kernel fills (NLMSG_GOODSIZE). 4 KiB hold about 20 entries.
 var smallBuffer = min(os.Getpagesize(), 8<<10)
 
 const (
-	// manyEntries take the kernel 3 ms to skip, and 25 ms to return.
+	// manyEntries is the size from which a table counts as large. The kernel needs 3 ms to skip that many entries, and 25 ms to
+	// return them.
 	manyEntries = 10_000
-	// A "dense" walk returns so many real entries that it fills even a large buffer soon. The large buffer saves a third of the
-	// CPU time. A walk is dense if it returns at least denseFactor entries for each milestone that it would need. A walk with
-	// milestones estimates that ratio when it has read densitySample of them.
+	// A walk is "dense" if it returns at least denseFactor real entries for each milestone that it has, or would need. It then
+	// fills even a large buffer soon, and a large buffer saves a third of the CPU time. A filtered walk finds out whether it is
+	// dense when it has read its first densitySample milestones.
 	denseFactor   = 16
 	densitySample = 16
 	// Milestones are inserted only if the table has room for spareFactor times as many. In a full table, a new entry evicts
@@ -66,7 +68,7 @@ func readTableUsage() tableUsage {
 // walks plans how to read the entries that f selects. f.Sources must be sorted. The result is one walk or several, and no entry
 // is in two of them. Without room in the table for milestones, it is one plain walk.
 func (c tableUsage) walks(f Filter) []walk {
-	needed := min(128+c.all/512, 4096) // milestones, for about 3 ms between two buffers
+	needed := min(128+c.all/512, 4096) // enough to fill a buffer about every 3 ms
 	plain := []walk{{dense: c.own >= denseFactor*needed}}
 	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: needed}
 	switch {
@@ -89,9 +91,11 @@ func (c tableUsage) walks(f Filter) []walk {
 	}
 	bySource = slices.Compact(bySource)
 	switch {
-	// Each further walk passes over the whole table, which must cost less than returning all own entries would.
+	// Each walk after the first skips through the whole table again. Use several only if that is cheaper than one plain walk,
+	// which returns all own entries.
 	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.own:
 		return bySource
+	// Otherwise filter by the mark or the zone alone, if f has one.
 	case f.Mark.Mask != 0 || f.Zone != 0:
 		return []walk{filtered}
 	}

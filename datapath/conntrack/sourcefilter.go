@@ -13,8 +13,10 @@ import (
 // This file extends the classic BPF socket filter of a Listener (filter.go), so that the kernel selects conntrack events by
 // their source address.
 //
-// The loads extAttribute and extNested are the kernel's SKF_AD_NLATTR and SKF_AD_NLATTR_NEST. They search for the netlink
-// attribute of type X, from offset A on or inside the attribute at offset A. They leave its offset in A, or 0 if there is none.
+// The filter finds a netlink attribute with two BPF extensions. Both take the attribute's type in register X and an offset in
+// register A. They leave the attribute's offset in A, or 0 if there is none.
+//   - extAttribute (SKF_AD_NLATTR) searches the attributes that begin at the offset.
+//   - extNested (SKF_AD_NLATTR_NEST) searches inside the attribute at the offset.
 
 // appendChecks replaces a socket filter's last instruction, which accepts the event, by further checks.
 func appendChecks(program, end []bpf.Instruction) []bpf.Instruction {
@@ -29,8 +31,8 @@ var findAddresses = []bpf.Instruction{
 	bpf.StoreScratch{Src: bpf.RegA},
 }
 
-// acceptSources returns the end of a socket filter. It accepts an event if the last 32 bits of the original source are those of
-// one of the sources.
+// acceptSources returns the end of a socket filter, which accepts an event if its original source is one of the sources. Of an
+// IPv6 address, only the last 32 bits are compared.
 func acceptSources(sources []netip.Addr) []bpf.Instruction {
 	accept := bpf.RetConstant{Val: math.MaxUint32}
 	program := slices.Concat(findAddresses, []bpf.Instruction{
@@ -48,8 +50,8 @@ func acceptSources(sources []netip.Addr) []bpf.Instruction {
 	return append(program, bpf.RetConstant{})
 }
 
-// mostDroppedSources is how many sources dropSources may drop. That many fit a socket filter with the smallest default of
-// net.core.optmem_max.
+// mostDroppedSources is how many sources dropSources may be given. net.core.optmem_max limits a socket filter's size, and this
+// number fits into its smallest default.
 const mostDroppedSources = 24
 
 // dropSources returns the end of a socket filter. It drops an event if the original source is exactly one of the sources.

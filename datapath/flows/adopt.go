@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// A newly elected holder may have missed changes that a standby got from the previous holder. This file compares how far each
-// conntrack table has followed the replication, and merges such a standby's table into the holder's ("adopts" it).
+// A holder replicates its conntrack table to the standbys through a Log, which has numbered batches of changes. A newly elected
+// holder may have missed batches that a standby got from the previous holder. This file compares how far each table has followed
+// the replication, and merges such a standby's table into the holder's ("adopts" it).
 //
 // The standby's table is not newer for every flow. If the holder's kernel has reported an event for a flow since the election,
 // the holder knows better. Log.touched is the set of those flows.
@@ -22,7 +23,7 @@ func (p Position) After(q Position) bool {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Seq, q.Seq)) > 0
 }
 
-// Position returns the position of the holder's own table, which counts the pending changes as one batch.
+// Position returns the position of the holder's own table. The changes that are in no batch yet (l.pending) count as one more.
 func (l *Log) Position() Position {
 	p := Position{Term: l.Term, Seq: l.next() - 1}
 	if len(l.pending) > 0 {
@@ -45,12 +46,13 @@ func (l *Log) AdvanceTerm(term uint64, now time.Duration) {
 		return
 	}
 	l.ownTerms = append(l.ownTerms, l.Term)
-	// Forgetting a term costs at most one needless request for a standby's table.
+	// ownTerms are the earlier terms in which this gateway was the holder. Keep only the latest: forgetting one costs at most a
+	// needless request for a standby's table.
 	if n := len(l.ownTerms); n > 256 {
 		l.ownTerms = slices.Clone(l.ownTerms[n-128:])
 	}
 	l.Term, l.termBegan, l.touched = term, now, newKeySet()
-	l.forbidResume() // the batches are of the earlier term
+	l.forbidResume() // the batches are of the earlier term, so a standby that connects must start with a snapshot
 }
 
 // touch records in l.touched that the kernel has reported an event for k. It ignores the event of a deletion that an Adoption has
@@ -71,7 +73,7 @@ func (l *Log) touch(now time.Duration, k Key) {
 
 // IsBehind reports whether the holder should adopt a standby's table, because that may have flows which the holder's lacks. This
 // happens when the holder did not follow an earlier holder to the end, or never heard of it. l.Have is the position that the
-// holder's table has reached under earlier holders, and l.ownTerms are the earlier terms in which this gateway was the holder.
+// holder's table has reached under earlier holders.
 func (l *Log) IsBehind(standby Position, now time.Duration) bool {
 	tooLate := l.touched == nil || now-l.termBegan > adoptWindow
 	switch {
@@ -80,8 +82,8 @@ func (l *Log) IsBehind(standby Position, now time.Duration) bool {
 		// counts as behind, but only at the beginning of its first term.
 		return l.Have == standby && len(l.ownTerms) == 0 && !tooLate
 	case standby.Term == l.Have.Term:
-		// Both have followed the same holder, and the standby may have got further. Long after the election, most of the missed
-		// flows have ended. The standby still lists them, so its table is then of no use.
+		// Both have followed the same holder, so the batch numbers decide. But long after the election, the standby's table is of
+		// no use: it still lists the missed flows, although most of them have ended.
 		return standby.Seq > l.Have.Seq && !tooLate
 	}
 	// The terms differ. The holder is behind if the standby's is the later one, and another gateway was the holder in it.

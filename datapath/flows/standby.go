@@ -11,6 +11,8 @@ import (
 //
 // A stream normally opens with a snapshot of the holder's table: Begin, any number of Snapshot messages, and End. If the local
 // table is already up to date, it opens with Resume instead. Numbered batches (Changes) follow, and a Beat is a keepalive.
+//
+// A message's Seq is a batch number. In Begin and Resume, it is that of the first batch to follow.
 type Standby struct {
 	term                    uint64   // the highest known election term
 	startPosition           Position // the last term and batch that the local table had before this stream
@@ -53,8 +55,10 @@ func (s *Standby) Position() Position {
 }
 
 // Exact reports whether the local table has nothing beyond its Position. Only then may a later stream resume without a snapshot.
-// Right after a snapshot that is not so: the holder has taken time to read its table, so the snapshot may already contain changes
-// of the batches before firstBatchAfterSnapshot.
+//
+// The table is not exact right after a snapshot, because connections change while the holder reads its table. For example, Begin
+// announces batch 7, and the reading lasts until batch 9. The snapshot may then already have changes of batches 7 to 9. So
+// firstBatchAfterSnapshot is 10, and the table is exact once batch 9 has arrived.
 func (s *Standby) Exact() bool {
 	return s.phase == awaitingStart && s.startedExact || s.phase == inBatches && s.nextBatch >= s.firstBatchAfterSnapshot
 }

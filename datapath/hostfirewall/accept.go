@@ -24,7 +24,7 @@ import (
 // it. They accept the packets that Sallyport's own nftables table has let through. They come after all rules of other software,
 // so a packet that those drop, for a NetworkPolicy say, stays dropped.
 type Accepts struct {
-	Table         string // the agent's or the gateway's nftables table, whose name tags these rules
+	Table         string // the agent's or the gateway's nftables table; its name begins each rule's comment
 	Tunnel        tunnel.Config
 	HolderAPIPort uint16   // the holder's TCP port for agents
 	Inlets        []string // beside Cilium, the devices by which BPF programs hand packets to netfilter
@@ -33,9 +33,11 @@ type Accepts struct {
 // commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
 const commentPrefix = "--comment sally_"
 
-// rules returns the accept rules by hook. A pod cannot forge a packet that matches them. Only our tables write the
-// connection marks, and a mark that a pod sets does not leave its network namespace. Packets to or from the tunnel's port and
-// pings of the VIP are untracked only if our tables have let them through.
+// rules returns the accept rules by hook. A pod cannot forge a packet that matches them. Most of them recognize the packets that
+// our nftables tables have let through by one of two signs:
+//   - A forwarded connection has our bits in its ct mark. Only our tables write those, and a mark that a pod sets does not leave
+//     its network namespace.
+//   - A tunnel packet, a ping of a VIP, or a packet of the holder's TCP port is untracked, because our tables have made it so.
 func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
 	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
 	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
@@ -74,8 +76,8 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 	return rules
 }
 
-// Keep puts the rules at the end of each chain whose policy is DROP, in both variants of iptables. It removes them from
-// the other chains, and from all chains if wanted is false. The host itself may query and ping the given VIPs.
+// Keep puts the rules at the end of each chain whose policy is DROP, in iptables-nft and iptables-legacy. It removes them from
+// the other chains, and from all chains if wanted is false. vips are the VIPs that the host itself may query and ping.
 func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr) error {
 	var rules map[netfilter.Hook][][]string
 	if wanted {
@@ -119,8 +121,9 @@ func pending(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 	return found
 }
 
-// compare calls do for the chain of each hook, in each variant of iptables (iptables-nft and iptables-legacy) that is installed
-// and may have rules. do gets the change that would bring the chain in line with want, which may be empty.
+// compare works out how the chains FORWARD, INPUT and OUTPUT differ from want, and calls do with each change, which may be empty.
+// It looks at both variants of iptables, iptables-nft (modern) and iptables-legacy. It skips a variant that is not installed,
+// and legacy if the kernel has no such filter table.
 func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string, do func(change) error) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
@@ -150,7 +153,7 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
 				// iptables cannot list a chain that has rules written with nft. Those may well accept our packets. If they do
-				// not, the counters of our table Counting reveal the drops.
+				// not, the counters in our nftables table reveal the drops (see Counting).
 				continue
 			}
 			if err != nil {

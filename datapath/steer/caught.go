@@ -12,7 +12,8 @@ import (
 )
 
 // The inlets are the devices by which package cilium hands packets to netfilter: its BPF programs redirect packets to their
-// ingress. They are the two ends of a veth pair, across which no traffic is sent.
+// ingress. ResponseInlet takes DNS responses, and Inlet all other packets. They are the two ends of a veth pair, across which no
+// traffic is sent.
 const (
 	Inlet         = tunnel.CiliumIgnoredPrefix + "in"
 	ResponseInlet = tunnel.CiliumIgnoredPrefix + "dns"
@@ -56,11 +57,15 @@ func NewCaught() *Caught {
 //   - hairpin connections, from this node's pods to a VIP's ports
 //   - the DNS responses to the pods in responses
 func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRanges, hairpin cluster.Hairpin, responses Responses) {
-	// A classifier's targets need a value other than 0. Only a match counts here, so all get the same value.
+	// The destinations come from the classifiers that the nftables rules use, which map each destination to a value other than 0.
+	// Only a match counts here, so all get the same value.
 	const matchValue = 1
-	// plan.Excluded has the cluster's own CIDRs, which no route matches, so they normally go into c.Except. But Except overrides
-	// everything, and some packets to VIPs must be caught: those of hairpin connections, and those of pods without a usable
-	// route. So an excluded CIDR that contains a VIP is subtracted only from the routes' own destinations.
+	// plan.Excluded has the cluster's own CIDRs, which no route matches. Most go into c.Except, so that their packets are never
+	// caught.
+	//
+	// A CIDR that contains a VIP cannot go there, because some packets to VIPs must be caught: those of hairpin connections, and
+	// those of pods without a usable route. Such a CIDR goes into excludedWithVIPs, and is subtracted from each route's
+	// destinations instead.
 	var excludedWithVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
@@ -98,6 +103,7 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRan
 		c.Pods[pod] = Sender{Class: unselected}
 	}
 	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return matchValue })
+	// A selected pod's class is named after its routes. routes.Sources is in the order of plan.Pods.
 	for i, pod := range plan.Pods {
 		var names strings.Builder
 		for _, route := range pod.Routes {
@@ -123,19 +129,17 @@ func withExceptions(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.
 func AddInlets(t *nf.Table, cfg tunnel.Config) {
-	// The cases are, in order: the chains that mark a packet for a VIP, the chain that classifies pods' packets, and the chain
-	// that masquerades hairpin connections.
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
-		case strings.HasPrefix(c.Name, toVIPPrefix):
+		case strings.HasPrefix(c.Name, toVIPPrefix): // a chain that marks a packet for a VIP
 			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
-		case c.Hook == nf.PreroutingTranslated:
+		case c.Hook == nf.PreroutingTranslated: // the chain that classifies pods' packets
 			// Position 1 is after the chain's first rule, which handles the packets that arrive with a fwmark.
 			c.Rules = slices.Insert(c.Rules, 1, nf.Rule{
 				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: knownPodSet}, Action: nf.Return{},
 				Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
 			})
-		case c.Name == hairpinSource:
+		case c.Name == hairpinSource: // the chain that masquerades hairpin connections
 			// The chain's rule masquerades only connections to endpoints on this node. Add a copy for all endpoints.
 			rule := c.Rules[0]
 			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", knownPodSet, "the CNI would deliver any endpoint's reply past netfilter"

@@ -10,14 +10,14 @@ import (
 // FallbackName is the name of the table that Fallback returns.
 const FallbackName = TableName + "_shut"
 
-// Fallback returns a simpler nftables table, which fails closed while the kernel rejects the agent's main table t. t is a result
-// of Table. The fallback only filters, so it needs no NAT:
+// Fallback returns the nftables table to install if the kernel does not accept the agent's main table t, a result of Table. The
+// fallback keeps the node failing closed. It is simpler than t, because it only filters and needs no NAT:
 //   - It rejects the connections that t would send into the tunnel.
 //   - It drops those that t would drop because the pod is unknown or not selected.
 //   - It lets packets into the tunnel device pass, because an earlier version of t may still be in the kernel.
 //
-// The fallback is built from t. The chains that drop are copied, and every result of the route lookup leads to a reject instead
-// of a VIP's mark.
+// The fallback reuses parts of t: the chains that drop, and routeClassifier, the map lookup that matches a packet to an
+// EgressRoute. In t a match gives the packet a VIP's mark. In the fallback every match leads to a reject.
 func Fallback(t nf.Table, device string) nf.Table {
 	out := nf.Table{Name: FallbackName, IPv6: t.IPv6}
 	forward := nf.Chain{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{
@@ -27,13 +27,14 @@ func Fallback(t nf.Table, device string) nf.Table {
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}}
 	for _, c := range t.Chains {
-		// Copy the chains that drop. "pods" looks up the local pods' packets that no route has matched, and leads to UnknownPod
-		// and NotSelected. routeless does the same for pods that ask for an unusable route, and leads to NoRoute.
+		// Copy the chains that drop, and the two chains that lead to them:
+		//   - "pods" checks the local pods' packets that no route has matched. It leads to UnknownPod and NotSelected.
+		//   - routeless checks the packets of pods that ask for an unusable route. It leads to NoRoute.
 		if slices.Contains([]string{"pods", UnknownPod, NotSelected, routeless, NoRoute}, c.Name) {
-			out.Chains = append(out.Chains, withoutRecording(c))
+			out.Chains = append(out.Chains, withoutRecording(c)) // without the rules that only record unselected pods
 		}
 		for _, r := range c.Rules {
-			// From t's base chains, take over the route lookup and the jumps to the copied chains.
+			// From t's base chains (with a Hook), take over the lookup in routeClassifier and the jumps to the copied chains.
 			if routeLookup, is := r.Action.(nf.Classify); is && c.Hook != "" && routeLookup.By == routeClassifier {
 				rejecting := nf.Classify{By: routeClassifier, To: map[uint32]string{}}
 				for value := range routeLookup.To {
@@ -47,15 +48,16 @@ func Fallback(t nf.Table, device string) nf.Table {
 	}
 	out.Chains = append(out.Chains, forward, nf.Chain{Name: NoVIPInFamily, Rules: []nf.Rule{{Count: NoVIPInFamily, Action: nf.Reject{}, Why: "the steering rules were refused"}}})
 	out.Sets = t.Sets
+	// Keep only the classifiers that the copied rules use.
 	out.Classifiers = slices.DeleteFunc(slices.Clone(t.Classifiers), func(c nf.Classifier) bool {
 		return c.Name != routeClassifier && c.Name != unknownPodClassifier && c.Name != exclusiveClassifier && c.Name != outsideClassifier
 	})
 	return out
 }
 
-// BlockedCIDRs is for the last resort: if the kernel rejects the Fallback table too, its routing must block the traffic from
-// sources to destinations. sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to no known
-// pod. destinations are those of all routes, on every port.
+// BlockedCIDRs returns the traffic that kernel routes must block if nftables cannot, as when the Fallback table fails too.
+// sources are the pods that t selects, and the addresses in the node's pod CIDRs that belong to no known pod. destinations are
+// those of all EgressRoutes, on every port.
 func BlockedCIDRs(t nf.Table) (sources, destinations []netip.Prefix) {
 	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	var from, to []nf.Target
@@ -83,5 +85,5 @@ func BlockedCIDRs(t nf.Table) (sources, destinations []netip.Prefix) {
 			}
 		}
 	}
-	return nf.Cover(from), nf.Cover(to, excluded...)
+	return nf.Cover(from), nf.Cover(to, excluded...) // Cover turns targets with exceptions into plain CIDRs
 }

@@ -14,6 +14,9 @@ import (
 //   - nodeSet has the nodes' addresses. tunnelEndSet has those, and the addresses from which the VIPs' holders send tunnel
 //     packets.
 //   - senderSet has the addresses of the pods that a route selects, or has selected.
+//   - innerDstSet has the addresses of this node's pods, and of the nodes.
+//
+// A rule's Count names the counter that it increments, and Why is its comment in nftables.
 
 type receiveChains struct {
 	prerouting, atPort, input, unknownSender nf.Chain // for the outer packet
@@ -29,7 +32,7 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	c.atPort = nf.Chain{Name: "at-port", Rules: []nf.Rule{
 		{Match: nf.Match{SrcSet: nodeSet}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
 	}}
-	// A tunnel packet from a holder goes to the chain of the VIP that it came from.
+	// If a tunnel packet comes from a VIP, it goes to that VIP's chain, which gives it the VIP's fwmark.
 	if len(b.chainByOuterSource) > 0 {
 		c.atPort.Rules = append(c.atPort.Rules, nf.Rule{Action: b.chainByOuterSource})
 	}
@@ -40,19 +43,20 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	}}
 	c.unknownSender = nf.Chain{Name: "stranger", Rules: []nf.Rule{
 		{Match: nf.Match{NotMark: &b.noMark, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
-		// If the inner packet is for a pod or a node, the sender is probably a gateway and no port scan.
+		// If the inner packet is for a pod or a node, the sender is probably a gateway, and not a port scanner. Count that too.
 		{Match: nf.Match{InnerDstSet: innerDstSet}, Count: UnknownGateway},
 		{Count: UnknownSender, Action: nf.Drop{}},
 	}}
 	// This chain drops the inner packets of connections that this node does not know. Otherwise conntrack would record such a
 	// connection as begun by the partner. The pod's packets would then count as replies, and would miss the tunnel.
 	//
-	// Replies to the pods do not enter the chain. The connections of a gateway on this host do, and pass because they have a
-	// VIP's ct mark.
+	// The replies on the pods' connections do not enter this chain. If this host also has a gateway, that gateway's connections
+	// do enter it. They pass, because they have a VIP's ct mark.
 	c.inner = nf.Chain{Name: "from-tunnel", Rules: []nf.Rule{
 		// If a route's VIP is an address of this host, the tunnel leads back here. No gateway SNATs such a packet.
 		{Match: nf.Match{HostZone: true, OriginalSrcSet: senderSet}, Count: NoConnection, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
 		{Match: nf.Match{State: nf.Established, NotConnMark: &b.noMark}, Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches"},
+		// Without a ct mark, the connection is unknown. A ping to this host may be a gateway's probe. Anything else is dropped.
 		{Match: nf.Match{ConnMark: &b.noMark, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
 		{Match: nf.Match{ConnMark: &b.noMark}, Count: NoConnection, Action: nf.Drop{}},
 		// From here on the connection has a ct mark. If it is new (Unconfirmed) and in the host's zone, other software has set
@@ -63,8 +67,10 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 		// was tunnelled here after this host took over the VIP.
 		{Match: nf.Match{State: nf.Invalid}, Count: NoConnection, Action: nf.Drop{}},
 	}}
-	// Gateways ping a node through the tunnel, to learn whether it has an agent and whether that agent supports pools. A pool is
-	// a route with several VIPs. Only agents that support pools have this chain.
+	// Gateways ping a node through the tunnel to test its rules. This chain decides which pings get an answer:
+	//   - A ping from a VIP is answered. That shows that the agent supports pools, which are routes with several VIPs. Older
+	//     agents lack this chain, and drop it.
+	//   - Any other ping is dropped. The silence shows that the node has an agent.
 	c.poolProbe = nf.Chain{Name: PoolProbe, Rules: []nf.Rule{
 		{Match: nf.Match{SrcSet: tunnelEndSet, NotSrcSet: nodeSet}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
 		{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
@@ -77,8 +83,8 @@ type callbackChains struct {
 	anyReply, markedReply                      nf.Chain // from the pod to the caller
 }
 
-// receiveCallbacks pins a callback to the VIP that it came through, by giving it that VIP's ct mark, and sends the pod's replies
-// back to that VIP.
+// receiveCallbacks returns the chains that send a pod's replies back to the VIP that a callback came through. For that they "pin"
+// the connection: they give it the ct mark of that VIP.
 func (b *builder) receiveCallbacks() (c callbackChains) {
 	// A callee is a pod that can receive callbacks. The rules in toCallee send packets for a callee to the chain "called". Those
 	// in fromCallee send a callee's packets to the chain that picks the VIP by the ct mark.

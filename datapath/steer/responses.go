@@ -39,15 +39,19 @@ type Responses struct {
 	Aliases []string
 }
 
-// Queue describes the packets that go to the NFQUEUE with this number. Their fwmark is the one that a gateway on this host gives
-// to the replies that it tunnels to pods. NotOut keeps those out of the queue, because they leave by the tunnel device. The mark
-// does not touch the bits of tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
+// Queue describes the packets that go to the NFQUEUE with this number: DNS responses with the fwmark from dns-before-queue.
+//
+// That fwmark is borrowed. A gateway on this host also uses it, for the partners' replies that it tunnels to pods. Those replies
+// leave by the tunnel device, so NotOut keeps them out of the queue.
+//
+// The mark does not touch the bits of tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
 	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
 }
 
-// AddTo adds the rules to the agent's table. It adds none unless a route has a host name.
+// AddTo adds the rules to the agent's table. It adds none unless a route has a hostname. unknownPods has the CIDRs in which
+// a pod that the agent does not know yet can have its address.
 func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.UnknownPodRanges) {
 	hosts := plan.Hosts()
 	if len(hosts) == 0 {
@@ -82,8 +86,9 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 			{Match: nf.Match{Protocol: tcp}, Count: Uninspected, Action: nf.Drop{}, Why: "a rule cannot match names in DNS over TCP"},
 			{Action: nf.Goto{Chain: "dns-aliases"}},
 		}},
-		// The next chains drop the responses about aliases, then about wildcards, and then about the pod's exact hostnames. The
-		// aliases have their own chain, because they change more often than the hostnames.
+		// The next chains drop the responses about aliases, then about wildcards, and then about the pod's exact hostnames (those
+		// without a wildcard). The aliases have their own chain, because they change more often than the hostnames.
+		// addPerPodChains adds the chain dns-by-pod, which falls back to dns-exact.
 		nf.Chain{Name: "dns-aliases", Rules: append(dropResponses(r.Aliases), nf.Rule{Action: nf.Goto{Chain: "dns-hosts"}})},
 		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
 		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
@@ -138,7 +143,8 @@ func exactHosts(hosts []string) []string {
 }
 
 // dropResponses returns rules that drop the DNS responses whose question is one of the hostnames, with or without a search
-// domain after it. A wildcard needs one rule for each offset at which its domain can begin.
+// domain after it. A rule compares bytes at a fixed offset. So *.example.com needs one rule for each offset at which
+// "example.com" can begin, that is, for each length of the label before it.
 func dropResponses(hosts []string) (rules []nf.Rule) {
 	if cluster.WildcardRules(hosts) > cluster.MostWildcardRules {
 		return []nf.Rule{{Count: Uninspected, Action: nf.Drop{}, Why: "too many wildcards to tell their names from others"}}

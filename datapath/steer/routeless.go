@@ -12,14 +12,14 @@ import (
 // destinations are then unknown. To fail closed, its packets to addresses outside the cluster are dropped.
 
 // NoRoute names the chain that drops a routeless pod's packets, and its counter. The counter also has the packets to the
-// destinations of a route that only drops traffic, such as a deleted one (cluster.PlannedRoute.Blocks).
+// destinations of a route that only drops traffic, such as a deleted one (cluster.PlannedRoute.BlocksOnly).
 const NoRoute = "held_no_route"
 
 const (
 	// These are names of nftables objects. A classifier is a lookup of the destination in nftables maps.
 	routeless         = "routeless"   // the set of the pods that name an unusable route, and their chain
 	outsideClassifier = "outside"     // finds the addresses outside the cluster
-	inPool            = "masqueraded" // the classifier and the chain for masqueraded packets into the pod pool
+	inPool            = "masqueraded" // the classifier and the chain for masqueraded packets into the CNI's pod address pool
 )
 
 // exemptDNSAndAPIServer returns the rules that keep DNS and the API server reachable.
@@ -33,9 +33,9 @@ func exemptDNSAndAPIServer(s cluster.Routeless) []nf.Rule {
 	return rules
 }
 
-// DropRouteless adds the rules that block the external traffic of routeless pods. Call it after Table and DropFromIPVS, so that
-// their rules come first. A pod's usable routes then still apply, and so do exclusive routes, which close their destinations to
-// the pods that they do not select.
+// DropRouteless adds the rules that block the external traffic of routeless pods. Call it after Table and DropFromIPVS, which
+// build the rest of t. Their rules must come first, so that a pod's usable routes still apply. So do exclusive routes, which
+// close their destinations to the pods that they do not select.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
@@ -61,9 +61,9 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 		nf.Chain{Name: routeless, Rules: append(exemptDNSAndAPIServer(s), drop)},
 		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
 	)
-	// The CNI's pod pool counts as inside the cluster, so the rules above let packets to it pass. But a wide pool, such as
-	// 10.0.0.0/8, may also contain partners. s.InPool has those parts of it. Only the node's masquerading shows that a packet
-	// there goes to a partner and not to a pod. So the following rules run after SNAT, in postrouting (BeforeQueue).
+	// The CNI's pod address pool counts as inside the cluster, so the rules above let packets to it pass. But a wide pool, such
+	// as 10.0.0.0/8, may also contain partners. s.InPool has the parts of the pool where that is possible. A packet to such an
+	// address is for a partner if the node masquerades it. So the following rules run after SNAT, in postrouting (BeforeQueue).
 	if len(s.InPool) == 0 {
 		return
 	}
@@ -79,8 +79,9 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	)
 }
 
-// AddRouteless adds the packets that DropRouteless drops to c, so that the BPF programs on a node with Cilium divert them to
-// netfilter. Call it after Caught.Add.
+// AddRouteless is the counterpart of DropRouteless for a node with Cilium, where pods' packets bypass netfilter. c lists the
+// packets that Sallyport's BPF programs divert to netfilter. AddRouteless adds those of routeless pods, so that the rules can
+// drop them. Call it after Caught.Add.
 func (c *Caught) AddRouteless(s cluster.Routeless) {
 	// A sender's class is the list of destinations for which its packets are diverted. widen gives the sender a new class: its
 	// present destinations, plus all addresses outside the cluster.

@@ -15,33 +15,35 @@ import (
 // A classifier, a set of nftables maps, finds the VIP for a new connection by its source and destination. Each VIP has a mark. As
 // the fwmark it routes a packet to that VIP, and as the ct mark it "pins" the connection to that VIP.
 //
-// vips are the VIPs that this node has policy routes for. unknownPods has the pod CIDRs in which packets from unknown pods are
-// dropped. marked describes the connections that earlier plans have marked.
+// vips has the mark of each VIP that this node can route to. unknownPods has the node's pod CIDRs and the pods known in them;
+// other senders in those CIDRs cannot reach the routes' destinations. marked has the ct marks and pod addresses of earlier plans,
+// whose connections may still be open.
 func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, unknownPods cluster.UnknownPodRanges, vips []tunnel.PolicyRoute, marked Marked) nf.Table {
 	b := newBuilder(cfg, v6, plan, vips, marked)
 	drops := newUnmatchedDrops(plan, unknownPods)
 
-	rejects := b.rejectWithoutVIP()
-	classify := b.classifyConnections(rejects.targets, drops.rules)
-	send := b.sendMarked()
-	receive := b.receiveFromTunnel()
-	callbacks := b.receiveCallbacks() // a callback is a partner's inbound connection to a VIP
-	icmpErrors := b.sendOwnErrors()
+	// Each step returns a struct of nftables chains.
+	rejects := b.rejectWithoutVIP()                                 // stops the packets of routes that have no VIP
+	classify := b.classifyConnections(rejects.targets, drops.rules) // gives a selected pod's packet its VIP's mark
+	send := b.sendMarked()                                          // lets marked packets leave only through the tunnel
+	receive := b.receiveFromTunnel()                                // checks incoming tunnel packets, outer and inner
+	callbacks := b.receiveCallbacks()                               // a callback is a partner's inbound connection to a VIP
+	icmpErrors := b.sendOwnErrors()                                 // tunnels this node's ICMP errors about replies
 
 	return nf.Table{
 		Name: TableName, IPv6: v6, VIPs: b.vipTunnelAddrs,
 		Sets:        slices.Concat(b.nodeSets(unknownPods), drops.sets, b.marked.sets(v6)),
 		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(routeClassifier, plan.WithChosenVIPs(), b.classifierValue)}, drops.classifiers...),
 		Counters:    []string{MissedTunnel, UnknownSender, UnknownPod, NoConnection, NoVIPInFamily, NotSelected, UnknownGateway, NoRoute, ByIPVS},
-		// The kernel gets the chains in this order.
+		// The kernel gets the chains in this order. The first line has base chains. The function that builds a chain explains it.
 		Chains: slices.Concat(
 			[]nf.Chain{receive.prerouting, receive.input, send.output, classify.prerouting, icmpErrors.output, b.filterForwarded(), callbacks.keepDestination, send.keepSource},
 			[]nf.Chain{callbacks.anyReply, callbacks.markedReply, receive.inner, receive.poolProbe, callbacks.markedIn, callbacks.newCall, receive.unknownSender, send.markedOut},
 			b.chainsOfVIPs(),
-			[]nf.Chain{receive.atPort, callbacks.called, icmpErrors.byConnVIP},
-			protectConnMarks(cfg.Device, b.noMark, b.chainForPinned),
+			[]nf.Chain{receive.atPort, callbacks.called, icmpErrors.byConnVIP}, // these choose among the chains of the VIPs
+			protectConnMarks(cfg.Device, b.noMark, b.chainForPinned),           // against the host's CONNMARK --save-mark rules
 			rejects.chains,
-			[]nf.Chain{classify.foreignMark},
+			[]nf.Chain{classify.foreignMark}, // reclassifies if other software has replaced the ct mark
 			drops.chains,
 		),
 	}
@@ -58,12 +60,13 @@ type builder struct {
 	noMark         nf.Masked // matches a fwmark or ct mark in which Sallyport's bits are zero
 	tcp, udp, icmp nf.Protocols
 	markOfVIP      map[netip.Addr]uint32 // by VIP
-	vipTunnelAddrs []netip.Addr          // where tunnel packets for the VIPs go (PolicyRoute.Inside)
+	vipTunnelAddrs []netip.Addr          // the outer destination of each VIP's tunnel packets (PolicyRoute.Inside)
 
-	// These map a VIP's mark to the names of its chains (see chainsOfVIPs): for a new connection, for a pinned one, and for a
-	// callback. chainByOuterSource maps a VIP's tunnel address to the chain for the tunnel packets from that address.
+	// Each of these three maps a VIP's mark to the name of one of its chains (see chainsOfVIPs): that for a new connection, for a
+	// pinned one, and for a callback.
 	chainForNew, chainForPinned, chainForCallback map[uint32]string
-	chainByOuterSource                            nf.GotoBySource
+	// chainByOuterSource maps a VIP's tunnel address to the chain for the tunnel packets from that address.
+	chainByOuterSource nf.GotoBySource
 }
 
 func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, marked Marked) *builder {
@@ -87,8 +90,8 @@ func newBuilder(cfg tunnel.Config, v6 bool, plan cluster.Plan, vips []tunnel.Pol
 
 func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: b.noMark.Mask} }
 
-// noVIPMark is the fwmark of a packet whose route has no VIP of this address family. It borrows the value that gateways use for
-// replies, which no VIP has.
+// noVIPMark is the fwmark of a packet whose route has no VIP of this address family. It must differ from every VIP's mark, so it
+// borrows the one that gateways use for replies (ReplySlot).
 func (b *builder) noVIPMark() nf.Masked { return b.mark(b.cfg.Marks.Value(b.cfg.Marks.ReplySlot())) }
 
 // blockedValue is the classifier's value for a route whose packets are dropped. It is no VIP's mark.
@@ -105,7 +108,8 @@ func (b *builder) classifierValue(r cluster.PlannedRoute) uint32 {
 	return b.noVIPMark().Value
 }
 
-// nodeSets returns the sets of the addresses that may send and receive tunnel packets.
+// nodeSets returns the sets by which tunnel packets are checked. nodeSet has the nodes, and tunnelEndSet the nodes and the VIPs;
+// they are for outer sources. innerDstSet has the nodes and this node's pods, as inner destinations.
 func (b *builder) nodeSets(unknownPods cluster.UnknownPodRanges) []nf.Set {
 	return []nf.Set{
 		// plan.Peers are the addresses of all nodes. The VIPs' tunnel addresses are left out of nodeSet, because a cloud

@@ -9,7 +9,7 @@ import (
 const (
 	unknownPodClassifier = "held"      // finds the destinations that unknown pods may not reach
 	exclusiveClassifier  = "exclusive" // finds the destinations of exclusive routes
-	knownPodSet          = "known"     // has the node's pods that the agent knows
+	knownPodSet          = "known"     // has the addresses of the node's pods that the agent knows
 )
 
 // unmatchedDrops has the rules for packets that no route has matched. They drop two kinds:
@@ -40,19 +40,20 @@ func newUnmatchedDrops(plan cluster.Plan, podAddrs cluster.UnknownPodRanges) unm
 		out.chains = append(out.chains, nf.Chain{Name: counter, Rules: []nf.Rule{{Count: counter, Action: nf.Drop{}}}})
 		return []nf.Rule{{Match: match, Action: nf.Classify{By: c.Name, To: map[uint32]string{found: counter}}}}
 	}
+	// UnknownPod and NotSelected each name a counter and its chain.
 	unknown := addDropLookup(forUnknown, nf.Match{NotSrcSet: knownPodSet}, UnknownPod)
 	notSelected := addDropLookup(forExclusive, nf.Match{}, NotSelected)
 	if len(unknown) == 0 && len(notSelected) == 0 {
 		return out
 	}
-	// The lookups are in the chain "pods", which only packets from pods reach.
+	// Only packets from pods may reach the two lookups, which are in the chain "pods". podAddrs.Ranges are the node's pod CIDRs.
 	for _, r := range podAddrs.Ranges {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcNet: r}, Action: nf.Goto{Chain: "pods"}})
 	}
 	if len(notSelected) > 0 {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcSet: knownPodSet}, Action: nf.Goto{Chain: "pods"}, Why: "a known pod, also outside the pod CIDRs"})
 	}
-	// Count the packets that exclusive routes drop by namespace too.
+	// Give each of these namespaces its own counter of the packets that exclusive routes drop.
 	for _, r := range podAddrs.CountedNamespaces {
 		if len(notSelected) == 0 {
 			break

@@ -10,11 +10,11 @@ import (
 // A packet from the tunnel selects that table by the VIP's fwmark.
 
 // OutwardTable returns the number of a VIP's outward table. The outward tables follow BypassTable, the last table of an agent.
-// They are in the same order as the agent's tables for the VIPs (w.Table).
+// With the defaults, TableBase is 5300 and BypassTable 5364. If the agent's table for the VIP (w.Table) is 5302, this is 5366.
 func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Table - c.TableBase }
 
-// outwardPriority returns the priority of the ip rules for the outward tables. It comes before all rules of an agent, which
-// uses the same fwmarks.
+// outwardPriority returns the priority of the ip rules for the outward tables. An agent on the same host uses the same fwmarks,
+// so these rules must come before the agent's first one, which has shortcutPriority.
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
 
 // CheckOutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
@@ -36,6 +36,7 @@ func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask
 // Outward returns a plan with the ip rules for the outward tables of one address family. The caller adds the routes. A packet
 // that has no route in its table skips Sallyport's other rules, and follows the host's own routes.
 func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
+	// The VIPs' fwmark values (slots) run from 1 to just below ReplySlot, and each has a table.
 	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
 	if len(policyRoutes) == 0 {
 		return p

@@ -13,15 +13,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// If two members have the same name by mistake, names.go decides which of them is heard. It must first know that both exist. A
-// received datagram does not prove that: somebody without the gossip key may have recorded it earlier, and replayed it. So this
-// file pings the address.
+// If two members have the same name by mistake, names.go decides whose messages count. It must first know that both really run. A
+// received datagram does not prove that: even somebody without the gossip key can record one and replay it later. So this file
+// pings the address of each of the two.
 
 const (
 	// answerValidFor is how long an answered ping proves that a member is there (3 s). silenceValidFor is how long an unanswered
-	// one proves that it is not (1 s). Both reuse times of names.go.
+	// one proves that it is not (1 s). The values are borrowed from constants in names.go.
 	answerValidFor, silenceValidFor = muteFor, nameBoundFor
-	// pingTimeout is how long a member is pinged before it counts as silent.
+	// pingTimeout is how long a member is pinged before it counts as silent (1 s).
 	pingTimeout = nameBoundFor
 )
 
@@ -91,7 +91,8 @@ func (g *Gossip) runPings(ctx context.Context, list *memberlist.Memberlist, task
 	}
 }
 
-// answers reports whether a member of that name answers at the address. All versions answer memberlist's pings.
+// answers reports whether a member of that name answers at the address. It uses memberlist's own ping, which every
+// version of Sallyport answers.
 func answers(ctx context.Context, list *memberlist.Memberlist, c namedAddr) bool {
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < pingTimeout; {
 		randomizeSequence(list)
@@ -103,7 +104,7 @@ func answers(ctx context.Context, list *memberlist.Memberlist, c namedAddr) bool
 }
 
 // randomizeSequence gives memberlist's next ping a random sequence number. memberlist itself counts from 0, so a
-// recorded answer could be replayed too.
+// recorded answer could otherwise match a later ping. The counter is unexported, hence the reflection.
 func randomizeSequence(list *memberlist.Memberlist) {
 	number := reflect.ValueOf(list).Elem().FieldByName("sequenceNum").Addr().UnsafePointer()
 	atomic.StoreUint32((*uint32)(number), rand.Uint32())

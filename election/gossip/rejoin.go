@@ -16,7 +16,7 @@ import (
 
 const (
 	resolveEvery = 10 * time.Second
-	wakePause    = 250 * time.Millisecond // least time between rejoins that messages of a dead peer trigger
+	wakePause    = 250 * time.Millisecond // limits how often g.rejoinNow can start a round
 )
 
 // rejoin looks for missing peers until ctx ends. memberlist does not search for members that it has declared dead, so
@@ -32,7 +32,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-g.rejoinNow:
+		case <-g.rejoinNow: // a peer that counts as dead has sent a message, or SetPeers was called
 			if time.Since(last) < wakePause {
 				continue // the peer's next message wakes this loop again
 			}
@@ -46,9 +46,10 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		for _, addr := range g.peersToJoin(now) {
 			tasks.Go(func() { g.join(list, addr) })
 		}
-		// Broadcast this member's name and address. If it has restarted on another address, the others refused it while its old
-		// address still counted as alive, and they do not know where to look. And if an older member has the same name, that one
-		// answers, which keeps this member silent (see muted).
+		// Broadcast this member's name and address, for two cases:
+		//   - It has restarted on another address. The others have refused its join while the old address still counted as alive,
+		//     and they do not know the new one.
+		//   - An older member has the same name. That member answers, and this one then stays silent (see muted).
 		_ = g.broadcast(presence, nil)
 		g.logProblems(logged)
 		pause := g.cfg.RejoinEvery
@@ -73,9 +74,11 @@ func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 	return addrs
 }
 
-// join exchanges state with one address. If two members have declared each other dead, the first exchange only makes
-// both refute their death with a new incarnation number; the next exchange carries that number. Gossip would carry it
-// only while the dead are gossiped to, which ends after GossipToTheDead.
+// join exchanges memberlist's state with one address.
+//
+// If two members have declared each other dead, that takes more than one exchange. The first only makes each refute its death
+// with a new incarnation number, and the next carries that number to the other. memberlist's own gossip would carry it too, but
+// stops sending to a dead member after GossipToTheDead.
 func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 	var err error
 	// Repeat the exchange until the peer counts as alive.

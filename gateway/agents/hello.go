@@ -12,8 +12,8 @@ import (
 )
 
 // Each agent periodically sends the holder a "hello", which lists the VIPs that the node's rules have, and their blocks (CIDRs
-// of further egress IPs that move with a VIP). The holder keeps the last hello of each node, and need not probe the node for
-// what that hello confirms.
+// of further egress IPs that move with a VIP). Otherwise the holder learns this by pinging each node through the tunnel (Probe).
+// It keeps the last hello of each node, and skips the pings that this hello makes unnecessary.
 
 const (
 	// hellosPerSecond is the total rate of hellos that a holder aims at. The more nodes there are, the longer each agent waits.
@@ -25,19 +25,19 @@ const (
 	helloValidFor = time.Minute
 )
 
-// helloEvery returns the time between two hellos of an agent. The method Welcome.Again clamps it to the protocol's limits. The
-// result is a multiple of holderapi.HelloEvery, the agents' tick.
+// helloEvery returns the time between two hellos of an agent: 10 s for 800 nodes. Welcome.Again keeps it between 5 s and a
+// minute. It is rounded down to a multiple of holderapi.HelloEvery, the agents' tick of 5 s.
 func helloEvery(nodes int) time.Duration {
 	return holderapi.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(holderapi.HelloEvery)
 }
 
 // hello is an agent's last report of which of this gateway's VIPs its rules have.
 type hello struct {
-	expires time.Time             // when the hello expires
+	expires time.Time             // when expireHellos forgets it
 	vips    map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
-	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire after two missed
-	// hellos, at dropFaultsUntil. They cannot wait to be revoked: an agent that restarts after the repair has forgotten that it
-	// reported them.
+	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire at
+	// dropFaultsUntil, after two missed hellos. The holder cannot count on the agent to report their end: an agent that restarts
+	// after the repair has forgotten that it reported them.
 	dropFaults      map[bool]cluster.Faults
 	dropFaultsUntil time.Time
 }
@@ -54,7 +54,7 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 	h.dropFaults = map[bool]cluster.Faults{}
 	h.dropFaultsUntil = time.Now().Add(2*interval + helloLateness)
 	for _, v := range p.env.VIPs {
-		if faults := received.Stopped[v.Addr]; faults != 0 {
+		if faults := received.Stopped[v.Addr]; faults != 0 { // they keep all of the node's pods from using the VIP
 			h.dropFaults[v.Addr.Is6()] |= faults
 		}
 		if slices.Contains(received.VIPs, v.Addr) {
@@ -65,8 +65,8 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(interval.Seconds())}, nil
 }
 
-// confirmedByHello reports whether the node's last hello makes the probe q unnecessary. The hello must list q's VIP. If q is
-// about a block, it must also list one of blockIDs for that VIP.
+// confirmedByHello reports whether a node's last hello makes the ping for the check q unnecessary. The hello must list q's VIP.
+// If q asks whether the node knows that VIP's block, the block's ID in the hello must also be among blockIDs.
 func (p *Probe) confirmedByHello(q nodeCheck, blockIDs []uint16) bool {
 	last, _ := p.hellos.Load(q.node)
 	h, _ := last.(hello)

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip/announce"
 )
 
-// A block is a CIDR of further egress IPs that moves with a VIP. If it is on-link, that is in the router's own subnet, the
-// holder also answers ARP or NDP for those of its addresses that are in use, and announces them when it gets the VIP.
+// A block is a CIDR of further egress IPs that moves with a VIP. It is "on-link" if it lies in the router's own subnet. The
+// holder then answers ARP or NDP for the block's addresses that are in use, and announces them when it takes the VIP.
 
 // addBlocks creates an announcer for the block of egress IPs of each VIP that has one.
 func (a *Announcer) addBlocks() {
@@ -30,9 +30,9 @@ func (a *Announcer) Block(vip netip.Addr) *announce.Block { return a.blocks[vip]
 // Learn records which VIPs the plan's routes use, and which addresses of each block.
 func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
-		b.SetRouteAddrs(plan.InBlock(vip))
+		b.SetRouteAddrs(plan.InBlock(vip)) // the block's addresses that routes SNAT to
 	}
-	a.dad.setRouteVIPs(plan.VIPs) // duplicate address detection
+	a.dad.setRouteVIPs(plan.VIPs) // dad: duplicate address detection
 }
 
 // SetConnectedSources tells each block's announcer which source addresses have connections.
@@ -50,7 +50,8 @@ func (a *Announcer) BlockProblems() (problems []cluster.Problem) {
 	return cluster.SortProblems(problems)
 }
 
-// Announcing reports whether this gateway has taken the VIP so recently that it may not have announced the whole block yet.
+// Announcing reports whether this gateway may still be announcing the VIP's block. That is so for one RoundDuration after it has
+// taken the VIP: the time that one announcement of each address takes.
 func (a *Announcer) Announcing(vip netip.Addr) bool {
 	since, held := a.env.Election.HeldSince(vip)
 	return held && boottime.Now()-since < a.blocks[vip].RoundDuration()

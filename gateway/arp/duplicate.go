@@ -24,6 +24,9 @@ import (
 //
 // A VIP that a route uses, and that some gateway has announced before, fails over without a probe. A "spare" VIP is one that no
 // route and no connection uses. It is always probed, because no traffic waits for it.
+//
+// A probe comes from 0.0.0.0 or ::, as in duplicate address detection. An "ordinary" request asks the same from this host's own
+// address.
 
 // How long a probe waits for a reply. The wait is shorter for a VIP that a route uses, because it delays that route's traffic.
 const spareProbeWait, routeProbeWait = time.Second, 300 * time.Millisecond
@@ -55,8 +58,8 @@ type probeResult struct {
 	hasConnections  bool   // the VIP has connections in conntrack, and so was not probed
 	occupant        string // describes the occupant, once it has answered twice
 	occupantReplied bool   // the occupant has answered the last probe
-	answersOrdinary bool   // the occupant also answers requests from our own IP, not only probes from 0.0.0.0
-	routerReplied   bool   // a router has replied too; if both fall silent, this host may be at fault
+	answersOrdinary bool   // the occupant has answered an ordinary request, and not only probes
+	routerReplied   bool   // a router has replied too; if it falls silent with the occupant, this host may be at fault
 	err             error  // why the last probe could not be made
 }
 
@@ -107,20 +110,21 @@ func (s *duplicateDetector) setRouteVIPs(routeVIPs []netip.Addr) {
 	s.routeVIPs = routeVIPs
 }
 
-// claimedByOther is called when another host uses a VIP in ARP or NDP, and tells the caller how to react. If spare is true, the
-// caller does not defend the VIP by announcing it again. If withheld is true, it reports no conflict. Both are true for a
-// withheld VIP, and for a VIP without a route that is not held here. A VIP without a route that is announced here is checked
-// again.
+// claimedByOther is called when another host uses a VIP in ARP or NDP. The caller normally reports a conflict, and defends the
+// VIP by announcing it again. If withheld is true, it reports nothing. If spare is true, it does not defend.
 func (s *duplicateDetector) claimedByOther(v vip.VIP) (spare, withheld bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.held[v.Addr]
+	// If a route uses the VIP and it is not withheld, this is a real conflict.
 	if slices.Contains(s.routeVIPs, v.Addr) && (t == nil || t.announce) {
 		return false, false
 	}
+	// If the VIP is withheld or not held here, this host does not use the address.
 	if t == nil || !t.announce {
 		return true, true
 	}
+	// The VIP is announced, but has no route. Check it again, and defend it only for the sake of its connections.
 	t.kick()
 	return !t.hasConnections, false
 }
@@ -168,11 +172,11 @@ func (s *duplicateDetector) watch(ctx context.Context, v vip.VIP, t *probeState,
 
 // probe probes for an occupant. It returns the new result, and the time until the next probe, or 0 if none is needed.
 func (s *duplicateDetector) probe(ctx context.Context, v vip.VIP, occupancy *vip.Occupancy, last probeResult) (probeResult, time.Duration) {
-	// The other gateways cannot answer for a VIP whose lease they lack. So an answer with one of their MACs comes from a
-	// switch's cache or from proxy ARP, and is ignored.
+	// Except lists the hosts whose answers are ignored. The other gateways cannot answer for a VIP whose lease they lack, so an
+	// answer with one of their MACs comes from a switch's cache or from proxy ARP.
 	//
-	// An occupant is confirmed once it has answered twice. It is then asked with an ordinary request, from this host's own
-	// address. If it is rebooting and probing for its address, it would take a probe from 0.0.0.0 for a conflict.
+	// An occupant is confirmed once it has answered twice. From then on it gets ordinary requests. A probe could do harm: if the
+	// occupant is rebooting and probes for its own address, it would take our probe for a conflict.
 	options := layer2.ProbeOptions{Wait: spareProbeWait, Ordinary: occupancy.Confirmed(), Except: s.env.Election.OtherGateways()}
 	usedByRoute := s.hasRoute(v)
 	var routers []netip.Addr
@@ -200,7 +204,7 @@ func (s *duplicateDetector) probe(ctx context.Context, v vip.VIP, occupancy *vip
 		last.err = err
 		return last, vip.ProbeAfter
 	}
-	next := occupancy.Probed(boottime.Now(), answered)
+	next := occupancy.Probed(boottime.Now(), answered) // 0: the address is free
 	result := probeResult{announce: next == 0, occupantReplied: answered, answersOrdinary: answersOrdinary}
 	result.routerReplied = occupancy.Confirmed() && (last.routerReplied || s.hearsRouter(ctx, v, routers))
 	if occupancy.Confirmed() {

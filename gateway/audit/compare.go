@@ -15,7 +15,7 @@ type Missing struct {
 	id  uint32
 }
 
-// Compare adds to the tracker the connections that it lacks and that are in present, a dump of the table.
+// Compare compares the tracker with present, a dump of the table, and starts to track the connections that it has missed.
 //
 // first is true for the first dump after a route has become audited, as at the gateway's start. A connection that is closed in
 // that dump gets no record: it is older than the audit, or the gateway's previous run should have recorded it.
@@ -40,9 +40,9 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		}
 		e = b.newEntry(s, d)
 		b.found++
-		// A connection that has closed already gets its end record now, with two exceptions. In the first dump it gets none, so
-		// it is marked as written and skipped. If the kernel counts traffic (b.KernelCounts), the record waits for the entry's
-		// deletion, which brings the counters.
+		// If TCP has closed the connection already (Over), it gets its end record now, with two exceptions. In the first dump it
+		// gets none, and is only marked as written. If the kernel counts traffic (b.KernelCounts), the record waits for the
+		// entry's deletion, which brings the counters.
 		if s.Over {
 			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
 			if !b.KernelCounts && !e.written {
@@ -85,8 +85,8 @@ func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d
 	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)
 }
 
-// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. Another gateway
-// may hold the VIP until this one starts again. The event tells the log's readers that this log is not complete for that time.
+// Resign tells the log's readers that this log is incomplete from now on, because other gateways may hold the VIPs until this one
+// starts again. For each VIP that is still held here, it appends a HolderEvent that names no holder. Call it after Stop.
 func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 	for vip, p := range b.vips {
 		if p.held {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// History collects what audit logs say about their own completeness: the time that each covers, who held each VIP (HolderEvent),
-// and where records are missing (LostEvent). Gaps computes from that where a search may miss connections.
+// History tells where a search of the audit logs may miss connections (see Gaps). For that it collects three things from the
+// logs: the time that each log covers, who held each VIP (HolderEvent), and where records are missing (LostEvent).
 type History struct {
 	Spans   []Span   `json:"spans"`
 	Holders []Record `json:"holders"`
@@ -18,7 +18,7 @@ type History struct {
 	spanIndex map[string]int // by gateway: its index in Spans, for the log that is being read
 }
 
-// Span is the time that one log covers of one gateway.
+// Span is the time from a gateway's first record in one log to its last. The functions below also use it for any time range.
 type Span struct {
 	Gateway  string
 	From, To time.Time
@@ -90,7 +90,7 @@ const (
 	maxWriteDelay = 3 * time.Minute
 )
 
-// term is a time in which one gateway held a VIP.
+// term is a period in which one gateway held a VIP. It is not an election term.
 type term struct {
 	vip      netip.Addr
 	holder   string
@@ -160,8 +160,9 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 		for _, l := range h.Losses {
 			switch r := &l.Record; {
 			case r.Cause == HolderFailed:
-				// The gateway that takes over from a failed holder writes this record. If its time is the end of this term, then
-				// this term's holder is the one that failed, and it may not have written its last records.
+				// The gateway that takes over from a failed holder writes this record. If it was written when this term ended,
+				// then this term's holder is the one that failed, and may not have written its last records. If t.to == to, the
+				// term has not ended.
 				if r.Time.Sub(t.to).Abs() <= holderRecordSkew && t.to != to {
 					add(Gap{laterOf(t.from, t.to.Add(-maxWriteDelay)), t.to, t.vip, t.holder, r.Cause})
 				}
@@ -177,8 +178,10 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 }
 
 // coveredSpans returns the parts of a term for which its holder's log has been read. A part begins at a record in which the
-// holder names itself, and ends where that log ends. The gateway's name alone is not enough: a gateway that has moved has a log
-// on each of its nodes, and only the log with that record has the connections.
+// holder names itself, and ends where the log with that record ends.
+//
+// Another log of the same gateway does not count. If a gateway's pod has moved from node A to node B, it has a log on each. Only
+// B's log has the connections of a term on B.
 func (h *History) coveredSpans(t term, holders []Record) (spans []Span) {
 	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-holderRecordSkew), func(r Record, at time.Time) int {
 		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))

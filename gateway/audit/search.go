@@ -30,15 +30,19 @@ func (q *Question) matches(r *Record) bool {
 }
 
 // Search finds the connections of a Question in the records of any number of gateways. A connection has an end record, and may
-// have a start record. Search passes an end record to Found at once, so its memory grows only with the connections that are open
-// or have moved to another holder. A connection whose start is unknown is found, although it may have begun after the range.
+// have a start record. If its start time is unknown, the connection counts as a match, although it may have begun after To.
+//
+// Search passes an end record to Found at once. So its memory grows only with the connections that are open, or that have moved
+// to another holder.
 type Search struct {
 	Question
 	// Found gets each matching record with its line of the log. It must copy whatever it keeps, including the strings.
 	Found func(r *Record, line string)
-	// Partial is set if this Search sees only some gateways' logs, and another Search combines the results. A connection may
-	// have its start in another log, and end in this one before From. Found then gets that end too. Without it, the combining
-	// Search would take the connection for still open.
+	// Partial is set if this Search sees only some gateways' logs, and another Search combines the results. Found then also gets
+	// some ends from before From.
+	//
+	// For example, From is 12:00. A connection starts on gateway A at 11:00, fails over, and ends on gateway B at 11:30. B must
+	// report that end. Otherwise the combining Search would see only A's start, and take the connection for still open.
 	Partial bool
 
 	open  map[connection][]openRecord // the records that no end has superseded yet
@@ -68,9 +72,9 @@ type openRecord struct {
 	line           string
 }
 
-// mostRememberedEnds is the number of connections whose ends a Search remembers, in case their start record is added later.
-// Beyond that, it remembers only the ends of connections that may have begun in another log. That is enough, because within one
-// log a gateway writes a start before its end.
+// A start record may be added after its end, if the two are in different logs. So a Search remembers ends. Once it has
+// mostRememberedEnds of them, it adds only those of connections that may have begun in another log. That is enough, because
+// within one log a gateway writes a start before its end.
 const mostRememberedEnds = 10_000
 
 // Add takes a start or end record, and its line.
@@ -87,6 +91,7 @@ func (s *Search) Add(r *Record, line string) {
 		s.keepOpen(c, openRecord{at, line})
 		return
 	}
+	// From here on, r is an end record. It closes the open records that it supersedes.
 	if open, is := s.open[c]; is {
 		if s.open[c] = slices.DeleteFunc(open, func(o openRecord) bool { return o.supersededFrom <= at }); len(s.open[c]) == 0 {
 			delete(s.open, c)

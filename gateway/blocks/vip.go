@@ -5,11 +5,12 @@ package blocks
 // ping from the host's own address shows whether a router replies to pings at all. The same test exists for a VIP's block, a CIDR
 // of further egress IPs that moves with it, and both use the type deliveryTest.
 //
-// A VIP is "in doubt" while its routers reply to the host's pings, but not to the VIP's. A router may merely filter those pings,
-// so three other signs can clear the VIP:
+// A VIP is "in doubt" while its routers reply to the host's pings, but not to the VIP's. That alone is no fault, because a router
+// may merely filter those pings. It becomes a fault of this gateway (deliveryTest.impairs) if the VIP's real traffic gets no
+// reply either. Three signs show that the VIP works in spite of the lost pings:
 //   - The router answers a UDP datagram from the VIP with an ICMP error, as at the end of a traceroute.
 //   - A TCP connection of the VIP makes progress. The pings then count as "filtered", and their loss proves nothing from then on.
-//   - A partner replies. That outweighs the lost pings until the next unanswered segment.
+//   - A partner replies. That counts only until the next segment that gets no reply.
 //
 // nftables rules count the sent packets and the replies, but only for a VIP in doubt. So a healthy VIP's packets pass no further
 // rule. A TCP segment counts as a reply only if it differs from the connection's last one, because a partner's retransmissions
@@ -42,7 +43,8 @@ type vipWatch struct {
 	progress      progressWatch // samples the VIP's incoming TCP segments
 	routerIfindex int           // of the router's interface
 	sawProgress   bool          // a connection has made progress since the last test
-	// lastSegments has the last sampled segment of each connection. newSegments counts those that differed from the one before.
+	// lastSegments has the last sampled segment of each connection. newSegments counts those that differed from their
+	// connection's previous one, and so count as replies.
 	lastSegments map[[2]netip.AddrPort]layer2.Acknowledgement
 	newSegments  uint64
 }
@@ -50,8 +52,8 @@ type vipWatch struct {
 // maxSampled bounds the connections that a vipWatch remembers.
 const maxSampled = 10000
 
-// readSegments takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
-// router's interface counts.
+// readSegments takes in the segments that have arrived for the VIP. It ignores those that did not come in by the router's
+// interface, such as the segments from the agent on this host.
 func (v *vipWatch) readSegments() {
 	if v.lastSegments == nil || len(v.lastSegments) > maxSampled {
 		v.lastSegments = map[[2]netip.AddrPort]layer2.Acknowledgement{}
@@ -96,9 +98,9 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 				continue
 			}
 			watches[i].stop()
-			// The VIP is unused, or not held here. Forget its last result, unless that is a fault of this gateway (impairs). A
-			// fault is kept for vip.RefusalLasts after the VIP has left: only a holder can repeat the test, and a gateway that
-			// forgot at once would get the VIP back.
+			// The VIP is unused, or not held here. Forget its last result, unless that is a fault of this gateway
+			// (isGatewayFault). A fault is kept for vip.RefusalLasts after the VIP has left: only a holder can repeat the test,
+			// and a gateway that forgot at once would get the VIP back.
 			if last := w.vipTests.last(v.Addr); !used || !last.impairs || time.Since(last.at) > vip.RefusalLasts {
 				w.recordVIPTest(v.Addr, deliveryTest{})
 			}
@@ -117,8 +119,8 @@ func usesVIPAsSource(r cluster.PlannedRoute, addr netip.Addr) bool {
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
 	t.routerFiltersPings = t.allLost && watch.sawProgress
-	// The election replicates the VIP's Reach to all gateways. Answered means that a router is known to reply to the VIP's pings,
-	// and Announced that none is.
+	// All gateways should know whether routers reply to this VIP's pings, so the election replicates that as the VIP's Reach. It
+	// is Answered if a router is known to reply, and otherwise Announced. Update it from this test.
 	switch reach := w.env.State(addr).Reach; {
 	case reach == election.Announced && t.passed:
 		w.env.Owner.SetReach(addr, election.Answered)
@@ -142,14 +144,15 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) (t deliveryTest) {
 	before, err := w.vipTraffic(ctx, addr, watch)
 	if err != nil {
-		return deliveryTest{} // the status reports it
+		return deliveryTest{} // no result; the status reports the error
 	}
 	for _, router := range w.nextHops.RoutersWithOwnAddr(addr) {
 		if lost, err := w.env.Host.UnansweredPings(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
 			return deliveryTest{passed: true}
 		}
-		// This router has not answered the VIP. Ping it again, from the VIP and from the host's own address (router.Own). If only
-		// the VIP's pings are lost, try UDP. One such router is enough, so later routers get just the ping above.
+		// This router has not answered the VIP. undelivered pings it again, from the VIP and from the host's own address
+		// (router.Own). If only the VIP's ping is lost, try UDP. If that fails too, set allLost. The remaining routers then get
+		// just the ping above.
 		if !t.allLost && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
 			if w.env.Host.ElicitsICMPError(router.Hop, addr, routerTimeout) {
 				return deliveryTest{passed: true}
@@ -177,8 +180,8 @@ func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch
 	return t, err
 }
 
-// recordVIPTest records a test. If the result has changed, it has the counting rules rewritten (Reapply), or this gateway's
-// health in the election updated (Reassess).
+// recordVIPTest records a test. If the VIP has come into doubt or left it, Reapply rewrites the counting rules. If a fault has
+// begun or ended, Reassess updates this gateway's health in the election.
 func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 	last := w.vipTests.last(addr)
 	w.vipTests.record(addr, t)

@@ -21,10 +21,14 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Announcer implements holder.Announcer for cloud VIPs. It puts a VIP on the host by way of routed.Announcer. It then has the
-// VIP's mover, which calls the cloud's API, reassign the address to this host. A VIP is "settled" once the cloud reliably
-// delivers it to its holder. Until then, the other gateways relay its packets in both directions: they pass incoming packets to
-// the holder, and send out copies of the holder's outgoing packets (the outbound relay).
+// Announcer implements holder.Announcer for cloud VIPs. It first has routed.Announcer put a VIP on the host. It then runs the
+// VIP's "mover", a program that calls the cloud's API to reassign the address to this host.
+//
+// The cloud takes a while to do that, and meanwhile still expects the VIP on another gateway. So the gateways relay its packets:
+//   - Inbound, a gateway passes the packets that it receives to the holder.
+//   - Outbound, the holder sends copies of its packets to the other gateways, which send them out too.
+//
+// A VIP is "settled" once the cloud reliably delivers it to its holder. The outbound relay then stops.
 type Announcer struct {
 	env    holder.Env
 	routed *routed.Announcer
@@ -48,7 +52,7 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	a := &Announcer{env: env, routed: r, states: map[netip.Addr]*state{}}
 	a.loop = reconcile.New("delivery", env.Log, func(context.Context) error {
 		a.loop.Resync = time.Minute
-		if a.syncMovers() {
+		if a.syncMovers() { // true if this gateway holds a VIP
 			a.loop.Resync = relayCheckEvery
 		}
 		return nil
@@ -56,18 +60,18 @@ func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	a.loop.Debounce = 0
 	cfg.Changed = func(netip.Addr) {
 		a.loop.Kick()
-		r.Wake()
+		r.Wake() // makes the routed Announcer sync now
 	}
 	cfg.HandOver = func(ctx context.Context, addr netip.Addr) error {
-		_, err := env.Election.HandOver(ctx, addr, "")
+		_, err := env.Election.HandOver(ctx, addr, "") // "": to any successor
 		return err
 	}
 	a.movers = mover.NewSet(cfg, env.VIPs, env.Log)
 	for _, v := range env.VIPs {
 		a.states[v.Addr] = &state{}
 	}
-	// This gateway sends out the holder's copies only once the mover has checked the VIP on this host. Until then, the cloud
-	// may map this host's private address to another public address, which partners would see.
+	// As a standby, take part in the outbound relay only once the mover has checked the VIP on this host. Before that, the cloud
+	// may map this host's private address to another public address, and partners would see that one.
 	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].WhyIneligible() == "" })
 	return a
 }
@@ -90,14 +94,14 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// relayCheckEvery is how often a holder checks for relayed packets, which show that the cloud delivers the VIP elsewhere. If the
-// address is moved away, the holder's outgoing packets are lost until it notices.
+// relayCheckEvery is how often a holder checks whether other gateways have relayed packets to it. Such packets show that the
+// cloud delivers the VIP elsewhere. If the address has been moved away, the holder's outgoing packets are lost until it notices.
 const relayCheckEvery = 100 * time.Millisecond
 
-// syncMovers tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
-// this gateway holds a VIP.
+// syncMovers tells each mover whether this gateway holds its VIP, and whether more packets have been relayed here. It then turns
+// each outbound relay on or off, as the mover reports. It returns true if this gateway holds a VIP.
 func (a *Announcer) syncMovers() (holds bool) {
-	counts, _ := a.routed.Counts() // the routed Announcer reports a failure
+	counts, _ := a.routed.Counts() // of relayed packets; on an error, the routed Announcer reports it
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, v := range a.env.VIPs {
@@ -137,8 +141,8 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 	return err
 }
 
-// Unfit implements holder.Announcer. It returns why this gateway cannot hold the VIP, or "". A fault of the host comes first,
-// because it would be the cause of the mover's failed check too.
+// Unfit implements holder.Announcer. It returns why this gateway cannot hold the VIP, or "". If both the host and the mover have
+// a reason, it returns the host's, which would also be why the mover's check fails.
 func (a *Announcer) Unfit(v vip.VIP) string {
 	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].WhyIneligible())
 }

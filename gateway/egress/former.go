@@ -19,6 +19,10 @@ import (
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
+// A connection may last after its destination has been removed from the EgressRoute. Its packets must still leave by the VIP's
+// interface. So the gateway keeps a kernel route to the partner's address until the connections have ended. Such a partner is a
+// "former partner".
+
 const (
 	// maxFormerPartners limits the former partners, because each costs a kernel route and its lookups.
 	maxFormerPartners = 4096
@@ -29,14 +33,13 @@ const (
 	heldPollEvery = 250 * time.Millisecond
 )
 
-// vipPartner is a VIP and a partner's address to which it has connections. The partner is a "former partner" once no route has
-// its address as a destination any more.
+// vipPartner is a VIP, and the address of a partner to which it has connections.
 type vipPartner struct {
 	VIP     netip.Addr `json:"vip"`
 	Partner netip.Addr `json:"partner"`
 }
 
-// isDestinationOf reports whether one of the routes has the partner.
+// isDestinationOf reports whether the partner is a destination of one of the EgressRoutes.
 func (f vipPartner) isDestinationOf(routes []cluster.PlannedRoute) bool {
 	return slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
@@ -76,11 +79,13 @@ func (p *formerPartners) load() error {
 	return json.Unmarshal(text, &p.kept)
 }
 
-// update is given the shared table's new routes for one address family. It records the partners that have lost their route but
-// still have connections, prunes those without connections, and saves the list.
+// update maintains the list of former partners, and saves it. routes are the shared table's new kernel routes for one address
+// family. A partner is added if it has connections, and its kernel route has gone since the last call. Every pruneEvery, the
+// partners without connections are removed.
 func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Time) error {
 	lostRoutes := sourceroute.Lost(p.routes[v6], routes)
 	prune := len(p.kept) > 0 && now.Sub(p.pruneIntervalStart) >= pruneEvery
+	// Treat each recovered partner as if it had just lost its kernel route.
 	for f, iface := range p.recovered.Range {
 		if addr := f.(vipPartner).Partner; addr.Is6() == v6 {
 			p.recovered.Delete(f)
@@ -114,7 +119,8 @@ func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Ti
 	return errors.Join(err, atomicfile.Write(p.file, 0o600, text))
 }
 
-// addToPlan adds a route without a name for each former partner that no route has. The plan is of one address family.
+// addToPlan makes the former partners get their kernel routes. For each, it adds a nameless EgressRoute to the plan, with the
+// partner as its only destination. It skips a partner that a real EgressRoute has again. The plan is of one address family.
 func (p *formerPartners) addToPlan(v6 bool, plan cluster.Plan) cluster.Plan {
 	current := plan.Routes
 	plan.Routes = slices.Clip(current)
@@ -132,11 +138,11 @@ func (o *Routes) connectedPartners() (map[vipPartner]bool, error) {
 	found, anchors := map[vipPartner]bool{}, conntrack.AnchorsOf(o.env.PolicyRoutes)
 	_, err := conntrack.Filter{Zone: o.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == o.env.SNAT.Zone && !e.Callback() && !e.Over() {
-			// The entry has the SNAT address. That may be a cloud's private address for the VIP (an anchor), or a further
-			// egress IP that moves with the VIP (of its block). Both are mapped back to the VIP.
+			// e.VIP() is the address that the connection is SNATed to, which need not be the VIP. anchors.VIP maps a cloud's
+			// private address back to its VIP. Blocks.VIP does the same for a further egress IP that moves with a VIP.
 			found[vipPartner{o.env.Blocks.VIP(anchors.VIP(e.VIP())), e.Original.Dst}] = true
 		}
-		return false
+		return false // Dump need not collect the entry
 	})
 	return found, err
 }
@@ -149,7 +155,7 @@ func (o *Routes) recoverFormerPartners(ctx context.Context) {
 	done := map[netip.Addr]bool{}
 	reconcile.Every(ctx, heldPollEvery, func(context.Context) {
 		interfaces, held := map[netip.Addr]string{}, o.env.Held()
-		for _, v := range o.env.Owner.Holdable() {
+		for _, v := range o.env.Owner.Holdable() { // v.Outside() is the interface towards the partners
 			if held[v.Addr] && !done[v.Addr] && v.Outside() != "" {
 				interfaces[v.Addr], done[v.Addr] = v.Outside(), true
 			}
@@ -163,8 +169,8 @@ func (o *Routes) recoverFormerPartners(ctx context.Context) {
 	})
 }
 
-// recoverFromConntrack finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. Only a
-// partner that the host's routes send out of another interface needs a route.
+// recoverFromConntrack finds the former partners of the given VIPs in conntrack. interfaces has each VIP's interface. A
+// partner needs a kernel route only if the host's own routes would send its packets out of another interface.
 func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 	connectedPartners, err := o.connectedPartners()
 	if err != nil {

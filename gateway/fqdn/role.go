@@ -23,15 +23,15 @@ const standInAfter = 3 * time.Second
 // resolverRole says which gateway resolves the hostnames of one VIP's routes. Normally that is the VIP's holder. While there is
 // none, the holder of another VIP of those routes stands in.
 type resolverRole struct {
-	resolver     netip.Addr // the VIP whose holder resolves the names; zero if these gateways have no such VIP
+	resolver     netip.Addr // the VIP whose holder resolves the names; zero if there is none
 	resolvesHere bool       // this gateway is that holder
 }
 
 // keepResolved keeps the addresses of a VIP's hostnames current. It resolves them while this gateway is the responsible holder,
 // and copies them from that holder otherwise.
 func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
-	defer s.resolverOf.Delete(addr)
-	var vacantSince time.Time // since when the VIP has had no holder
+	defer s.resolverOf.Delete(addr) // resolverOf tells relay, below, who resolves each VIP's hostnames
+	var vacantSince time.Time       // since when the VIP has had no holder
 	duty := func() resolverRole {
 		if s.hasHolder(addr) {
 			vacantSince = time.Time{}
@@ -41,6 +41,7 @@ func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
 		return s.resolverRole(addr, !vacantSince.IsZero() && time.Since(vacantSince) > standInAfter)
 	}
 	for ctx.Err() == nil {
+		// Work in the present role until it changes. The channel changed is closed when any VIP's holder or term changes.
 		changed, role := s.env.Owner.Changed(), duty()
 		s.resolverOf.Store(addr, role.resolver)
 		turn, end := context.WithCancel(ctx)
@@ -65,8 +66,9 @@ func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
 	}
 }
 
-// resolverRole decides who resolves the hostnames of the VIP addr. If that VIP has long had no holder, or is not one of these
-// gateways' VIPs, another VIP of the same routes stands in, provided that it has a holder.
+// resolverRole decides who resolves the hostnames of the VIP addr. It looks for a stand-in if the VIP has had no holder for
+// standInAfter (longVacant), or if the gateways are not configured with it. A stand-in is another VIP of the same routes that has
+// a holder.
 func (s *service) resolverRole(addr netip.Addr, longVacant bool) resolverRole {
 	_, known := s.vipAt(addr)
 	if longVacant || !known {
@@ -83,7 +85,7 @@ func (s *service) resolverRole(addr netip.Addr, longVacant bool) resolverRole {
 // resolveOrCopy resolves the hostnames of the VIP addr, or copies them from the responsible holder, until the context ends.
 func (s *service) resolveOrCopy(ctx context.Context, addr netip.Addr, duty resolverRole) {
 	if duty.resolvesHere {
-		s.names.Refresh(ctx, addr, s.resolver)
+		s.names.Refresh(ctx, addr, s.resolver) // queries DNS, and keeps the answers current
 		return
 	}
 	holder := s.holderOf(duty.resolver)
@@ -91,28 +93,28 @@ func (s *service) resolveOrCopy(ctx context.Context, addr netip.Addr, duty resol
 		return
 	}
 	defer holder.Close()
-	holder.Standby = s.env.Name
+	holder.Standby = s.env.Name // tells the holder which gateway is asking
 	if duty.resolver != addr {
 		holder.ForVIP(addr) // ask the stand-in for the cache of addr, and not for that of its own VIP
 	}
-	s.names.Follow(ctx, addr, holder)
+	s.names.Follow(ctx, addr, holder) // keeps copying the holder's answers
 }
 
 // holderOf returns a new client for a VIP's holder, or nil if this gateway cannot reach it. The client connects to the address
 // to which nodes send the VIP's tunnel packets (Inside).
 func (s *service) holderOf(addr netip.Addr) *holderapi.Client {
 	v, known := s.vipAt(addr)
-	from := s.env.TunnelEndpoint(v.Inside().Is6())
+	from := s.env.TunnelEndpoint(v.Inside().Is6()) // this node's address of that family
 	if !known || !from.IsValid() {
 		return nil
 	}
 	return holderapi.NewClient(holderapi.Gateway, from, netip.AddrPortFrom(v.Inside(), s.env.SNAT.NamesPort))
 }
 
-// relay implements holderapi.Server.Relay. It helps a node that cannot reach the resolving holder, such as an IPv4-only node when
-// the holder of an IPv6 VIP resolves the hostnames. The node has connected to calledVIP instead, and asks about the hostnames of
-// the VIP addr. In that case relay returns a client for the resolving holder, so that this gateway can pass the request on.
-// Otherwise it returns nil.
+// relay implements holderapi.Server.Relay, and helps a node that cannot reach the resolving holder. For example, the holder of
+// the IPv6 VIP addr resolves a route's hostnames, and a node has only IPv4. The node then connects to the route's IPv4 VIP,
+// calledVIP, and asks about the hostnames of addr. relay returns a client for the resolving holder, so that this gateway can pass
+// the request on. If the node needs no such help, it returns nil.
 func (s *service) relay(calledVIP, addr, node netip.Addr) *holderapi.Client {
 	stored, _ := s.resolverOf.Load(addr)
 	resolver, _ := stored.(netip.Addr)

@@ -23,10 +23,12 @@ const (
 	// prepareTimeout is how long the successor, the gateway that gets the VIP, may take to catch up on the replicated
 	// connections while traffic still flows.
 	prepareTimeout = 500 * time.Millisecond
-	// pauseTimeout limits the second wait for the successor, during which this gateway has removed the VIP and queues its packets
-	// (see HandOver). The queue is the kernel's, for an unresolved neighbour. The kernel drops it after 3 s, so the timeout must
-	// leave room for an election (three probes, retrans_time apart: neigh_timer_handler, net/core/neighbour.c). At the timeout
-	// this gateway takes the VIP back. The queued packets are then lost, because a host is not its own neighbour.
+	// pauseTimeout is how long the successor may take once this gateway has removed the VIP (see HandOver). Meanwhile the VIP's
+	// packets wait in the kernel's queue for an unresolved neighbour. The kernel drops that queue after 3 s (three probes,
+	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c), and the successor's election must fit into that time too.
+	//
+	// If the timeout expires, this gateway takes the VIP back. The queued packets are then lost, because a host is not its own
+	// neighbour.
 	pauseTimeout = 2 * time.Second
 )
 
@@ -103,7 +105,8 @@ func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, choice su
 	if choice.to, err = o.resolveGateway(choice.to); err != nil {
 		return fail(err)
 	}
-	// The VIP's option node= may restrict it to the gateways on some nodes.
+	// The option node= of --vip may restrict the VIP to some nodes. roster lists the gateways with their nodes, and selection
+	// says which of them may hold each VIP.
 	if gateways := o.roster(); choice.to != "" && !o.selection(gateways).Admits(addr.String(), choice.to) {
 		return fail(fmt.Errorf("%s may not hold it: it is held %s", choice.to, gateways.describe(v)))
 	}
@@ -202,7 +205,7 @@ func (o *Owner) OtherGateways() []netip.Addr {
 func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorChoice) (string, error) {
 	began, selection := o.electionLoop.now(), o.selection(o.roster())
 	for {
-		o.electionLoop.offer(v.Addr)
+		o.electionLoop.offer(v.Addr) // asks the other gateways whether they would take the VIP
 		reconcile.Pause(ctx, offerEvery)
 		s := o.electionLoop.State(v.Addr)
 		if s.Role != election.Holder {
@@ -212,10 +215,10 @@ func (o *Owner) awaitSuccessor(ctx context.Context, v vip.VIP, choice successorC
 			return "", errAlone
 		}
 		var why, suitable []string
-		willing := o.electionLoop.accepted(v.Addr, began)
+		willing := o.electionLoop.accepted(v.Addr, began) // the gateways that have accepted an offer of this call
 		waited := o.electionLoop.now() - began
-		// Consider the voters, and the gateways that have accepted an offer (s.Willing). The two differ while the list of voters
-		// changes, when a new gateway may have no vote here yet.
+		// Consider the voters, and also the gateways that have accepted any recent offer (s.Willing). While the list of voters is
+		// being changed, a new gateway may be willing although it is no voter here yet.
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
 			if name == o.cfg.Name || (choice.to != "" && name != choice.to) {
 				continue

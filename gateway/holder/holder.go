@@ -61,15 +61,14 @@ type Config struct {
 	Metrics    *server.Metrics
 	// View returns the current plan (the routes with their pods), and the cluster state that it was made of.
 	View func() (cluster.Plan, cluster.Snapshot)
-	// Changed is called when the holder or the term of a VIP has changed.
+	// OnHolderChange is called when the holder or the term of a VIP has changed.
 	Changed func()
-	// Examine is called when another gateway, as a holder, has found a fault that this host may have too, so that this host can
-	// check itself. It must not block.
+	// RunHealthChecks is called when a VIP's holder has reported a fault that this host may have too. It must not block.
 	Examine func()
-	// Reassess asks for a call of Owner.SetFaults. It must not block.
+	// Reassess asks the gateway to pass its current faults to Owner.SetFaults. It must not block.
 	Reassess func()
-	// Reapply asks for the gateway's rules to be written again, because the result of Owner.Occupied has changed. Those VIPs must
-	// have no rules, because some host already uses their address. Reapply must not block.
+	// Reapply asks for the gateway's rules to be written again. It is called when the "occupied" VIPs change: those whose address
+	// some host already uses, and which must have no rules (see Owner.Occupied). It must not block.
 	Reapply func()
 }
 
@@ -174,7 +173,7 @@ func (o *Owner) Start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	stale, err := o.cfg.Host.Reap(all)
+	stale, err := o.cfg.Host.Reap(all) // removes the addresses that a dead process has left
 	if err != nil {
 		return fmt.Errorf("remove VIPs that an earlier run left on this host: %w", err)
 	}
@@ -194,12 +193,15 @@ func (o *Owner) Start(ctx context.Context) (err error) {
 func (o *Owner) Run(ctx, stop context.Context) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
-	// Gossip and lease applier outlive the election, which needs both to resign. The announcers outlive the lease applier.
+	// The tasks end in this order: first the election, then the gossip and the lease applier, which the election needs in order
+	// to resign, and last the announcers.
 	untilElectionEnds, endElection := context.WithCancel(context.WithoutCancel(ctx))
 	defer endElection()
 	untilApplierEnds, endLeaseApplier := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLeaseApplier()
 	tasks := []task.Task{
+		// This task hands VIPs over: away from a fault, to spread them evenly, and when a VIP's node= no longer matches this
+		// node. Once stop ends, it hands over the rest, and then cancels ctx.
 		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer leave()
 			stop, end := untilEitherEnds(stop, ctx)
@@ -229,7 +231,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			if o.cfg.VoteOnly {
 				return nil
 			}
-			return o.cfg.Host.Prepare(ctx, o.cfg.VIPs, o.log)
+			return o.cfg.Host.Prepare(ctx, o.cfg.VIPs, o.log) // keeps the device that gets the VIPs' addresses
 		}},
 		{Name: "election", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer endElection()
@@ -253,7 +255,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(untilApplierEnds) }})
 	}
 	err := task.RunTasks(ctx, tasks)
-	// With an adaptive lease, this gateway's last vote may bind it for longer than Timing.Lease. The process that replaces it may
+	// Leases grow on hosts that pause, so this gateway's last vote may bind it for longer than Timing.Lease. The next process may
 	// not know that, and would wait only Timing.Lease before it votes. So wait out the difference here.
 	o.electionLoop.mu.Lock()
 	exitAt := o.electionLoop.machine.ExitAt()
@@ -288,7 +290,7 @@ func (o *Owner) leave(ctx context.Context) {
 	}
 	all.Wait()
 	for _, a := range o.announcers.all {
-		all.Go(func() { a.Drain(ctx) })
+		all.Go(func() { a.Drain(ctx) }) // returns when the network no longer needs this host
 	}
 	all.Wait()
 }
@@ -301,7 +303,7 @@ func (o *Owner) fenceInterface(ctx context.Context, iface string) (err error) {
 }
 
 // Learn passes on the cluster state that concerns the VIPs: this Node's labels, and the Nodes that list a VIP as their address.
-// used has the VIPs that routes use.
+// routeVIPs has the VIPs that routes use.
 func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 	o.updateExclusions(nodes) // a VIP's option node= may exclude this gateway by its Node's labels
 	for _, addr := range o.Occupied() {
@@ -316,8 +318,8 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 	o.watch.changed()
 }
 
-// OnMove registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not block. Call
-// OnMove before Run.
+// OnInterfaceChange registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not
+// block. Register it before Run.
 func (o *Owner) OnMove(tell func()) {
 	o.watch.onInterfaceChange = append(o.watch.onInterfaceChange, tell)
 }

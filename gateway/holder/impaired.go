@@ -16,6 +16,9 @@ import (
 
 // A gateway is "impaired" for a VIP while its health checks find a fault that harms the VIP's traffic, such as a silent router.
 // It stays eligible, because all gateways may have that fault, but it hands the VIP to a healthier gateway if there is one.
+//
+// One fault harms only a gateway that is about to take a VIP: a failure of the command that moves the VIP in a cloud.
+// Faults.OfHolder leaves that one out.
 
 const (
 	// impairedCheckEvery is how often an impaired gateway looks for VIPs to hand over.
@@ -73,6 +76,7 @@ func (o *Owner) MarkSynced(addr netip.Addr) {
 func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
+	// impairedMoves is a loop that runs Do after each Kick, and also every Resync.
 	o.impairedMoves.Do = func(context.Context) error {
 		o.impairedMoves.Resync = time.Minute
 		if o.watch.impaired() {
@@ -80,7 +84,7 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 		}
 		for name, successors := range o.confirmedImpairedMoves() {
 			addr := o.electionLoop.vips[name].Addr
-			end, ok := o.handovers.begin(addr)
+			end, ok := o.handovers.begin(addr) // not ok if the VIP is already being handed over
 			if !ok {
 				continue
 			}
@@ -99,38 +103,39 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 	_ = o.impairedMoves.RunNow(stop) // it has no error
 }
 
-// confirmedImpairedMoves returns the possible successors of each VIP to hand over now. A fault must be confirmed first: a
-// health check must have called SetFaults since the previous call of this function. If none has, it requests a check and
-// returns nil.
+// confirmedImpairedMoves returns the VIPs to hand over now, each with its possible successors. It does so only if a health check
+// has just confirmed the faults, by calling SetFaults since the previous call of this function. Otherwise it asks for a check,
+// and returns nil.
 //
-// The reason is that a fault stays on record until the next check. Routine checks are further apart than the time for which the
-// election tolerates a fault, so even one that lasted a millisecond would move a VIP.
+// Without that confirmation, a fault of one millisecond could move a VIP. It stays on record until the next routine check, and
+// the election does not tolerate a fault for that long.
 func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	justChecked := o.faultsRechecked.Swap(false)
 	due := map[string][]string{}
 	for name, successors := range o.electionLoop.impairedMoves() {
 		addr := o.electionLoop.vips[name].Addr
-		// A successor must have the VIP's conntrack entries, which Mirror replicates.
+		// Drop the successors that lack the VIP's conntrack entries, which Mirror replicates.
 		successors = slices.DeleteFunc(successors, func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" })
-		harmed := o.watch.faultsOf(addr).OfHolder() != 0 // the election learns of a fault's end a moment later
+		// Check that the fault is still there, because the election learns of its end a moment later.
+		harmed := o.watch.faultsOf(addr).OfHolder() != 0
 		if harmed && len(successors) > 0 && !o.handovers.isActive(addr) {
 			due[name] = successors
 		}
 	}
 	if len(due) > 0 && !justChecked {
-		o.cfg.Reassess()
+		o.cfg.Reassess() // runs the health checks, which call SetFaults
 		return nil
 	}
 	return due
 }
 
-// whyTooImpaired returns why the candidate called name may not be the successor now because of its faults, or "" if it may.
-// accepted has the gateways that have agreed to take the VIP, including the candidate. voterCount includes the holder. The
-// handover has lasted for waited, and fails at timeout.
+// whyTooImpaired decides, during a handover, whether a candidate's faults rule it out as the successor for now. It returns the
+// reason, or "" if they do not. name is the candidate. accepted has the gateways that have agreed to take the VIP, including the
+// candidate. voterCount includes the holder. waited is how long the handover has lasted, and it fails at timeout.
 func (w successorChoice) whyTooImpaired(name string, accepted map[string]election.Health, holderFaults cluster.Faults, voterCount int, waited, timeout time.Duration) string {
 	faults := accepted[name].Faults
 	switch {
-	case faults == 0, w.leaving && waited > timeout/2: // a holder that is stopping takes any successor in the end
+	case faults == 0, w.leaving && waited > timeout/2: // in the end, a stopping (leaving) holder takes any successor
 		return ""
 	// Refuse the candidate if the holder is healthier and can stay, or if another candidate is healthier.
 	case !w.leaving && holderFaults.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):

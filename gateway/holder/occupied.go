@@ -14,18 +14,20 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A gateway drops the packets to a VIP that belong to no SNATed connection, and its fence (a packet filter tied to the lease)
-// blocks a VIP that it does not hold. If a VIP is by mistake an address of some host, both would cut that host off. Such an
-// address is *occupied*: no gateway holds it, the fence leaves it alone, and no rules are installed for its VIP. There are two
-// kinds:
+// This file protects a host whose address is configured as a VIP by mistake. Two things would otherwise cut that host off. A
+// gateway drops the packets to a VIP that belong to no SNATed connection. And its fence, a packet filter tied to the lease,
+// blocks every VIP that it does not hold.
+//
+// Such an address is *occupied*: no gateway holds it, the fence leaves it alone, and it gets no rules. There are two kinds:
 //
 //   - A host's *own* address is always occupied.
-//   - A *floating* address, which software such as keepalived has added to a host, is occupied unless a
-//     route uses it and the gateways have announced it. An address that appears later must not stop that traffic.
+//   - A *floating* address is one that software such as keepalived has added to a host. It is occupied unless the VIP is in
+//     service already, which means that a route uses it and the gateways have announced it. So software that adds the address
+//     later cannot stop the route's traffic.
 
 // occupied is the list of occupied addresses.
 type occupied struct {
-	addrs []netip.Addr // of all VIPs
+	addrs []netip.Addr // the addresses to check: those of all VIPs
 	// why returns what occupies an address, or "".
 	why func(netip.Addr) string
 	// exemptFromFence exempts an address from the fence, or ends the exemption.
@@ -40,8 +42,8 @@ type occupied struct {
 	list map[netip.Addr]string // why each address is occupied
 }
 
-// update recomputes the list, and exempts its addresses from the fence. An address leaves the list only when it is fenced
-// again.
+// update recomputes the list, and exempts its addresses from the fence. If an exemption cannot be ended, its address stays in the
+// list.
 func (o *occupied) update() {
 	o.updating.Lock()
 	defer o.updating.Unlock()
@@ -111,14 +113,14 @@ func (o *Owner) updateOccupied() {
 // hostAddresses returns the VIPs' addresses that this host has, apart from those that a gateway has added. own and floating are
 // the two kinds described at the top of this file.
 func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
-	own = slices.Clone(o.watch.ownAddrs)
+	own = slices.Clone(o.watch.ownAddrs) // the VIPs that are primary addresses of this host's interfaces
 	for _, added := range o.watch.addedByOthers() {
 		addr := added.Addr
 		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
 		switch {
 		case slices.Contains(own, addr), slices.Contains(floating, addr):
-		// The node's IP is the host's own. So is an address that is no VIP (i < 0) but a VIP's via= address, because software
-		// such as keepalived would have left behind only a VIP.
+		// The node's IP is the host's own. So is a via= address (i < 0), because software such as keepalived would have left
+		// behind only a VIP itself.
 		case addr == o.cfg.NodeIP, i < 0:
 			own = append(own, addr)
 		case o.cfg.VIPs[i].Cloud: // neither kind: a cloud's guest agent adds the VIPs that the cloud routes to the host
@@ -133,14 +135,14 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 
 // occupant returns who else has the address, for a message, or "". It implements occupied.why.
 //
-// A floating address is not occupied if a route uses it. Each gateway judges that by its own copy of the cluster state, so a
-// standby with an outdated copy cannot stop the holder. Until a gateway has that state, every address counts as unused.
+// Each gateway judges by its own copy of the cluster state whether a route uses a floating address. So a standby with an outdated
+// copy cannot stop the holder. Until a gateway has that state, every address counts as unused.
 func (o *Owner) occupant(addr netip.Addr) string {
 	own, floating := o.hostAddresses()
 	o.electionLoop.mu.Lock()
-	ownedBy, floatsOn := o.electionLoop.machine.Occupants(addr.String())
+	ownedBy, floatsOn := o.electionLoop.machine.Occupants(addr.String()) // other gateways whose hosts have it
 	o.electionLoop.mu.Unlock()
-	switch node := o.listings.owner(addr); {
+	switch node := o.listings.owner(addr); { // the Node object that lists it as its own address
 	case slices.Contains(own, addr):
 		return "this host's own address"
 	case slices.Contains(o.watch.routers, addr):

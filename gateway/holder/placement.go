@@ -15,8 +15,8 @@ import (
 )
 
 // This file finds the interfaces on which each VIP belongs, and follows their link state. Both decide whether this host is
-// eligible to hold the VIP, which the type watch tracks. The file also detects the changes of the host's own addresses and
-// routers after which the gateway must restart.
+// eligible to hold the VIP, and the type watch keeps track of that. The file also detects when a VIP's address becomes, or stops
+// being, the host's own or its router's. The gateway must then restart.
 
 // followHost keeps the state of the VIPs' interfaces, and the choice of those interfaces, up to date until ctx is done.
 func (w *watch) followHost(ctx context.Context) {
@@ -42,7 +42,7 @@ func (w *watch) followHost(ctx context.Context) {
 		}
 		if w.readLinks(ctx) || linksChanged || moved {
 			w.changed()
-			// w.onInterfaceChange has the callbacks of Owner.OnMove.
+			// w.onInterfaceChange has the callbacks of Owner.OnInterfaceChange.
 			for _, tell := range w.onInterfaceChange {
 				tell()
 			}
@@ -75,7 +75,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 			continue
 		}
 		// Fence the interface before the election can grant a VIP: it may have been recreated since it was last up.
-		if now.Fault == "" && needsFence[name] {
+		if now.Fault == "" && needsFence[name] { // no Fault: the interface is up
 			w.tryFenceInterface(ctx, name)
 		}
 		w.mu.Lock()
@@ -217,8 +217,8 @@ type Outdated struct {
 	MayReturn bool
 }
 
-// OwnOutdated reports if a VIP has become this host's own primary address since the start, or has ceased to be one. The fence and
-// the election leave such a VIP alone, but learn of it only at the start. So a change needs a restart.
+// CheckOwnAddrs reports whether a VIP has become this host's own primary address since the start, or has ceased to be one. The
+// fence and the election must leave the host's own address alone, but read it only at the start. So a change needs a restart.
 func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	own, err := h.PrimaryAddrs(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
@@ -227,7 +227,7 @@ func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	return describeChange(vip.Addrs(o.cfg.VIPs), o.watch.ownAddrs, own, "this host's own address"), nil
 }
 
-// RoutersOutdated is OwnOutdated for the host's routers. It lists all routes, which may take long.
+// CheckRouters is like CheckOwnAddrs, for the addresses of the host's routers. It lists all routes, which may take long.
 func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
 	routers, err := h.Routers()
 	if err != nil {

@@ -31,8 +31,10 @@ func (o *Owner) roster() roster {
 }
 
 // newRoster builds the roster from the members of the gateways' gossip group. own is this gateway's node, and voteOnly names the
-// nodes whose gateways never hold a VIP. It lists a gateway that has moved only where it was last heard, and a node with several
-// addresses only once.
+// nodes whose gateways never hold a VIP.
+//
+// members can have duplicates: a gateway may have moved to another node, and a node may have several addresses. Of the members
+// with the same name or node, only the most recently heard one is listed.
 func newRoster(members []gossip.Member, own cluster.Node, nodes []cluster.Node, voteOnly []string) (all roster) {
 	slices.SortStableFunc(members, func(a, b gossip.Member) int { return b.LastHeard.Compare(a.LastHeard) })
 	for _, m := range members {
@@ -70,8 +72,8 @@ func (r roster) nodes() (names []string) {
 	return names
 }
 
-// checkSelector returns an error if the terms of a node= option match fewer than two gateways, so that the VIP could not fail
-// over. A term is a node's name or a label. One match is allowed if the option is just that node's name.
+// checkSelector returns an error if a node= option matches fewer than two gateways, so that the VIP could not fail over. Each of
+// the option's terms is a node's name or a label. One match is allowed if the only term is that node's name.
 func (r roster) checkSelector(terms cluster.NodeTerms) error {
 	const cure = "correct node=, or run gateways on two nodes that match"
 	switch nodes := r.matching(terms).nodes(); {

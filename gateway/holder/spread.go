@@ -16,16 +16,15 @@ import (
 // (election.Layout), and this file carries them out as handovers. It also chooses the next holder (the successor) for other
 // handovers.
 
-// spread hands VIPs over, one at a time, until the VIPs that routes use are evenly spread. It returns when stop ends, but first
-// finishes a handover that has begun, which only ctx can interrupt. An interrupted handover would lose the packets that are
-// queued for the next holder.
+// spread hands VIPs over, one at a time, until the VIPs that routes use are evenly spread. When stop ends, spread finishes the
+// current handover and returns. Only ctx can interrupt a handover, which loses the packets that are queued for the successor.
 func (o *Owner) spread(ctx, stop context.Context) {
 	// The gateways take turns to move a VIP. spreadSlot is the length of one turn, or 0 if spreading is off.
 	if o.spreadSlot == 0 {
 		<-stop.Done()
 		return
 	}
-	var pools [][]string
+	var pools [][]string    // for each route, the VIPs that should be on different gateways
 	var since time.Duration // when pools last changed
 	reconcile.Every(stop, o.spreadSlot/4, func(context.Context) {
 		if currentPools := o.pools(); !slices.EqualFunc(currentPools, pools, slices.Equal) {
@@ -43,8 +42,9 @@ func (o *Owner) spread(ctx, stop context.Context) {
 	})
 }
 
-// firstPossible returns the first move whose successor is eligible and healthy, and has the VIP's connections. To find that
-// out, it sends an "offer" of each VIP, which asks the other gateways whether they would take it, and waits for their answers.
+// firstPossible returns the first move whose successor (Move.To) is eligible and healthy, and has the VIP's conntrack entries. To
+// find that out, it sends an "offer" of each VIP, and waits for the answers. An offer asks the other gateways whether they would
+// take the VIP.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	offered, offeredAt := map[string]bool{}, o.electionLoop.now()
 	for _, m := range moves {
@@ -55,11 +55,12 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	}
 	if len(moves) > 0 {
 		roundTrip := o.cfg.Timing.Spread // an upper bound of a round trip; despite its name, unrelated to spreading
+		// Wait for a round trip. Wait at most a quarter of the turn, but at least the usual time between two offers.
 		time.Sleep(max(offerEvery, min(roundTrip, o.spreadSlot/4)))
 	}
 	for _, m := range moves {
 		addr := o.electionLoop.vips[m.VIP].Addr
-		if o.electionLoop.acceptsMove(m, offeredAt) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" {
+		if o.electionLoop.acceptsMove(m, offeredAt) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" { // Mirror is the replication
 			return m, true
 		}
 	}
@@ -80,8 +81,8 @@ func (o *Owner) pools() (pools [][]string) {
 	return pools
 }
 
-// zones returns each VIP's topology zone and preferred gateways (the options zone= and prefer= of --vip), and the zones of the
-// gateways' nodes.
+// zones returns where the VIPs would best be held. It has each VIP's topology zone and preferred gateways (the options zone= and
+// prefer= of --vip), and the zone of each gateway's node. gateways lists the gateways with their nodes.
 func (o *Owner) zones(gateways roster) election.Zones {
 	z := election.Zones{VIPs: map[string]string{}, Members: map[string]string{}, Preferred: map[string][]string{}}
 	for name, v := range o.electionLoop.vips {
@@ -99,7 +100,7 @@ func (o *Owner) zones(gateways roster) election.Zones {
 	return z
 }
 
-// layout returns where the VIPs are now.
+// layout returns where the VIPs are now, with the constraints on moving them. Selection says which gateways may hold each VIP.
 func (o *Owner) layout() election.Layout {
 	gateways := o.roster()
 	l := election.Layout{Holders: map[string]string{}, Pools: o.pools(), Zones: o.zones(gateways), Selection: o.selection(gateways)}
@@ -109,8 +110,8 @@ func (o *Owner) layout() election.Layout {
 	return l
 }
 
-// chooseSuccessor returns the candidate that leaves the VIPs most evenly spread. It counts the handovers in progress as done,
-// so that a gateway that stops divides its VIPs among the others.
+// chooseSuccessor returns the candidate that leaves the VIPs most evenly spread. It counts the handovers in progress as done.
+// Otherwise a gateway that shuts down could give all its VIPs to the same successor.
 func (o *Owner) chooseSuccessor(addr netip.Addr, candidates []string) string {
 	h := &o.handovers
 	h.mu.Lock()
@@ -134,8 +135,8 @@ func (e *electionLoop) spread(pools [][]string, zones election.Zones, since time
 	return e.machine.Spread(e.now(), pools, zones, since)
 }
 
-// acceptsMove reports whether the move's target has accepted an offer made at or after since, and neither has a fault nor is
-// recovering from one.
+// acceptsMove reports whether the move's successor is healthy, and has accepted an offer that was made at or after since. A
+// gateway is not healthy while it has a fault, or is recovering from one.
 func (e *electionLoop) acceptsMove(move election.Move, since time.Duration) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

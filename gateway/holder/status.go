@@ -15,13 +15,14 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// This file has the Owner's read-only accessors, and what it adds to a gateway's status.
+// This file has the Owner's read-only accessors, and what it adds to a gateway's status. The Owner runs the election
+// (o.electionLoop), follows the host's interfaces (o.watch), and adds and removes the VIPs (o.leaseApplier).
 
-// VIPs returns all VIPs by their names in the election, with their interfaces filled in.
+// VIPs returns all VIPs, with their interfaces filled in. The key is the VIP's name in the election: its address as text.
 func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
 
-// Holdable returns the VIPs whose interfaces exist here now. It leaves out those that are limited to other nodes, by the option
-// node= of --vip.
+// Holdable returns the VIPs whose interfaces exist here now. It leaves out a VIP that is limited to other nodes, as by --vip
+// ADDRESS,node=NAME.
 func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
 
 // Interfaces returns the host's interfaces as of the last change of an address, without listing them again. A gateway
@@ -46,8 +47,10 @@ func (o *Owner) Compare() election.Comparison {
 func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
 		state := o.State(addr)
-		// occupied.of says why the address is in use, or "". It may also be in use if the VIP has a holder but is still
-		// unannounced. That holder is probing the address, or has found that another host has it.
+		// Two signs show that the address may be in use for something else:
+		//   - occupied.of returns a reason.
+		//   - The VIP has a holder, but is still Unannounced. That holder is either probing the address by ARP or NDP, or has
+		//     found that another host has it.
 		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Unannounced || state.Holder == "")
 	}
 	o.electionLoop.mu.Lock()
@@ -112,6 +115,7 @@ func (o *Owner) Describe(s *status.Status) {
 	assignErrors := o.leaseApplier.failures()
 	now, boot := time.Now(), boottime.Now()
 	states, transitions, _ := o.electionLoop.status()
+	// The roster lists the gateways with their nodes, to show which nodes each VIP is limited to.
 	gateways := o.roster()
 	for _, state := range states {
 		v := o.watch.current(o.electionLoop.vips[state.VIP])
@@ -121,7 +125,7 @@ func (o *Owner) Describe(s *status.Status) {
 			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
 			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: assignErrors[state.VIP], Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.excludes(v),
 		}
-		if out.Since.Before(o.started) { // nothing was known before
+		if out.Since.Before(o.started) { // this process knows nothing of the time before its start
 			out.Since = o.started
 		}
 		o.electionLoop.describe(state.VIP, &out)
@@ -134,8 +138,8 @@ func (o *Owner) Describe(s *status.Status) {
 
 // Problems returns what keeps this gateway from holding VIPs or from voting.
 func (o *Owner) Problems() []cluster.Problem {
-	// occupied has the problems of the VIP addresses that this host uses for something else. others has the remaining VIP
-	// addresses, which are checked for leftovers of other software.
+	// occupied has a problem for each VIP address that this host uses for something else. others has the remaining VIP addresses,
+	// which LeftBehind checks for leftovers of other software. o.listings has the Nodes that list a VIP as their address.
 	occupied, others := o.occupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	for _, p := range o.cfg.Gossip.Problems() {
@@ -158,6 +162,8 @@ func (o *Owner) Notes() []cluster.Problem {
 	}
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()
+	// A change of the voters takes two rollouts: one adds --previous-members, and the next removes it. unchanged has the gateways
+	// that the first has not reached yet.
 	if unchanged := o.electionLoop.machine.UnchangedVoters(); len(unchanged) > 0 {
 		note("--previous-members", "the voters are changing: restart "+strings.Join(unchanged, ", ")+" with the same --members and --previous-members, one at a time")
 	} else if len(o.cfg.PreviousMembers) > 0 {

@@ -31,7 +31,7 @@ type watch struct {
 	voteOnly   bool      // no VIP may be held here
 	configured []vip.VIP // as the flags give them
 	// ownAddrs are the configured VIP addresses that are, by mistake, this host's own primary addresses. routers are the host's
-	// routers. Both are read once, at the start: see Owner.OwnOutdated.
+	// routers. Both are read once, at the start: see Owner.CheckOwnAddrs.
 	ownAddrs, routers []netip.Addr
 	// onInterfaceChange are called when a VIP's interface has come, gone or changed. They must not block.
 	onInterfaceChange []func()

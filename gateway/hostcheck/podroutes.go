@@ -10,18 +10,17 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// podRouteProblems reports selected pods to which this host has no route. Replies do not need that route, because they take the
-// tunnel. But the tunnel device's reverse-path filter, although loose, drops a pod's packet if there is no route to its source.
-// IPv6 has no such filter.
+// podRouteProblems reports selected pods to which this host has no kernel route. Replies do not need that route, because they
+// take the tunnel. But the tunnel device's reverse-path filter, although loose, drops a pod's packet if there is no route to its
+// source. IPv6 has no such filter.
 //
-// It asks the kernel about one pod of each other node. This node's own pods would give false alarms: a deleted one loses its
-// route before the gateway learns of the deletion, and then falls under Calico's blackhole route for the node's pod CIDR.
+// It samples one pod of each other node. This node's own pods would give false alarms. A deleted pod loses its kernel route
+// before the gateway learns of the deletion, and then matches Calico's blackhole route for the node's pod CIDR.
 //
-// The pods of a dead node can lose their route too. So the problem gets a Harm, which makes the gateway give up its VIPs, only if
-// none of the sampled pods has a route.
+// The pods of a dead node can lose their kernel route too. So the gateway gives up its VIPs only if none of the sampled pods has
+// a route. Only then does the problem get a Harm.
 //
-// vips are the VIPs that this gateway may hold. egressMark returns the fwmark with which a VIP's packets to partners are
-// routed.
+// vips are the VIPs that this gateway may hold. egressMark returns the fwmark with which a VIP's packets to partners are routed.
 func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMark func(vip netip.Addr) uint32) []cluster.Problem {
 	holdable := func(a netip.Addr) bool {
 		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })
@@ -35,6 +34,8 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 		if asked[pod.Node] || pod.Node == env.Node {
 			continue
 		}
+		// Make up a packet of the pod for the kernel to judge. That takes one of the pod's EgressRoutes, with a VIP that this
+		// gateway may hold (index v) and an IPv4 destination (index d).
 		for _, i := range pod.Routes {
 			r := &plan.Routes[i]
 			v := slices.IndexFunc(r.VIPs, holdable)
@@ -58,8 +59,8 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
 	}
 	if len(unrouted) == len(asked) {
-		// The Harm says that all traffic (AsTotal) of IPv4 (OfFamily(false)) is dropped. The subject "pods" tells it from other
-		// faults of rp_filter.
+		// The Harm says that the reverse-path filter drops all traffic (AsTotal) of the IPv4 VIPs (OfFamily(false)). The subject
+		// "pods" distinguishes this fault from other faults of that filter.
 		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()
 	}
 	return []cluster.Problem{p}

@@ -14,20 +14,25 @@ import (
 // rpFilterSamples limits how many nodes, and how many partners, are checked per VIP. The others usually give the same result.
 const rpFilterSamples = 50
 
-// rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. The filter can drop the nodes'
-// tunnel packets, if the reverse lookup uses our fwmark (src_valid_mark). It can also drop the replies of a partner to which the
-// host routes by another interface. vips has the VIPs that this gateway may hold, by address.
+// rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. A strict filter drops a packet if the
+// route back to its source uses another interface. That can hit two kinds of packet:
+//   - The nodes' tunnel packets, if the reverse lookup uses Sallyport's fwmark (src_valid_mark).
+//   - A partner's packets, if the host's route to that partner uses another interface than the VIP's.
+//
+// vips has the VIPs that this gateway may hold, by address.
 func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
+	// marks.Value(marks.Given[addr]) is a VIP's fwmark, and marks.Value(marks.ReplySlot()) is the fwmark of partners' replies.
 	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
 	// strictness caches each interface's mode. An interface that has a problem becomes NotStrict, so it is reported only once.
 	strictness := map[string]vxlan.Strictness{"": vxlan.NotStrict}
 	var currentVIP netip.Addr // the VIP that the loop below is at
-	// unnumbered has the reported interfaces without an IPv4 address. Their problem harms only one VIP, so they are checked
-	// again for each VIP.
+	// unnumbered has the interfaces that were reported because they lack an IPv4 address. Such a problem harms only the VIP for
+	// which it was found. So the loop makes these interfaces strict again, and checks them for each further VIP.
 	var unnumbered []string
-	// check asks the kernel whether it would accept a packet on iface, and adds a problem if not. The packet has the source
-	// from and the destination dstAfterNAT. The problem's text names the VIP to, and senderKind, which is "node" or "partner".
+	// check asks the kernel whether it would accept a packet on iface, and adds a problem if not. The packet's source is
+	// "from", and its destination is dstAfterNAT. The argument "to" is the VIP's address, for the message. senderKind is
+	// "node" or "partner".
 	check := func(iface string, from, to, dstAfterNAT netip.Addr, mark uint32, senderKind string) {
 		if _, known := strictness[iface]; !known {
 			strictness[iface] = env.Tunnel.StrictnessOf(iface)
@@ -60,8 +65,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, iface := range unnumbered {
 			strictness[iface] = vxlan.StrictWithoutAddress
 		}
-		// Peers are the nodes' addresses. They send tunnel packets to v.Inside(), which is the VIP unless its option via= gives
-		// another address.
+		// Peers are the nodes' addresses. They send tunnel packets to v.Inside(). That is the VIP, unless the option via= of
+		// --vip gives another address.
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
 			check(nodeFacingInterface(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
@@ -82,7 +87,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 				}
 			}
 		}
-		for _, route := range plan.Routes { // the replies of outbound ones have the fwmark for replies
+		for _, route := range plan.Routes { // on outbound connections, partners send only replies
 			for _, d := range route.Destinations {
 				if slices.Contains(route.VIPs, v.Addr) && len(plan.Members) > 0 {
 					checkPartner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.ReplySlot()))

@@ -1,7 +1,7 @@
 // Package news carries the facts that a gateway tells the others outside the election, such as its failing partners.
 //
-// Each ack to a memberlist probe has a payload, the "advert". It begins with the gateway's blocks (CIDRs of further egress IPs),
-// and a zero byte and the news in CBOR follow. So the news need no packet of their own, and arrive within a few seconds.
+// Each ack to a memberlist probe has a payload, the "advert". It has three parts: the gateway's blocks (CIDRs of further egress
+// IPs), a zero byte, and the news in CBOR. So the news need no packet of their own, and arrive within a few seconds.
 package news
 
 import (
@@ -24,7 +24,7 @@ type News struct {
 	Failing []Failing `cbor:"3,keyasint,omitempty"`
 }
 
-// Failing is a partner that has stopped answering a route.
+// Failing is a partner (To) that has stopped answering the connections of a route.
 type Failing struct {
 	_      struct{}   `cbor:",toarray"`
 	Route  uint16     // the route's ID
@@ -68,7 +68,7 @@ func (b *Board) Edit(change func(*News)) {
 // Of returns the news of another gateway.
 func Of(m gossip.Member) (n News) {
 	advert := []byte(m.Advert)
-	// Encoding the blocks again gives their length. rest begins with the zero byte.
+	// Skip the blocks, whose length is found by decoding and encoding them again. rest begins with the zero byte.
 	if rest := advert[len(cluster.DecodeBlocks(advert).Encode()):]; len(rest) > 1 && cbor.Unmarshal(rest[1:], &n) != nil {
 		return News{}
 	}

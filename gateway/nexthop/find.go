@@ -78,16 +78,16 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		if v.Cloud {
 			continue // the hypervisor answers for the router, whatever the state of the network
 		}
-		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
-		// f.paths takes true for routers, and false for partners on the link. toPartners collects both kinds.
+		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index) // Outside is the interface towards the partners
+		// f.paths makes a path from each next hop. Its last argument says whether the next hops are routers. The list toPartners
+		// gets the paths of both kinds: to the routers, and to the partners on the link.
 		toRouters := f.paths(v, v.Addr, routers, true)
 		toPartners := toRouters
 		for _, p := range f.paths(v, v.Addr, partners, false) {
 			p.reportOnly = len(toRouters) > 0 // with a router, a silent partner is no fault of this gateway
 			toPartners = append(toPartners, p)
 		}
-		// f.hopsByRoute lists the next hops of each route. Store them in the paths, so that an outage can name the affected
-		// routes.
+		// Record in the paths which EgressRoutes depend on them, so that an outage can name those routes.
 		paths = append(paths, attachRouteHops(f.hopsByRoute(v), toPartners)...)
 		if v.Via.IsValid() { // the option via=: nodes tunnel to a second address, on another network
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
@@ -114,8 +114,11 @@ func (f *finder) toPartners(v vip.VIP, ifindex int) (routers, partners []uplink.
 	return firstSorted(maxRouters, routed), firstSorted(maxPartners, onLink)
 }
 
-// flows returns samples of the traffic of the VIP addr. There is one for each destination of its routes, and one for the replies
-// to each CIDR that may open inbound connections. If there are none, it returns one flow to /0, which takes the default route.
+// flows returns samples of the traffic of the VIP addr:
+//   - one for each destination of the VIP's EgressRoutes;
+//   - one for each CIDR that may open inbound connections (callbacks), which stands for the replies to that CIDR.
+//
+// If there are none, it returns one flow to /0, which takes the default route.
 func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	for i, route := range f.plan.Routes {
 		if !slices.Contains(route.VIPs, addr) {
@@ -149,9 +152,9 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 //
 // Package sourceroute chooses between the last two in the same way.
 func (f *finder) hopsOf(v vip.VIP, flow flow, ifindex int) []uplink.Hop {
-	to := uplink.DefaultRouteProbe(v.Addr.Is6())
+	to := uplink.DefaultRouteProbe(v.Addr.Is6()) // for /0: an address that only a default route should match
 	if flow.to.CIDR.Bits() > 0 {
-		to = flow.to.Samples()[0]
+		to = flow.to.Samples()[0] // an address of the destination
 	}
 	if flow.pod.IsValid() && f.tunnel != 0 {
 		if hops := f.lookUp(lookup{flow.pod, to, ifindex, f.marks[v.Addr]}); len(hops) > 0 {
@@ -164,7 +167,8 @@ func (f *finder) hopsOf(v vip.VIP, flow flow, ifindex int) []uplink.Hop {
 	return f.lookUp(lookup{to: to, ifindex: ifindex})
 }
 
-// toNodes returns the routers by which nodes in other subnets reach a VIP's via= address, to which they send tunnel packets.
+// routersToNodes returns the routers between this host and the nodes in other subnets. Those nodes send their tunnel packets to
+// the VIP's via= address, which is on the interface ifindex.
 func (f *finder) toNodes(v vip.VIP, ifindex int) []uplink.Hop {
 	routers := map[uplink.Hop]bool{}
 	var sameRouter netip.Prefix
@@ -175,7 +179,7 @@ func (f *finder) toNodes(v vip.VIP, ifindex int) []uplink.Hop {
 		for _, hop := range f.lookUp(lookup{to: node, ifindex: ifindex}) {
 			if hop.Router.IsValid() {
 				routers[hop] = true
-				// Skip the other nodes of this /24 or /120, which follow in the sorted Peers and have the same router.
+				// Peers is sorted, so the other nodes of this /24 or /120 come next. Skip them: they have the same router.
 				sameRouter = netip.PrefixFrom(node, node.BitLen()-8)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// This file finds the routes that cannot pass any traffic because all their next hops have stopped answering ARP or NDP. A
+// This file finds the EgressRoutes that cannot pass any traffic because all their next hops have stopped answering ARP or NDP. A
 // "path" is one next hop of one VIP.
 
 // routeHops lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
@@ -31,7 +31,7 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 			if d.CIDR.Addr().Is6() != v.Addr.Is6() {
 				continue
 			}
-			// Look up the kernel's route for a sample packet, from one of the route's pods to the destination.
+			// Ask the kernel for the next hops of a sample packet, from one of the route's pods to the destination.
 			for _, hop := range f.hopsOf(v, flow{f.pods[v.Addr.Is6()][i], d}, index) {
 				if !hop.Router.IsValid() && d.CIDR.IsSingleIP() {
 					hop.Router = d.CIDR.Addr()
@@ -46,8 +46,9 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 	return hopsByRoute
 }
 
-// attachRouteHops stores each routeHops in the path of its first next hop, and returns paths. A route can have an outage only
-// if that path has failed too, so Outages finds the route there, and checks it only once.
+// attachRouteHops prepares the paths for Outages, and returns them. It stores each EgressRoute in one path only: that of its
+// first next hop. For example, a route with the next hops A and B is stored in A's path. That is enough, because the route has an
+// outage only if A has failed too.
 func attachRouteHops(hopsByRoute []routeHops, paths []path) []path {
 	for i, p := range paths {
 		paths[i].firstHopOf = slices.DeleteFunc(slices.Clone(hopsByRoute), func(n routeHops) bool { return n.hops[0] != p.hop() })
@@ -57,7 +58,7 @@ func attachRouteHops(hopsByRoute []routeHops, paths []path) []path {
 
 func (p path) hop() uplink.Hop { return uplink.Hop{Index: p.index, Router: p.Hop} }
 
-// failure is a path that carries nothing.
+// failure is a path that carries no traffic, with the problem that says why.
 type failure struct {
 	path
 	problem cluster.Problem
@@ -84,7 +85,7 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 // isDown reports whether a path with a problem is known to carry no traffic. It returns false in two cases:
 //
 //   - The next hop does not answer ARP or NDP (vip.Silent), but has a static neighbour entry, which needs no answer.
-//   - A connection has worked recently despite the problem. trustedFor counts down the ticks for which that is proof.
+//   - A TCP connection has worked recently despite the problem. That counts as proof until trustedFor has counted down to 0.
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.trafficProofs[vipLink{p.vip, p.index}]
 	return (p.staticEntryMAC == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)

@@ -9,11 +9,12 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// path is one next hop of one VIP. The gateway checks it by ARP or NDP requests from two source addresses: this host's own, and
-// the VIP. The fields say which silence is a fault.
+// path is one next hop of one VIP: a router, or a partner on the same link. The gateway checks it by ARP or NDP requests from two
+// source addresses: this host's own, and the VIP. A working next hop may ignore either, so several fields say when silence is a
+// fault.
 type path struct {
 	link
-	vip.Request // Hop is the next hop. From is the VIP's address to ask from; zero if the VIP cannot ask
+	vip.Request // has Hop, the next hop, and From, the source of the VIP's requests (zero: it sends none)
 	vip         netip.Addr
 	iface       string
 	ownAddr     netip.Addr // the source of this host's own ARP requests; zero if it has none, and for IPv6
@@ -21,17 +22,20 @@ type path struct {
 	// surelyAnswersOwn is true if a working next hop is certain to reply to a request from this host's own address.
 	// surelyAnswersVIP is the same for a request from the VIP.
 	surelyAnswersOwn, surelyAnswersVIP bool
-	// mustAnswer is true if no traffic passes unless the next hop answers at least one of those two addresses.
+	// mustAnswer is true if silence towards both addresses means that no traffic passes.
 	mustAnswer bool
 	// reportOnly is true for an on-link partner of a VIP that also has routers. Its silence is reported but is no fault of this
 	// gateway, because the routers' replies show whether this host can reach the network.
 	reportOnly     bool
 	staticEntryMAC string // of the next hop's static neighbour entry, or ""
 
-	// firstHopOf lists the EgressRoutes whose first next hop this is, each with all its next hops; see attachRouteHops.
+	// firstHopOf has the EgressRoutes for which this next hop is the first in the route's list. A route's outage needs all its
+	// next hops to fail, so storing it with only the first lets it be checked once (see attachRouteHops).
 	firstHopOf []routeHops
 
-	proofSources []netip.Prefix // a working connection from one of these proves that the VIP's traffic passes
+	// proofSources are egress IPs. If the next hop is silent, a working TCP connection from one of them proves that the VIP's
+	// traffic passes all the same.
+	proofSources []netip.Prefix
 	subnets      []netip.Prefix // of the interface
 }
 
@@ -41,8 +45,9 @@ type link struct {
 	v6    bool
 }
 
-// paths returns a path from one address of a VIP to each of the next hops whose interface uses ARP or NDP. from is the VIP
-// itself, or the second address to which nodes tunnel (via=). areRouters is false for partners on the link.
+// paths returns the VIP's path to each of the next hops. It skips those whose interface uses neither ARP nor NDP. from is the
+// source of the VIP's requests: the VIP itself, or its second address to which nodes tunnel (via= in --vip). areRouters is false
+// if the hops are partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	proofSources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
 	usesVIPItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
@@ -53,7 +58,7 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 	}
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
-		if !resolves || slices.Contains(f.floating, hop.Router) { // f.floating has the addresses of all VIPs
+		if !resolves || slices.Contains(f.floating, hop.Router) {
 			continue
 		}
 		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, proofSources: proofSources, subnets: f.subnets[iface]}
@@ -62,8 +67,8 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		}
 		f.chooseSource(&p)
 		p.staticEntryMAC = f.staticMAC(hop)
-		// Silence is no fault for a partner, which a route may list before it exists. Nor is it for a next hop with a static
-		// neighbour entry, which may be there because the next hop never answers.
+		// Silence is no fault in two cases. A partner may not exist yet, although a route lists it. And a static neighbour entry
+		// may be there precisely because its next hop never answers.
 		p.mustAnswer = areRouters && p.staticEntryMAC == ""
 		if !p.mustAnswer {
 			p.surelyAnswersOwn = false
@@ -81,13 +86,13 @@ func (f *finder) chooseSource(p *path) {
 	p.surelyAnswersVIP = p.v6
 	for _, subnet := range f.subnets[p.iface] {
 		switch ownAddr := subnet.Addr(); {
-		case ownAddr.Is6() != p.v6 || slices.Contains(f.floating, ownAddr):
+		case ownAddr.Is6() != p.v6 || slices.Contains(f.floating, ownAddr): // of the other family, or a VIP
 		case p.v6:
 			p.surelyAnswersOwn = p.surelyAnswersOwn || ownAddr.IsGlobalUnicast()
 			if ownAddr.IsGlobalUnicast() && !p.ownAddr6.IsValid() {
 				p.ownAddr6 = ownAddr
 			}
-		case subnet.Contains(p.Hop):
+		case subnet.Contains(p.Hop): // IPv4 from here on; the next hop's own subnet is the best choice
 			p.ownAddr = ownAddr
 			p.surelyAnswersOwn = true
 			p.surelyAnswersVIP = subnet.Contains(p.From)
@@ -98,7 +103,7 @@ func (f *finder) chooseSource(p *path) {
 			p.ownAddr = ownAddr
 			p.surelyAnswersOwn = true
 			p.surelyAnswersVIP = true
-		case !p.ownAddr.IsValid():
+		case !p.ownAddr.IsValid(): // any address, as a last resort
 			p.ownAddr = ownAddr
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// This file turns the answers to the ARP and NDP requests, with which a gateway probes its next hops, into problems. A "path"
-// is one next hop of one VIP, and a tick is one round of requests (vip.ProbeTick).
+// A gateway probes its next hops by ARP and NDP requests. This file turns missing or wrong answers into problems. A "path" is one
+// next hop of one VIP, and a tick is one round of requests (vip.ProbeTick).
 
 // Problems returns a Problem for each next hop that does not reply to this gateway's ARP or NDP requests as it should.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
@@ -27,9 +27,11 @@ func (w *Watch) publish(problems []cluster.Problem) {
 	}
 }
 
-// secondFaultAfterTicks delays the fault cluster.SecondNextHop, which says that two of a VIP's next hops have failed. It is
-// reported only once the VIP has had a problem for this long. The election waits again after each new fault before it hands the
-// VIP over. So without the delay, one cut cable that silences two routers a moment apart would postpone the handover.
+// secondFaultAfterTicks is how long a VIP must have had a problem before the fault cluster.SecondNextHop is reported. That fault
+// says that two of the VIP's next hops have failed.
+//
+// The delay speeds up a handover. The election waits after a fault before it hands the VIP over, and each new fault restarts that
+// wait. One cut cable may silence two routers a moment apart, and the second must not restart it.
 const secondFaultAfterTicks = int(5 * time.Second / vip.ProbeTick)
 
 // evaluatePaths turns the state of each path into a problem or a note. It also stores the paths that carry no traffic, from
@@ -38,8 +40,10 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
-	unheardFor := map[netip.Addr]int{} // for how many ticks each VIP has had a problem; replaces w.problemTicks below
+	// For how many ticks each VIP has had a problem. The map starts empty, and replaces w.problemTicks at the end.
+	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
+		// The verdict also depends on whether this gateway holds the VIP (Leased).
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
 		message := p.explain(verdict, w.replyMACs[neighbour{p.link, p.Hop}])
 		if message == "" {
@@ -60,10 +64,11 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		fault := cluster.NextHop
 		if verdict == vip.Refused {
 			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
-		} else if unheardFor[p.vip] > secondFaultAfterTicks { // never true for the VIP's first failed path: the entry is set below
+		} else if unheardFor[p.vip] > secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
 			fault |= cluster.SecondNextHop
 		}
 		unheardFor[p.vip] = w.problemTicks[p.vip] + 1
+		// The Harm tells the election that this fault harms this VIP.
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
 		if w.isDown(p, verdict) {
@@ -75,8 +80,9 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	return problems, notes
 }
 
-// Undecided reports whether it is too early to judge the VIP's next hops. That is so before they have been looked up. It is also
-// so while a next hop that must answer has not answered yet, but has missed too few requests to count as silent.
+// Undecided reports whether it is too early to judge the VIP's next hops. That is so in two cases:
+//   - The next hops have not been looked up yet.
+//   - A next hop that must answer has not done so yet, and has missed too few requests to count as silent.
 func (w *Watch) Undecided(addr netip.Addr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,9 +109,10 @@ func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 	return fmt.Sprintf("the next hop %s on %s does not answer %s: check that it is up, and the VLAN and STP state of this gateway's switch port", p.Hop, p.iface, protocol)
 }
 
-// Routers returns the routers that a VIP's traffic depends on, if they have an address of the VIP's family. It takes the paths
-// that are probed from the VIP or from the host's own address (From is zero). That leaves out the paths from the VIP's via=
-// address, which lead to the nodes and not to partners.
+// Routers returns the routers that a VIP's traffic to partners depends on. It leaves out those of the other address family.
+//
+// p.From is the source of a path's requests. It is the VIP, or zero for the host's own address. It can also be the VIP's via=
+// address, to which nodes tunnel. Such a path leads to the nodes and not to partners, so it is left out too.
 func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

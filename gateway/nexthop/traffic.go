@@ -16,18 +16,19 @@ import (
 // progressLasts is how long, in ticks, a path counts as working after an acknowledgement has advanced.
 const progressLasts = int(2 * time.Second / vip.ProbeTick)
 
-// trustLasts is how long, in ticks, such an acknowledgement keeps the EgressRoutes' condition Ready true. It is longer than
-// progressLasts, so that the condition does not flap when traffic is sparse.
+// trustLasts is how long, in ticks, no outage is reported for a path after an acknowledgement has advanced. An outage would turn
+// the EgressRoutes' condition Ready false. trustLasts is longer than progressLasts, so that Ready does not flap with sparse
+// traffic.
 const trustLasts = int(time.Minute / vip.ProbeTick)
 
 // trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
 // VIP's next hops there answers.
 type trafficProof struct {
 	sample      *layer2.TCPSampler
-	connections layer2.TCPProgress
-	provenFor   int // ticks left of progressLasts
-	trustedFor  int // ticks left of trustLasts
-	age         int // ticks since the sampling began
+	connections layer2.TCPProgress // tells whether a connection's acknowledgement number advances
+	provenFor   int                // ticks left of progressLasts
+	trustedFor  int                // ticks left of trustLasts
+	age         int                // ticks since the sampling began
 }
 
 // vipLink identifies one VIP on one interface, by the interface's index.
@@ -48,7 +49,7 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, paths := range unansweredPaths {
 		t := w.trafficProofs[l]
 		if t == nil {
-			sample, err := w.cfg.Host.SampleTCP(paths[0].proofSources...)
+			sample, err := w.cfg.Host.SampleTCP(paths[0].proofSources...) // the addresses whose connections count as proof
 			if err != nil {
 				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
 				continue
@@ -60,6 +61,7 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 		t.trustedFor = max(0, t.trustedFor-1)
 		t.age++
 		for _, a := range t.sample.Read() {
+			// A segment is proof if it has arrived on this link, may have come through one of the paths, and acknowledges more.
 			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
 				t.provenFor = progressLasts
 				// The first acknowledgements may have been in flight when the link failed, so they earn no lasting trust.

@@ -31,27 +31,30 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Watch sends ARP and NDP requests to the VIPs' next hops, and reports those that do not reply. It has two loops. Search looks up
-// the next hops, and RunProbes sends the requests at each tick of a timer. A "path" is one next hop of one VIP, and a "link" is
-// one interface in one address family.
+// Watch sends ARP and NDP requests to the VIPs' next hops, and reports those that do not reply. A next hop gets requests from
+// this host's own address. While this gateway holds a VIP, it also gets requests from that VIP.
+//
+// Watch has two loops. Search looks up the next hops, and RunProbes sends the requests at each tick of a timer. A "path" is one
+// next hop of one VIP, and a "link" is one interface in one address family.
 type Watch struct {
 	cfg        Config
 	searchLoop *reconcile.Loop
-	// These are atomic, so that Search and the readers of problems need not lock mu. Their threads have a low priority, and Claim
-	// must not wait for them during a failover.
+	// The next four fields are atomic, so that Search and the readers of problems need not lock mu. Those run on threads of low
+	// priority. If one of them held mu, it could delay Claim during a failover.
 	found    atomic.Pointer[[]path] // the result of Search, until the next tick takes it
 	problems atomic.Pointer[[]cluster.Problem]
 	notes    atomic.Pointer[[]cluster.Problem]
 	failures atomic.Pointer[[]failure] // the paths that carry no traffic
 
-	// If no next hop of a VIP answers, its TCP traffic is sampled, which may prove that the link works anyway.
+	// If no next hop of a VIP answers, the Watch samples the VIP's TCP packets. A connection that makes progress proves that the
+	// link works anyway.
 	trafficProofs map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
 	closing       sync.WaitGroup            // waits for the samplers that are being closed
 
 	mu             sync.Mutex
-	claimed        map[netip.Addr]bool // the VIPs' addresses between Claim and Release
-	paths          []path              // one for each next hop of each VIP
-	nextHopProbers map[link]*vip.NextHopProber
+	claimed        map[netip.Addr]bool            // the VIPs' addresses between Claim and Release
+	paths          []path                         // one for each next hop of each VIP
+	nextHopProbers map[link]*vip.NextHopProber    // each schedules a link's requests, and judges the answers
 	unicastTo      map[neighbour]net.HardwareAddr // the MAC for the next request; deleted when that is sent
 	replyMACs      map[neighbour]string           // the MAC of the last ARP reply
 	searched       bool                           // a search has set paths at least once
@@ -127,9 +130,10 @@ func (w *Watch) Claim(v vip.VIP) {
 		w.claimed[addr] = true
 	}
 	for _, p := range w.paths {
+		// p.From is the VIP's address to send from, and p.Hop is the next hop.
 		if p.vip == v.Addr && w.holds(p.From) {
 			w.nextHopProbers[p.link].Claimed(p.Request)
-			_ = w.cfg.Host.Solicit(p.index, p.From, p.Hop, nil) // the ticks repeat it
+			_ = w.cfg.Host.Solicit(p.index, p.From, p.Hop, nil) // nil: by broadcast; the ticks repeat it
 		}
 	}
 }
@@ -177,10 +181,11 @@ func (w *Watch) setPaths(paths []path) {
 	w.paths = paths
 	w.searched = true
 	maps.DeleteFunc(w.replyMACs, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
-	// Each next hop gets two requests: one from the VIP, and one from the host's own address (a Request without From). A
-	// request's value in the map is true if a working next hop is certain to answer it.
+	// Each next hop gets two requests: one from the VIP (p.Request), and one from the host's own address (a Request without
+	// From). A working router may ignore some requests, such as ARP from outside its subnet. So a request's value in the map says
+	// whether an answer is certain.
 	requests := map[link]map[vip.Request]bool{}
-	// Without an answer from these next hops, to either request, no traffic passes.
+	// These next hops pass no traffic unless they answer at least one of their two requests.
 	hopsThatMustAnswer := map[link][]netip.Addr{}
 	for _, p := range paths {
 		if p.mustAnswer {
@@ -219,8 +224,8 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 		return
 	case w.claimed[a.To]:
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
-	// An ARP reply may be a broadcast that is meant for another host. So it counts only if it is to this host's own address, or
-	// to 0.0.0.0.
+	// Otherwise the reply may be to the host's own request. An NDP reply always counts. An ARP reply may be a broadcast that is
+	// meant for another host, so it counts only if it is to this host's own address, or to 0.0.0.0.
 	case n.v6 || a.To == p.ownAddr || a.To.IsUnspecified():
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From})
 	default:
@@ -234,7 +239,7 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 // report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
-	// If the next hop has ignored this request while it answered others, do not unicast it.
+	// If the next hop has ignored this request while it answered others (a strike), do not unicast it.
 	if w.nextHopProbers[l].HasStrikes(r) { // some routers answer only broadcasts
 		delete(w.unicastTo, n)
 	}

@@ -52,10 +52,10 @@ type Watch struct {
 	totals   map[uint16]status.Connects
 }
 
-// Answered records a connection that a partner has just accepted from this holder.
+// Answered records a connection through this gateway that its partner has just accepted.
 func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.count(&w.answers, vip, f) }
 
-// Replicated records a connection that a partner has accepted from another holder.
+// Replicated records an accepted connection through another gateway, which has replicated it to this one.
 func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.count(&w.replicated, vip, f) }
 
 func (w *Watch) count(in *tally, vip netip.Addr, f flows.Flow) {
@@ -140,7 +140,8 @@ func (ev *evaluator) evaluate(now time.Time) {
 
 	l := &ev.ledger
 	l.setRoutes(ev.env.Plan().Routes)
-	// An answer to another holder shows only that the target is known to work. It says nothing about this gateway's attempts.
+	// A replicated connection shows only that its target has worked through another gateway. It answers none of this gateway's
+	// attempts.
 	for t := range replicated {
 		l.recordKnown(t, now)
 	}
@@ -191,7 +192,7 @@ func (ev *evaluator) drainAttempts(isHolder bool) tally {
 // adoptOthersFailures copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's
 // report only for the VIPs which that gateway holds.
 func (ev *evaluator) adoptOthersFailures(now time.Time) {
-	holders := map[netip.Addr]string{}
+	holders := map[netip.Addr]string{} // the holder of each VIP that this gateway does not hold itself
 	for _, s := range ev.env.States() {
 		if s.Role != election.Holder {
 			holders[netip.MustParseAddr(s.VIP)] = s.Holder

@@ -20,7 +20,7 @@ import (
 //     sync. The next stream is the "repair".
 //
 // Repairs begin at least repairEvery apart. A slow repair lengthens that interval to ten times its own duration, up to
-// routineResyncEvery. So after a repair of 1 s, the next one begins no sooner than 10 s after the first began.
+// routineResyncEvery. If a repair begins at 0 s and ends at 1 s, the next one begins at 10 s or later.
 const (
 	routineResyncEvery = 30 * time.Second
 	repairEvery        = 4 * time.Second
@@ -48,13 +48,12 @@ func (p *replicator) noteDeletion(f flows.Flow) {
 	// The tombstones know what has been removed from the cluster state, and have the current plan.
 	t := &p.mirror.tombstones
 	t.mu.RLock()
-	gone := t.has(f) // its pod, route or callback no longer exists
-	node, _ := t.current.NodeOf(f.Pod())
+	gone := t.has(f)                     // its pod, route or callback no longer exists
+	node, _ := t.current.NodeOf(f.Pod()) // the tunnel endpoint of the pod's node
 	t.mu.RUnlock()
 	switch {
 	case gone: // the entry is not needed any more
-	// It is routine if the flow's pod is on this node, or if the flow is an inbound one (a callback) to a UDP Service. OwnEnd is
-	// this node's tunnel address.
+	// It is routine if the flow's pod is on this node, or if the flow is an inbound one (a callback) to a UDP Service.
 	case node == p.mirror.OwnEnd(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
 		p.planRoutineResync()
 	default:
@@ -81,7 +80,7 @@ func (p *replicator) planRoutineResync() {
 func (p *replicator) noteDamage() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.hadAllFlows = false
+	p.hadAllFlows = false // this kernel no longer has all of the holder's flows
 	p.endStream()
 	d := &p.deletions
 	switch {

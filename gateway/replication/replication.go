@@ -49,26 +49,27 @@ type Config struct {
 	Blocks       cluster.Blocks       // each VIP's block: a CIDR of further egress IPs that moves with it
 	Mask         uint32               // the mask of the marks in PolicyRoutes
 
-	// OwnEnd returns this node's VXLAN endpoint address in an address family.
+	// TunnelEndpoint returns this node's VXLAN endpoint address in an address family.
 	OwnEnd func(v6 bool) netip.Addr
 
 	Election Election
 	Members  func() []gossip.Member
-	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
+	// OnLag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
-	// Unplanned is called with a replicated connection's pod address if this gateway's plan (its desired state) has no route to
-	// that pod. It must not block.
+	// OnUnplannedPod is called when a replicated connection belongs to a pod that this gateway's plan (its routes with their
+	// pods) lacks, so that the gateway can add the pod. It must not block.
 	Unplanned func(pod netip.Addr)
-	// Answered is called with each connection through this gateway that its destination has accepted. Replicated is called with
-	// each connection that another gateway, the holder, replicates to this one. They must not block.
+	// OnAnswered is called when a destination accepts a connection through this gateway. OnReplicated is called with each
+	// connection that this gateway receives as a standby. They must not block.
 	Answered, Replicated func(vip netip.Addr, f flows.Flow)
 	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
 	Recorder *recorder.Config
 }
 
 // Mirror replicates the conntrack entries of all VIPs on one gateway, so that connections survive a failover. It has a replicator
-// for each VIP. While this gateway holds the VIP, the replicator's publisher has a feed, which streams each change to the
-// standbys. On a standby the feed is nil, and the replicator writes the holder's changes into the kernel.
+// for each VIP:
+//   - On the VIP's holder, the replicator streams each change to the standbys, through its publisher.feed.
+//   - On a standby, publisher.feed is nil, and the replicator writes the holder's changes into the kernel.
 type Mirror struct {
 	Config
 	log *slog.Logger
@@ -140,7 +141,7 @@ func (m *Mirror) readTimeouts(context.Context) {
 
 // Run serves until the context ends.
 func (m *Mirror) Run(ctx context.Context) error {
-	// Listen before any entry is written: the kernel reports the end of an entry only if a listener existed when the
+	// Subscribe before any entry is written: the kernel reports the end of an entry only if a listener existed when the
 	// entry was created.
 	listener, err := conntrack.Listen(m.Zone, conntrack.Changes)
 	if err != nil {
@@ -200,7 +201,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 		}
 		// The entry may have a cloud's private address or an address of a block. Both map to their VIP.
 		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
-			if c, ok := p.scope.Change(ev); ok {
+			if c, ok := p.scope.Change(ev); ok { // c is the event in the form that is replicated
 				p.publisher.add(c, ev.ByThisProcess)
 				// Report the connection if its destination has accepted it: the entry has just become established, or was reset
 				// right after the SYN-ACK.
@@ -298,9 +299,9 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// StandbyFaults returns a Problem for each VIP whose replicated entries this standby's kernel rejects. These Problems are only
-// for the election: their Harm ranks this gateway as a worse holder, so that no handover chooses it. The status hides them
-// (Repeat), because the method Problems already has a message for the user.
+// StandbyFaults keeps a handover from choosing this standby while its kernel rejects replicated entries. It returns a Problem for
+// each such VIP, whose Harm ranks this gateway lower in the election. Repeat hides these Problems from the status, because the
+// method Problems already tells the user.
 func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	for _, p := range m.replicators {
 		p.mu.Lock()
@@ -319,9 +320,10 @@ func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }
 // Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End stops replicating the connections of deleted pods, routes and callbacks (inbound ports of a VIP). now maps each address to
-// its current pod, before is the previous plan, and plan is the new one. When End returns, no write of those connections to the
-// kernel is in progress, and none will follow.
+// End stops replicating the connections of deleted pods, routes and callbacks (inbound ports of a VIP). When it returns, no write
+// of those connections to the kernel is in progress, and none will follow.
+//
+// The argument now maps each address to its current pod. before and plan are the previous plan and the new one.
 func (m *Mirror) End(deletedPods []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	if m.tombstones.update(deletedPods, now, before, plan) { // true: the new plan may allow a connection that was rejected
 		m.Resync()

@@ -23,12 +23,17 @@ import (
 // replicator replicates one VIP's connections on this gateway: it publishes them as the holder, or follows the holder as a
 // standby. To follow is to receive the holder's stream of conntrack changes, and write them to this kernel. A standby's entries
 // see no packets, so they get long timeouts until this gateway takes over.
+//
+// The holder sends the changes in numbered batches, through a "feed" that serves all its standbys. A stream begins with a
+// snapshot, a copy of the holder's whole table, unless the standby is up to date and can resume. A flow is a connection in its
+// replicated form. The calls of p.mirror.audit tell the audit log who holds the VIP, and whether this kernel has all of its
+// entries.
 type replicator struct {
 	mirror *Mirror         // the state that the replicators of all VIPs share
 	scope  conntrack.Scope // the VIP, and which conntrack entries belong to it
 	log    *slog.Logger
 
-	publisher publisher
+	publisher publisher     // has the feed while this gateway is the holder
 	reelected chan struct{} // signals that this gateway was elected again, in a newer term
 
 	mu            sync.Mutex
@@ -43,11 +48,11 @@ type replicator struct {
 	hadAllFlows   bool             // this kernel had all flows of the last holder
 	tableWasFull  bool             // the kernel rejected entries for lack of room; they are yet to be fetched
 	rejectedSome  bool             // the kernel rejected some of the current holder's entries
-	extendedAt    time.Time        // when all entries last got a standby's timeouts; zero: they are a holder's
+	extendedAt    time.Time        // when all entries last got a standby's long timeouts; zero if they have normal ones
 	rejectedCount uint64           // how many entries this kernel has rejected
 	lastRejection string           // the kernel's last reason
 	rejectedAt    time.Time
-	deletions     deletions // whether other software has deleted replicated entries ("damage")
+	deletions     deletions // tracks whether other software has deleted replicated entries
 }
 
 // role names the holder of a VIP, which decides whether this gateway publishes or follows.
@@ -55,7 +60,7 @@ type role struct {
 	holder   string
 	term     uint64
 	since    time.Duration // when the holder became known, by CLOCK_BOOTTIME
-	excluded bool          // this gateway's node does not match the VIP's option node=, so it needs no entries
+	excluded bool          // the option node= of --vip limits the VIP to other nodes, so this gateway needs no entries
 }
 
 // run follows the election until the context ends.
@@ -73,8 +78,8 @@ func (p *replicator) run(ctx context.Context) error {
 		switch feed := p.publisher.feed.Load(); {
 		// If this gateway's Node labels are not known yet, as after a restart, do nothing, so that its entries are kept.
 		case !labelsKnown:
+		// The next case applies if no holder is known. That includes a gateway that is named as the holder, but has no lease now.
 		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
-			// This gateway knows no holder now.
 			if current.holder != "" && !holderUnknown {
 				holderUnknown = true
 				p.mirror.audit.HolderUnknown(p.scope.VIP)
@@ -87,8 +92,7 @@ func (p *replicator) run(ctx context.Context) error {
 			if failed {
 				p.mirror.audit.TookOver()
 			}
-		// The feed sends the changes to the standbys. Only a holder has one, so a newer term means that this gateway was
-		// elected again.
+		// Only a holder has a feed. So the next case applies if this gateway was elected again, in a newer term.
 		case elected.term > current.term && feed != nil:
 			feed.RaiseTerm(elected.term)
 			current = elected
@@ -119,13 +123,13 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	var running sync.WaitGroup
 	if r.holder == p.mirror.Name {
 		wait := time.Duration(0)
-		// A former standby's entries already skip TCP window checks. Only their timeouts are too long, so restoring them can
-		// wait.
+		// A new holder must prepare its entries with restoreTimeouts. If it was a standby, that can wait: the entries are already
+		// exempt from TCP window checks, and only their timeouts are too long.
 		if p.clearExtended() {
 			wait = restoreDelay
 		}
-		// Conntrack events are published from here on, and snapshots (copies of the whole table) cover the earlier ones.
-		// diverged means that this kernel's table had a change that came from no holder.
+		// Start the feed (Lead). It publishes the conntrack events from now on, and snapshots cover the earlier ones. diverged is
+		// true if this kernel's table has had a change that came from no holder, so that it is not exactly at streamPos.
 		streamPos, exactlyAtPos := p.position()
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, streamPos, exactlyAtPos && !diverged, holderTable{p})
@@ -171,7 +175,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	running.Go(func() { priority.Ordinary(func() { work(ctx, r) }) })
 	return func() {
 		p.mu.Lock()
-		// A stream that has been down only briefly, as when its holder has just died, does not make the table incomplete.
+		// The table still counts as complete if the stream has been down only briefly, as when its holder has just died.
 		p.hadAllFlows = p.hadAllFlows && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
 		p.mu.Unlock()
 		cancel()
@@ -301,7 +305,8 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
 			streamPos, exactlyAtPos := p.position()
-			// Have, Exact and HadAllFlows tell the holder what this kernel has. OnCaughtUp is called once the kernel has caught up.
+			// Have, Exact and HadAllFlows tell the holder what this kernel has. OnCaughtUp is called once the kernel has all of
+			// the holder's entries. Its argument says whether that took a snapshot.
 			s := &stream.Follower{
 				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
 				Table: &standbyTable{replicator: p, writer: w}, Have: streamPos, Exact: exactlyAtPos && !p.publisher.hasDiverged(), HadAllFlows: hadAllFlows, OnCaughtUp: func(snapshot bool) {
@@ -344,7 +349,7 @@ func (p *replicator) setStream(s *stream.Follower, interrupt func()) {
 
 // resync forces a snapshot: a holder sends one to each standby, and a standby restarts its stream.
 func (p *replicator) resync() {
-	p.publisher.markLost()
+	p.publisher.markLost() // acts as if conntrack events had been lost
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.endStream()
@@ -385,7 +390,8 @@ func (p *replicator) problem() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	// A gateway without a feed is not the holder.
+	// The first case applies only to a standby, which has no feed. repeatedAt is when other software last deleted entries
+	// soon after an earlier deletion.
 	case time.Since(p.deletions.repeatedAt) < problemWindow && p.publisher.feed.Load() == nil:
 		return "another program keeps deleting its replicated conntrack entries on this host: find and stop what runs conntrack -F or -D"
 	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:

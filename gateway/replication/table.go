@@ -29,9 +29,9 @@ func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope
 // Live returns only the entries that are replicated flows now.
 func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
 
-// Apply writes the changes to the kernel, but deletes the flows that the tombstones list. First it renumbers the flows' routes,
-// because the sender may use older route IDs. If the kernel refuses entries, as when its table is full, Apply records that and
-// lets the stream go on.
+// Apply writes the changes to the kernel, but deletes the flows that the tombstones list. A flow's ct mark has the ID of its
+// route, and the sender may use older IDs, so renumber updates them first. If the kernel refuses entries, as when its table is
+// full, Apply records that and lets the stream go on.
 func (t *standbyTable) Apply(changes []flows.Change) error {
 	m := t.replicator.mirror
 	m.tombstones.mu.RLock()
@@ -42,7 +42,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 		if changes[i].Op != flows.Delete {
-			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // Config.Replicated
+			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // Config.OnReplicated
 		}
 	}
 	m.reportUnplanned(changes)
@@ -83,8 +83,8 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	return nil
 }
 
-// reportUnplanned calls Config.Unplanned for each flow whose pod is not in this gateway's current plan. The caller holds the
-// lock of the tombstones.
+// reportUnplanned calls Config.OnUnplannedPod for each flow whose pod is not in this gateway's current plan. The caller holds
+// the lock of the tombstones.
 func (m *Mirror) reportUnplanned(changes []flows.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Op != flows.Delete {

@@ -40,8 +40,8 @@ type cloudMembers struct {
 type gateway struct {
 	name       string
 	lastListed time.Time // when the gossip protocol last listed it as a member
-	// quietSince is when its silence on the segment began. A hello frame from it resets this time. So does gossip's finding that
-	// it is down, because its silence is then expected.
+	// quietSince is when its silence on the segment began. Each of its periodic hello frames resets this time. It is also
+	// reset while gossip considers the gateway down, because its silence is then expected.
 	quietSince time.Time
 }
 
@@ -87,17 +87,18 @@ func (m *members) refresh(snap cluster.Snapshot, nodesKnown bool, now time.Time)
 	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
 		return all, nil
 	}
-	// Of calls withNodes again only if one of the last three arguments has changed.
+	// The cache calls withNodes again only if all, snap.Nodes or nodesKnown has changed.
 	c := m.cloudCache.Of(func() cloudMembers { return m.withNodes(all, snap, nodesKnown) }, all, snap.Nodes, nodesKnown)
 	return c.Members, c.macs
 }
 
-// withNodes adds the cluster's nodes to all, and computes the MAC of each member.
+// withNodes adds the cluster's nodes to all, and computes the MAC of each member. Until nodesKnown is true, it adds the nodes of
+// the previous process instead. It also sets all.Sources, this host's own tunnel addresses.
 func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, nodesKnown bool) cloudMembers {
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; nodesKnown {
 		// A node has a VXLAN endpoint address in each family, but uses only one on the segment. Its MAC is derived from that one.
-		// ends maps each of the node's addresses to it.
+		// For example, ends maps both 10.0.0.2 and fd00::2 to 10.0.0.2 if the segment runs over IPv4.
 		var ends map[netip.Addr]netip.Addr
 		all.Nodes, all.Sources, ends = segment.NodesOf(snap, m.cfg.NodeName, m.cfg.NodeIP)
 		for addr, end := range ends {

@@ -34,8 +34,8 @@ import (
 type Config struct {
 	NodeName string
 	NodeIP   netip.Addr
-	// VIPs are all routed VIPs, including the cloud VIPs, which move by a cloud's API. A gateway that cannot hold one still
-	// relays it.
+	// VIPs are all routed VIPs: those that move by BGP, and the cloud VIPs, which move by a cloud's API. They include the VIPs
+	// that this gateway cannot hold, because it still relays their packets.
 	VIPs       []vip.VIP
 	Tunnel     tunnel.Config
 	Routes     *vxlan.Applier
@@ -51,13 +51,13 @@ type Config struct {
 // Announcer implements holder.Announcer for routed VIPs, whose packets the network may deliver to any gateway. It maintains the
 // segment, the VXLAN network between the gateways, and the relay rules that pass those packets over it to the holder.
 type Announcer struct {
-	*arp.LocalAnnouncer
-	cfg     Config
-	env     holder.Env
-	relay   *relay.RoutedRelay
-	loop    *reconcile.Loop
-	health  map[netip.Addr]*reconcile.Loop // by VIP; empty without a health port
-	mayCopy func(vip netip.Addr) bool      // see SendCopiesIf
+	*arp.LocalAnnouncer // provides Claim and Release
+	cfg                 Config
+	env                 holder.Env
+	relay               *relay.RoutedRelay
+	loop                *reconcile.Loop
+	health              map[netip.Addr]*reconcile.Loop // keep each VIP's health port open; empty without a health port
+	mayCopy             func(vip netip.Addr) bool      // see SendCopiesIf
 
 	// Only syncSegment uses these.
 	segment *segment.Segment
@@ -68,12 +68,12 @@ type Announcer struct {
 	mu             sync.Mutex
 	nodes          []cluster.Node
 	underlays      []string               // the interfaces that carry the segment's packets
-	nodesKnown     bool                   // Learn has set nodes at least once
-	relayInstalled bool                   // at least once
+	nodesKnown     bool                   // SetNodes has set nodes at least once
+	relayInstalled bool                   // the relay rules have been applied at least once
 	failure        string                 // the error of the last syncSegment, or ""
 	uplinkFaults   map[netip.Addr]string  // by VIP: why its packets cannot leave this host, or ""
 	silentGateways []string               // gateways that are alive, but not heard on the segment
-	detours        map[netip.Addr]*detour // by held VIP: the packets that came by way of another gateway
+	detours        map[netip.Addr]*detour // by held VIP: tracks the packets that other gateways have relayed here
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
@@ -136,11 +136,11 @@ func (a *Announcer) Run(ctx context.Context) error {
 	})
 }
 
-// SendCopiesIf limits the copies of Config.SendsCopies. This gateway forwards a cloud VIP's copies to the partners only while may
-// returns true for that VIP. If Config.SendsCopies is true, call SendCopiesIf before Start.
+// SendCopiesIf sets a condition for Config.SendsCopies: this gateway sends the holder's copies of a cloud VIP's packets on to the
+// partners only while may returns true for that VIP. If Config.SendsCopies is true, call SendCopiesIf before Start.
 func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
 
-// Learn records the cluster's nodes, and wakes the loop if their names or addresses have changed.
+// SetNodes records the cluster's nodes, and wakes the loop if their names or addresses have changed.
 func (a *Announcer) Learn(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -169,10 +169,10 @@ func (a *Announcer) syncSegment() error {
 	a.mu.Lock()
 	snap, nodesKnown := cluster.Snapshot{Nodes: a.nodes}, a.nodesKnown
 	a.mu.Unlock()
-	members, nodes := a.members.refresh(snap, nodesKnown, now)
+	members, nodes := a.members.refresh(snap, nodesKnown, now) // the other hosts on the segment, and the nodes' MACs
 	device, err := a.segment.Apply(members)
 	installed, alone := false, len(members.Gateways) == 0
-	if device.Index != 0 {
+	if device.Index != 0 { // the device exists, even if Apply has failed in part
 		relayErr := a.relay.Apply(a.layout(device, nodes, alone))
 		installed, err = relayErr == nil, errors.Join(err, relayErr)
 	}
@@ -199,7 +199,7 @@ func (a *Announcer) syncSegment() error {
 	a.underlays = device.Underlays
 	a.relayInstalled, a.failure, a.uplinkFaults, a.silentGateways = a.relayInstalled || installed, failure, uplinkFaults, a.members.silent(now)
 	a.mu.Unlock()
-	a.env.Changed()
+	a.env.Changed() // makes the election call Unfit again
 	return err
 }
 
@@ -236,7 +236,8 @@ func (a *Announcer) findExit(v vip.VIP) {
 	}
 }
 
-// resolveHolders keeps the neighbour entries of the VIPs that other gateways hold resolved, because the relay needs them.
+// resolveHolders has the kernel resolve, on the segment, each VIP that another gateway holds. The relay needs that neighbour
+// entry to forward packets to the holder.
 func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 	for _, v := range a.cfg.VIPs {
 		if s := a.env.Election.State(v.Addr); s.Holder != "" && s.Role != election.Holder {
@@ -263,7 +264,8 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
 	switch {
-	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink): // v.Uplink has lost its default route
+	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink):
+		// v.Uplink was chosen for its default route, and has lost that route.
 		uplinks = nil
 	case v.Uplink != "":
 		uplinks = []string{v.Uplink}

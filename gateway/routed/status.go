@@ -23,7 +23,7 @@ const (
 	// relayedTooLong is how long a detour may last before it is reported. Relaying is slow, and should only bridge the few
 	// seconds that the network needs to follow a new holder.
 	relayedTooLong = 30 * time.Second
-	// detourEndsAfter is how long no packet must be relayed for the network to count as delivering to the holder.
+	// detourEndsAfter is the time without a relayed packet after which a detour counts as over.
 	detourEndsAfter = 15 * time.Second
 )
 
@@ -108,10 +108,10 @@ func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
 	switch {
 	case v.Cloud && cfg.SendsCopies:
-		// The program of --mover moves this VIP through the cloud's API, and package mover reports it if that fails.
+		// SendsCopies is set if there is a --mover, the program that moves this VIP through the cloud's API. Package mover
+		// reports its failures.
 	case v.Cloud && cfg.HealthPort == 0:
-		// There is neither such a program nor a health check, so nothing makes the cloud follow the holder. Relaying is
-		// expected.
+		// There is neither a mover nor a health check, so nothing makes the cloud follow the holder. Relaying is expected.
 		p.Message = "the network delivers it to another gateway, which relays it: for the faster direct path, move the VIP there with `sallyport handover`"
 		s.Notes = append(s.Notes, p)
 	default:
@@ -124,12 +124,12 @@ func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 // GROProblems reports the interfaces whose GRO merges packets that the relay cannot segment again.
 func (a *Announcer) GROProblems() (problems []cluster.Problem) {
 	a.mu.Lock()
-	underlays := a.underlays
+	underlays := a.underlays // the interfaces that carry the segment's packets
 	a.mu.Unlock()
 	if len(underlays) == 0 {
 		return nil
 	}
-	features := check.MergesUDP()
+	features := check.MergesUDP() // by interface, the ethtool features that merge UDP datagrams
 	for _, name := range underlays {
 		if on := features[name]; len(on) > 0 {
 			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(

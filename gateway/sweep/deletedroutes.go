@@ -19,22 +19,22 @@ import (
 )
 
 // This file lets open connections survive when their EgressRoute is deleted and soon created again. The deletion has removed
-// their conntrack entries.
+// their conntrack entries. When the route returns, a connection's next packet normally creates its entry again, with the pod's
+// own source port. Two kinds of connections need more help: remapped ones, and those on which the pod sends nothing.
 
-// When a deleted route returns, a connection's next packet creates its entry again, with the pod's own source port. That is wrong
-// if SNAT had *remapped* the connection to another port. Suppose that pods A and B both connect from port 40000 to the same
-// partner, and SNAT gives B port 40001. After the route's return, B's next packet could get port 40000. The partner would take
-// B's packets for strays of A's connection, and answer with ACKs and never with a reset, so B would hang. The holder therefore
-// remembers the remapped connections of a deleted route, and restores their entries.
+// A connection is "remapped" if SNAT has changed its source port. Suppose that pods A and B both connect from port 40000 to the
+// same partner, and SNAT gives B port 40001. After the route's return, B's next packet could get port 40000. The partner would
+// take B's packets for strays of A's connection. It would answer with ACKs and never with a reset, so B would hang. The holder
+// therefore remembers the remapped connections of a deleted route, and restores their entries.
 //
-// If a connection was reset while the route was gone, the reset was dropped, so the holder cannot know and restores its entry
-// too. That entry stays until the other end closes.
+// The holder cannot know if a connection was reset while the route was gone, because the reset was dropped. It restores that
+// entry too, and the entry stays until the other end closes.
 
-// remappedKeptFor is how long a remapped connection is remembered. After that its agent has reset it anyway. The value is the
-// agent's wait before it resets a deleted route's connections, plus the time by which a holder may lag.
+// remappedKeptFor is how long a remapped connection is remembered. An agent resets the connections of a deleted route after a
+// wait, so a later restore would be useless. The value is that wait, plus the time by which a holder may lag behind the agent.
 const remappedKeptFor = 8 * time.Second
 
-// remapped is a deleted conntrack entry whose source port SNAT had changed.
+// remappedEntry is a deleted conntrack entry whose source port SNAT had changed.
 type remapped struct {
 	entry   conntrack.Entry
 	pod     cluster.Owner
@@ -43,9 +43,8 @@ type remapped struct {
 
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
-	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort
-	// Owners maps each address to its pod now, and Former did at the last sweep. If Ended is true, the connection's pod is gone
-	// or replaced, and the entry is not worth saving.
+	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort // a callback is an inbound connection
+	// Ended is true if the connection's pod has gone or been replaced since the last sweep. The entry is then not worth saving.
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
 		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
@@ -61,14 +60,15 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 		}
 		// public is the entry as the partner sees it: with the VIP in place of a private address that a cloud maps to the VIP.
 		public := s.anchors.Public(&r.entry)
-		// Successor finds the route that allows the connection now.
+		// Successor returns the ID of the route that allows the connection now. The new ct mark gets that ID.
 		route, allowed := plan.Successor(connectionOf(&public))
+		// Blocks.VIP maps one of a VIP's further egress IPs to the VIP itself.
 		if e := r.entry; allowed && held[plan.Blocks.VIP(public.VIP())] {
 			restored = append(restored, conntrack.Entry{ // without the ID of the deleted entry
 				Original: e.Original, Reply: e.Reply, Zone: e.Zone, Status: e.Status, TCPState: e.TCPState, Timeout: e.Timeout, Mark: snat.WithRoute(e.Mark, route),
 			})
 		}
-		return allowed
+		return allowed // an allowed entry is forgotten, even if the VIP is not held here
 	})
 	if len(s.remapped) == 0 {
 		s.remapped = nil // frees the memory
@@ -85,19 +85,20 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 	return table.Put(restored)
 }
 
-// The rest of this file is for connections on which the pod only reads, and so sends no packet that would recreate the entry. An
-// agent makes the pod send one ("prompts" the connection) if it has seen the route deleted, or if the route has a new
-// creationTimestamp.
+// The rest of this file is for connections on which the pod only reads, and so sends no packet that would recreate the entry. The
+// pod's agent can "prompt" such a connection: it makes the pod send an ACK. An agent does that by itself if it has seen the route
+// deleted, or if the route has a new creationTimestamp.
 //
-// But the route's manifest may have been missing only on the holder's host, and then no agent notices anything. That gateway
-// therefore tells the agents when the same route returns, even if it has restarted or handed the VIP over since.
+// But on hosts without Kubernetes, the route's manifest may have been missing only on the holder's host. No agent notices that.
+// So the gateway remembers the deleted route, and tells the agents when it returns. It does so even if it has restarted or handed
+// the VIP over since.
 
 // deletedRouteKeptFor is how long a deleted route is remembered.
 const deletedRouteKeptFor = 24 * time.Hour
 
 // deletedRoute is a route whose open connections were deleted.
 type deletedRoute struct {
-	Created time.Time `json:"created"`
+	Created time.Time `json:"created"` // the route's creationTimestamp
 	Deleted time.Time `json:"deleted"`
 	// Held are the route's VIPs that this gateway held then. Their standbys have deleted the connections too.
 	Held []netip.Addr `json:"held,omitempty"`
@@ -128,7 +129,7 @@ func (s *Sweeper) saveDeletedRoutes() {
 // recordDeletedRoutes records the routes with the given IDs, which were deleted while they had open connections.
 func (s *Sweeper) recordDeletedRoutes(routeIDs map[uint16]bool) {
 	maps.DeleteFunc(s.deletedRoutes, func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor })
-	for _, r := range s.markedRoutes {
+	for _, r := range s.markedRoutes { // the routes that the IDs in the ct marks refer to
 		if !routeIDs[r.ID] {
 			continue
 		}

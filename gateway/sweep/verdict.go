@@ -21,7 +21,7 @@ const (
 	renumber verdict = "renumber" // the entry gets its route's new ID, or the ID of another route that now admits it
 	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its inbound caller is no longer allowed
 	restart  verdict = "restart"  // it is deleted, so that the rules judge the connection's next packet as a new one
-	orphan   verdict = "orphan"   // its route is deleted: it is deleted too, but remembered in case the route returns
+	orphan   verdict = "orphan"   // it is deleted because its route is, but it is remembered in case the route returns
 )
 
 // Change is the difference between the last sweep and now.
@@ -30,15 +30,15 @@ type Change struct {
 	VIPs []netip.Addr // of this gateway
 
 	Before, After cluster.Plan
-	// Owners maps each pod address to its present pod. Former has the previous pod of each address that has lost its pod since
-	// the last sweep. Former is nil only in a process's first sweep, which checks the entries that an earlier process has left.
+	// Owners maps each pod address to the pod that has it now. Former has the addresses that have lost their pod since the last
+	// sweep, each with that pod. Former is nil only in a process's first sweep, which checks the entries of an earlier process.
 	Owners, Former cluster.Owners
 	ChangedIDs     cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
 	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
 	Permissions    cluster.Permissions             // which namespaces each route excludes
 	MayRevoke      bool                            // a namespace may have lost the permission to use a route
-	// Abandoned is a ct mark. When a node begins to send a UDP flow to another VIP, the gateway's rules put that mark on the
-	// flow's old entry, for the sweep to delete. It is nil if no entry has got the mark since the last sweep.
+	// Abandoned is the ct mark of entries that the sweep must delete. The gateway's rules put it on the old entry of a UDP flow
+	// that its node now sends to another VIP. It is nil if no entry has got the mark since the last sweep.
 	Abandoned *netfilter.Masked
 }
 
@@ -51,7 +51,8 @@ func (c *Change) concernsAllPods() bool {
 // verdictFunc returns a pure function that gives an entry its verdict and its route's ID. In a cloud, the kernel may SNAT to a
 // private address that the cloud maps to the VIP. The caller must first replace that address in the entry with the VIP.
 func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
-	// names has the routes' names by ID. It stays empty, which skips the check of permissions, if none can have been revoked.
+	// names has the routes' names by ID, for the check of permissions. If no permission can have been revoked, names stays empty,
+	// and that check is skipped.
 	names := map[uint16]string{}
 	if c.MayRevoke || c.Former == nil {
 		for _, r := range c.After.Routes {
@@ -59,12 +60,13 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 		}
 	}
 	return func(e *conntrack.Entry) (verdict, uint16) {
-		// Find the present ID of the entry's route. If that route is deleted, or now excludes the pod's namespace, Successor
-		// looks for another route that allows the connection.
+		// Find the present ID of the entry's route. If that route is deleted, or revoked, Successor looks for another route that
+		// allows the connection.
 		route, hasRoute := c.ChangedIDs.Follow(snat.RouteOf(e.Mark))
 		if !hasRoute {
 			route, hasRoute = c.After.Successor(connectionOf(e))
 		}
+		// revoked means that the entry is outbound, and that its route now excludes the pod's namespace.
 		revoked := hasRoute && len(names) > 0 && !e.Callback() && c.Permissions.Excludes(names[route], c.Owners[e.Pod()])
 		if revoked {
 			route, hasRoute = c.After.Successor(connectionOf(e))
@@ -75,7 +77,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return restart, route
 		case !hasRoute:
 			return orphan, route
-		case c.Owners.Ended(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
+		case c.Owners.Ended(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route): // Ended: the pod is gone
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
@@ -131,8 +133,8 @@ func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry
 }
 
 // hasRemovedSource reports whether an unanswered UDP flow is SNATed to an egress IP that its route r no longer has. Such a flow
-// may never end by itself. The pod's agent would end it if the route's VIP had changed, but not if only an address of the VIP's
-// block has. The caller passes the zero r if the route's egress IPs are unchanged.
+// may never end by itself. If a route changes its VIP, the pod's agent ends the flow. But the agent does not if the route only
+// changes to another address of the same VIP's block. If the route's egress IPs are unchanged, the caller passes the zero r.
 func hasRemovedSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
 	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
 }

@@ -18,7 +18,7 @@ import (
 
 // A restriction rejects or rate-limits the new connections of a pod that has reached its route's limit, or of a namespace that
 // nears its share of source ports or conntrack entries. This file reports the restrictions: in the log, Events, status and
-// trace.
+// trace. The Census periodically counts the connections in conntrack, and each count yields the current restrictions.
 
 // repeatEventAfter is the least time between two Events about one restriction, which may come and go every second.
 const repeatEventAfter = 10 * time.Minute
@@ -54,7 +54,7 @@ func (c *Census) reportRestrictions() {
 	maps.DeleteFunc(c.reportedAt, func(_ snat.Restriction, at time.Time) bool { return time.Since(at) > repeatEventAfter })
 	rejecting, _ := c.restrictions()
 	for _, one := range rejecting {
-		if _, told := c.reportedAt[one.Scope()]; told {
+		if _, told := c.reportedAt[one.Scope()]; told { // Scope drops the fields that only describe it
 			continue
 		}
 		c.reportedAt[one.Scope()] = time.Now()
@@ -102,7 +102,8 @@ func (c *Census) describeUsage(s *status.Status, plan cluster.Plan) {
 // traceLimits adds to a trace the restrictions that would reject the packet, and the limits of its route.
 func (c *Census) traceLimits(out *trace.Gateway, packet cluster.Packet, vip netip.Addr) {
 	plan := c.env.Plan()
-	// View.Source is the route's egress IP, if that is not the VIP itself.
+	// ports stands for the source ports that the packet competes for: those from its egress IP to its destination. The egress IP
+	// is out.View.Source if that is set, and otherwise the VIP.
 	ports := snat.Resource{VIP: cmp.Or(out.View.Source, vip), To: snat.Destination{Addr: packet.Dst, Port: packet.Port, Protocol: uint8(packet.Protocol)}}
 	rejecting, _ := c.restrictions()
 	for _, one := range rejecting {

@@ -41,8 +41,9 @@ type Config struct {
 	// FairShares limits each namespace to a fair share of source ports and conntrack entries.
 	FairShares bool
 	Counters   func(context.Context) (map[string]netfilter.Counts, error) // reads the gateway's nftables counters
-	// After each regular count, Used gets the partners' addresses that have connections. Connected gets the egress IPs that
-	// have connections, but only if a VIP has a block: a CIDR of further egress IPs that moves with it.
+	// These two are called after each regular count (see Census). OnPartnersInUse gets the partners' addresses that have
+	// connections. OnEgressIPsInUse gets the egress IPs that have connections. It is called only if some VIP has a block, a CIDR
+	// of further egress IPs that moves with it.
 	Used      func(map[netip.Addr]bool)
 	Connected func([]netip.Addr)
 	Tell      func([]conditions.Event) // records Kubernetes Events; may be nil
@@ -66,17 +67,17 @@ type Census struct {
 	tenants    tenants // decides the restrictions
 	// nextRegularAt is when the next regular count is due, in CLOCK_BOOTTIME.
 	nextRegularAt time.Duration
-	// The dump of conntrack also refreshes the entries' timeouts. refreshed is when it last did so, and nextRefresh is when it
-	// must do so again. nextRefresh is zero until the first dump.
+	// A count also refreshes the timeouts of the conntrack entries (see dumpAndRefresh). refreshed is when that last happened,
+	// and nextRefresh is when it must happen again. nextRefresh is zero until the first count.
 	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
-	trend       snat.Trend // forecasts when source ports run out
-	connections map[netip.Addr]int
-	ports       map[netip.Addr][]snat.Forecast
-	routes      map[uint16]routeUse // by the route's ID
-	silent      map[partner]silence // the partners that answer no TCP connection
-	crowded     []snat.Crowded      // the destinations for which source ports run short
+	trend       snat.Trend                     // forecasts when source ports run out
+	connections map[netip.Addr]int             // by VIP
+	ports       map[netip.Addr][]snat.Forecast // by VIP, for its fullest destinations
+	routes      map[uint16]routeUse            // by the route's ID
+	silent      map[partner]silence            // the partners that answer no TCP connection
+	crowded     []snat.Crowded                 // the destinations for which source ports run short
 }
 
 // partner is a destination that a route's pods connect to through a VIP.
@@ -155,18 +156,20 @@ func (c *Census) run(ctx context.Context) {
 func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries int) {
 	began := boottime.Now()
 	entriesAdded := 0
-	// packets returns an upper bound for the connections that have begun since this call: the number of the routes' packets. A
-	// cheap count is never put off, so for it packets always returns maxQuietConnections, which means "busy".
+	// A regular count is put off only if it is expensive and the gateway is quiet: fewer than maxQuietConnections have begun.
+	// maxNewConnections returns an upper bound for that number, from the routes' packet counters. If counting is cheap, it skips
+	// the counters and always reports a busy gateway.
 	packets := func() int { return maxQuietConnections }
 	if quietCPUFactor*cost > countEvery {
 		packets = c.packetsFromNow(ctx)
 	}
 	nextReviewAt := c.nextRegularAt // when to decide whether the regular count can wait
+	// Poll the size of the conntrack table, faster while it is growing.
 	for growing := true; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.tenants.wake:
+		case <-c.tenants.wake: // the namespaces or their limits have changed
 		case <-time.After(min(c.tenants.pollInterval(growing), min(nextReviewAt, c.nextRefresh)-boottime.Now())):
 		}
 		if now, err := conntrackCount(); err == nil {
@@ -177,6 +180,7 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		}
 		now := boottime.Now()
 		if now >= nextReviewAt {
+			// countDelay is how long the count may be put off. It is 0 if the gateway is busy or a limit is near.
 			nextReviewAt = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(entriesAdded, packets())))
 		}
 		// Count now in any of these cases:
@@ -190,8 +194,8 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 	}
 }
 
-// delay returns how long to wait until no change of holder is in progress. A dump of conntrack delays packets, and must not
-// slow down a failover.
+// holderChangeLeft returns how long to wait until no change of holder is in progress. A dump of conntrack delays packets, and
+// must not slow down a failover.
 func (c *Census) delay(now time.Duration) (wait time.Duration) {
 	for _, s := range c.env.States() {
 		wait = max(wait, s.Since+holderChangeDuration-now)
@@ -203,12 +207,12 @@ func (c *Census) delay(now time.Duration) (wait time.Duration) {
 // status.
 func (c *Census) count(now time.Duration) error {
 	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.env.SNAT)
-	connectionsTo, unanswered := map[partner]int{}, map[partner]int{}
+	connectionsTo, unanswered := map[partner]int{}, map[partner]int{} // unanswered counts only TCP
 	usage := snat.Usage{}
 	dialled := map[snat.Destination]netip.Addr{} // for a destination that this host has DNATed, the address that the pod dialled
 	lower := c.env.SNAT.LowerRange()             // the source ports below the NodePorts
 	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
-	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) {
+	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) { // false: the gateway is not exiting
 		// vip is the connection's egress IP: a VIP, or an address of a VIP's block.
 		vip := c.anchors.VIP(e.VIP())
 		if e.Callback() { // an inbound connection has no partner as its destination, and takes no source port of the VIP

@@ -9,16 +9,15 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Applied records the result of each apply, a run that writes the rules for the cluster state to the kernel, for the status and
-// the readiness check.
+// Applied records the result of each apply, for the status and the readiness check. An apply is one run that writes the rules for
+// the cluster state to the kernel. It is "finished" if it has done all of its steps, even if some failed for IPv4 or for IPv6.
 type Applied struct {
 	observe func(took time.Duration, err error)
 	first   chan struct{} // see First
 
 	mu   sync.Mutex
 	last status.Apply
-	// errByFamily has the last run's error for each address family that it affects. finished is true if that run did all of
-	// its steps.
+	// errByFamily has the last run's error for IPv4 (Four) and for IPv6 (Six). finished says whether that run has finished.
 	errByFamily FamilyErrors
 	finished    bool
 }
@@ -29,11 +28,11 @@ func NewApplied(observe func(took time.Duration, err error)) *Applied {
 	return &Applied{observe: observe, first: make(chan struct{}), errByFamily: FamilyErrors{Four: never, Six: never}}
 }
 
-// First returns a channel that is closed when the first run has done all of its steps.
+// First returns a channel that is closed when a run has finished for the first time.
 func (a *Applied) First() <-chan struct{} { return a.first }
 
-// Run calls apply once and records the result. An apply has done all of its steps if it returns nil, or FamilyErrors that
-// are not wrapped. first reports whether this is the first run that did.
+// Run calls apply once and records the result. The run has finished if apply returns nil or a plain FamilyErrors. Any other
+// error means that it has stopped early, even an error that wraps a FamilyErrors. first is true for the first finished run.
 func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (first bool, err error) {
 	begin := time.Now()
 	err = apply(ctx)
@@ -76,7 +75,7 @@ func (a *Applied) Ready() error {
 	return a.errByFamily.Four // after an unfinished run, both families have the same error
 }
 
-// Finished reports whether the last run has done all of its steps, perhaps with an error of one family.
+// Finished reports whether the last run has finished.
 func (a *Applied) Finished() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

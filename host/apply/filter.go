@@ -45,13 +45,14 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 	if err != nil {
 		return nil, err
 	}
-	// Other software cannot flush a table that this process owns (NFT_TABLE_F_OWNER). From Linux 6.9 on, Own protects the table
-	// in that way. On Linux 5.12 to 6.8, an owned table ends with its process, so only the guard is owned. On all other kernels
-	// Transient returns nil, and there is no guard.
+	// Other software cannot flush a table that this process owns (NFT_TABLE_F_OWNER). How that is used depends on the kernel:
+	//   - From Linux 6.9 on, an owned table can outlive its process. Own then protects the table itself, and no guard is needed.
+	//   - On Linux 5.12 to 6.8, an owned table ends with its process. So only the guard is owned, through Transient.
+	//   - Before Linux 5.12, tables have no owner, so there is no guard.
 	applier.Own()
 	var guard *nft.Applier
 	if table == steer.TableName {
-		guard = applier.Transient()
+		guard = applier.Transient() // nil except on Linux 5.12 to 6.8
 	}
 	return &Filter{
 		table: table, applier: applier, guard: guard, log: log, fallbackAbsent: map[bool]bool{},
@@ -60,7 +61,8 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 }
 
 // Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs the fallback table. If
-// it rejects that too, Apply uses the argument routes to install kernel routes of type "prohibit".
+// it rejects that too, Apply blocks the destinations with kernel routes of type "prohibit". Only that step uses the
+// argument routes.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -69,8 +71,8 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
 }
 
-// applyGuard updates the table of steer.Guard to match the agent's table. If that fails, it removes the guard: the node steers
-// without a guard too, but an outdated guard drops too much.
+// applyGuard updates the table of steer.Guard to match the agent's table. If that fails, it removes the guard. The node works
+// without a guard, but an outdated one would drop too much.
 func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
 	if f.guard == nil {
 		return nil
@@ -170,8 +172,8 @@ func (f *Filter) SkipDropCounters(skip bool) {
 // Stuck returns an error while Run is stuck.
 func (f *Filter) Stuck() error { return f.hostFirewall.loop.Stuck() }
 
-// Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If onlyIfAllDropped
-// is true, it returns only the cases in which no packet gets through.
+// Dropped returns the packets that the table has let through, but that the host's firewall has recently dropped. If
+// onlyIfAllDropped is true, it returns only the cases in which no packet gets through.
 func (f *Filter) Dropped(ctx context.Context, onlyIfAllDropped bool) []doctor.Dropped {
 	return f.hostFirewall.dropped(ctx, onlyIfAllDropped)
 }

@@ -31,28 +31,28 @@ const firewallEvery = 5 * time.Second
 // drops into problems, notes and outages.
 type firewall struct {
 	accepts      hostfirewall.Accepts
-	port         hostfirewall.Port // the UDP port of the second VXLAN network, for BGP and cloud VIPs, if any
+	port         hostfirewall.Port // the UDP port of the VXLAN network for BGP and cloud VIPs; Number is 0 without one
 	applier      *nft.Applier
 	log          *slog.Logger
 	loop         *reconcile.Loop
 	skipCounters atomic.Bool // the table of drop counters is not wanted; see Filter.SkipDropCounters
 	// keepsCounters has the families (true: IPv6) whose table of drop counters the loop maintains. A host's agent and gateway
-	// share that table, and only the process that owns it can update it. So a family is never removed: the other process may need
-	// the table even if this one has no more traffic.
+	// share that table, and only its owner can update it. The other process may need it even if this one has no more traffic, so
+	// a family is never removed from the map.
 	keepsCounters map[bool]bool
 
 	mu                 sync.Mutex
 	needsAccepts       map[bool]bool         // by family, whether Sallyport's table lets any connection through
-	vips               map[bool][]netip.Addr // by family: netfilter.Table.VIPs
+	vips               map[bool][]netip.Addr // by family: the addresses that nodes tunnel to
 	prefilteredDevices map[bool][]string     // by family: devices whose packets the CNI has already filtered
 	losses             map[bool]*losses      // by family
 }
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
 type losses struct {
-	of [len(lossHooks)]loss // by kind of packet (the constants below); a variable "of" is such a kind
-	// counts are the present counters of this process's own table. countsAtLastPass are the same counters at the last reading at
-	// which the firewall did not block the gateway's forwarded packets (inZone and fromPods).
+	of [len(lossHooks)]loss // indexed by the kind of packet: see the constants below
+	// counts are the present counters of this process's own table. countsAtLastPass is their last reading at which the firewall
+	// still passed the gateway's forwarded packets. The difference shows which routes have had traffic since.
 	counts, countsAtLastPass map[string]netfilter.Counts
 	// arrivedAtLastPass is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has
 	// only the tunnel packets from nodes, and none of a port scan.
@@ -144,8 +144,8 @@ func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
 	return err
 }
 
-// pending returns what the kernel lacks of a family's accept rules and their counters. If the last attempt to add them has
-// failed, pending returns nothing, because the host's own rules may well accept the traffic. The method problems reports that
+// pending returns the accept rules and counters of a family that are missing in the kernel. It returns nothing if the last
+// attempt to add them has failed, because the host's own rules may well accept the traffic. The method problems reports that
 // failure.
 func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pending) {
 	if w.loop.Err() != nil {
@@ -209,8 +209,8 @@ func (w *firewall) fromNodes(l *losses) bool {
 	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrivedAtLastPass
 }
 
-// affectedTraffic returns which traffic is affected by a firewall that drops everything: all of it, or only one address family
-// if the other's packets still pass.
+// affectedTraffic returns the traffic that a blocking firewall harms. If one address family still works, that is only the other
+// family. A family works if a tunnel packet has lately come in, and none of its VIP or tunnel traffic is blocked.
 func (w *firewall) affectedTraffic() cluster.Harm {
 	for ipv6, l := range w.losses {
 		passes := l.of[received].passCount > 0 && time.Since(l.of[received].lastPassAt) < lossGrace
@@ -299,8 +299,9 @@ func (w *firewall) count(ctx context.Context) {
 			}
 			one := &l.of[of]
 			one.record(lost, passed, now)
-			// Drops are forgotten if they have ended and the host's rules have changed, which a digest of the rules shows. Skip
-			// that for forwarded: a NetworkPolicy can drop such packets for ever, and each digest lists all rules.
+			// If the drops have ended and the host's rules have changed, the firewall was repaired, so forget the drops. A digest
+			// shows the change, but has to list all rules. That is too costly for forwarded, which a NetworkPolicy can drop for
+			// ever.
 			if of != forwarded && one.needsRulesDigest(now) {
 				if rules, err := nft.Digest(hook, ipv6); err == nil {
 					one.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
@@ -337,7 +338,7 @@ func (w *firewall) dropped(ctx context.Context, onlyIfAllDropped bool) (found []
 		if of <= fromPods && of != all.forwardKind() {
 			return false // forwarded, inZone and fromPods count the same drops
 		}
-		return l.dropCount != l.ignoredDrops && (!onlyIfAllDropped || l.dropsAll()) // drops up to baseline are no longer reported
+		return l.dropCount != l.ignoredDrops && (!onlyIfAllDropped || l.dropsAll()) // ignoredDrops are too old to report
 	})
 }
 

@@ -57,6 +57,7 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 			c.Errors = append(c.Errors, err.Error())
 		}
 	}
+	// Pending returns how the kernel differs from the wanted state.
 	var err error
 	c.PendingFilter, err = k.Filter.Pending(ctx, k.Want.Table, setAddrs)
 	recordError(err)
@@ -93,8 +94,8 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 		})
 	}
 	c.Connections = sampleConnections(all)
-	// Report the host firewall's drops. If the pod reaches the partner, the dropped packets may be other pods'. Dropped is told
-	// so, and then reports only a firewall that drops everything.
+	// Report the host firewall's drops. If the pod has had a reply, the dropped packets may belong to other pods. In that case
+	// the second argument is true, and Dropped reports only a firewall that drops everything.
 	for _, d := range k.Filter.Dropped(ctx, slices.ContainsFunc(entries, answerArrived)) {
 		c.Settings = append(c.Settings, doctor.HostFirewall.String()+" "+d.String())
 	}
@@ -137,8 +138,8 @@ func unansweredFirst(answered map[netip.Addr]bool) []netip.Addr {
 	return append(silent, others...)[:min(len(answered), mostContacted)]
 }
 
-// newestFirst orders conntrack entries by their remaining timeout, the longest and so most recently used first. The hosts at
-// both ends of the tunnel then sample the same connections of a pod that has many.
+// newestFirst orders conntrack entries by their remaining timeout, the longest and so most recently used first. A trace shows
+// only a sample of a pod's connections. With this order, the pod's node and the holder pick the same ones.
 func newestFirst(a, b conntrack.Entry) int {
 	return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(b.Original.SrcPort, a.Original.SrcPort))
 }

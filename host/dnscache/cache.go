@@ -32,7 +32,7 @@ const (
 	touchEvery = time.Hour
 )
 
-// mostOfWildcard is lower in tests, which then reach it in a few steps.
+// mostOfWildcard is MostOfWildcard as a variable, so that tests can lower it.
 var mostOfWildcard = MostOfWildcard
 
 // Cache maps the hostnames of one VIP's routes to their addresses. The zero value is empty.
@@ -58,15 +58,15 @@ type Name struct {
 	lastInUse       time.Time // when a connection last used one of the addresses
 	droppedByHolder bool      // on an agent or standby: the holder's last cache lacks the name
 	next            time.Time // when DNS is asked again
-	// backoffUntil limits the extra lookups that pods cause when their DNS responses have unknown addresses. There is none before
-	// this time. The index is the address Family. See RecordClaimLookup.
+	// If a DNS response to a pod has an address that the cache lacks, the holder resolves the name at once. It makes no such
+	// extra lookup before backoffUntil. The index is a Family: both, IPv4 or IPv6. See RecordClaimLookup.
 	backoffUntil [3]time.Time
 }
 
 // Address is one cached address of a hostname.
 type Address struct {
 	Addr  netip.Addr `json:"address"`
-	Since time.Time  `json:"since"`
+	Since time.Time  `json:"since"` // when it entered the cache
 	// Last is when DNS last returned the address, or a connection last used it. It is zero while DNS returns it.
 	Last time.Time `json:"last,omitzero"`
 }
@@ -99,9 +99,9 @@ func (b *Cache) SetHosts(hosts []string) (changed bool) {
 			changed = true
 		}
 	}
-	// An agent or standby keeps all names that the holder has under a wildcard. It also keeps some that the holder has dropped,
-	// because pods may have cached their addresses. With a limit of 1000 and 300 names at the holder, it keeps the 1700 most
-	// recently used of the dropped ones. It never trims those to fewer than 1000.
+	// An agent or standby also keeps names that the holder has dropped, because pods may have cached their addresses. Limit
+	// those, so that a wildcard has at most twice mostOfWildcard names. If the holder has 300, the 1700 most recently used of the
+	// dropped ones stay. There is always room for at least 1000 dropped ones.
 	for _, wildcard := range wild {
 		namesUnder := b.namesUnder(wildcard)
 		droppedByHolder := slices.DeleteFunc(slices.Clone(namesUnder), func(name string) bool { return !b.Names[name].droppedByHolder })
@@ -187,7 +187,8 @@ func (b *Cache) RecordAnswer(name string, answer Answer, now time.Time) (changed
 		return false
 	}
 	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
-	// A new TTL alone counts as a change only while the name has no addresses.
+	// The entry has changed if its CNAME targets differ, or if a failure has ended. A new TTL counts only while the name has no
+	// addresses.
 	changed = n.setTargets(answer.Targets, now) || n.Failure != "" || n.TTL != ttl && len(n.Addresses) == 0
 	n.Failure, n.Since, n.TTL = "", time.Time{}, ttl
 	for i := range n.Addresses {
@@ -225,7 +226,7 @@ func (n *Name) sortAndTrim() {
 	slices.SortFunc(n.Addresses, func(a, b Address) int { return a.Addr.Compare(b.Addr) })
 }
 
-// RecordFailure records that DNS gave no addresses. The last addresses stay in effect.
+// RecordFailure records that DNS gave no addresses, and why. The last addresses stay in effect.
 func (b *Cache) RecordFailure(name, why string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
@@ -235,7 +236,7 @@ func (b *Cache) RecordFailure(name, why string, now time.Time) (changed bool) {
 	if n.Since.IsZero() {
 		n.Since = now
 	}
-	// Publish the failure if it is a new one. If the name still has addresses, wait for reportFailureAfter first.
+	// Leave n.Failure as it is if the reason is the same, or if the name still has addresses and the failure is recent.
 	if n.Failure == why || len(n.Addresses) > 0 && now.Sub(n.Since) < reportFailureAfter {
 		return false
 	}

@@ -12,7 +12,8 @@ import (
 // found itself. This file decides whether a cache entry confirms such a response (a Claim), and when a new lookup is needed.
 
 // LongestTTL is the longest that a pod may cache an address: 12 hours. An address stays in this cache, and so uses the VIP, for
-// keptFor (24 hours) after DNS last returned it. A pod is given an address only if at least LongestTTL of that time is left.
+// keptFor (24 hours) after DNS last returned it. Pods are given the address only in the first 12 of those hours, so that it
+// expires in their caches before it does here.
 const LongestTTL = keptFor / 2
 
 // Family is a choice of address families.
@@ -76,7 +77,8 @@ type Claim struct {
 	Name    string
 	Addrs   []netip.Addr // of one family
 	Targets []string     // of the CNAME records that follow the name
-	// Via is the name that the pod has queried, if that was a CNAME target of Name instead of Name itself.
+	// Via is set if the pod has queried a CNAME target of Name directly. If api.example is a CNAME for cdn.example, a query for
+	// cdn.example gives the Name api.example and the Via cdn.example.
 	Via string
 }
 
@@ -126,7 +128,7 @@ func (n *Name) Current(f Family) []netip.Addr {
 	if n == nil {
 		return nil
 	}
-	current, _ := n.Split()
+	current, _ := n.Split() // the second result has the former addresses
 	return slices.DeleteFunc(current, func(a netip.Addr) bool { return !f.Has(a) })
 }
 
@@ -141,8 +143,8 @@ func (b *Cache) NeedsLookup(c Claim, now time.Time) bool {
 // RecordClaimLookup records that the lookup for a claim is over. If the claim is still unconfirmed, further lookups for claims
 // back off: for shortestRefresh if the lookup failed, and for longestRefresh if DNS answered.
 //
-// An answer that differs from the claim suggests a hostname with other addresses in every answer. Each lookup would then change
-// the cache, and make the pod wait until that change is applied.
+// If DNS answered and the claim is still unconfirmed, the hostname probably has other addresses in every answer. Without the long
+// backoff, each lookup would change the cache, and make the pod wait until that change is applied.
 func (b *Cache) RecordClaimLookup(c Claim, answered bool, now time.Time) {
 	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
 		if n.backoffUntil[c.Family()] = now.Add(shortestRefresh); answered {

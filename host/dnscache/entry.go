@@ -15,7 +15,7 @@ import (
 type Entry struct {
 	Host string     `json:"host"`
 	VIP  netip.Addr `json:"vip"` // the first VIP of the routes that use the hostname
-	Name
+	Name            // the cached result of the hostname's lookups
 }
 
 // Entries returns the entries of a VIP's cache, sorted by hostname.
@@ -33,7 +33,7 @@ func Sort(all []Entry) {
 	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(strings.Compare(a.Host, b.Host), a.VIP.Compare(b.VIP)) })
 }
 
-// Split returns the addresses that DNS has now, and those that it had before.
+// Split returns the hostname's addresses in two lists: those that DNS returns now, and earlier ones that are still cached.
 func (n Name) Split() (current, before []netip.Addr) {
 	for _, a := range n.Addresses {
 		if a.Current() {
@@ -46,7 +46,8 @@ func (n Name) Split() (current, before []netip.Addr) {
 }
 
 // Problems returns a problem for each hostname of a route that does not resolve or has too many addresses, and for each
-// wildcard with too many matches. Hostnames that only a wildcard matches are left out: they may come and go.
+// wildcard with too many matches. A hostname that is cached only because it matches a wildcard gets no problem of its own,
+// because such names come and go.
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, r := range routes {
 		for _, host := range r.Hosts {

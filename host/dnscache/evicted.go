@@ -12,10 +12,9 @@ import (
 // MostEvicted limits a node's evicted addresses. Beyond it those that would expire first are dropped.
 const MostEvicted = 10_000
 
-// Evicted lists the addresses that were dropped from a node's DNS caches before their time, because a name had more than
-// MostAddresses, or a wildcard more than MostOfWildcard names. Pods may still have them cached, but no gateway allows them any
-// more. The node therefore rejects connections to them, so that the client resolves the hostname again. An Evicted is
-// immutable.
+// Evicted lists the addresses that a node's DNS caches have dropped for lack of room. A cache has room for MostAddresses of one
+// name, and for MostOfWildcard names under one wildcard. Pods may still use these addresses, but no gateway allows them any more.
+// The node therefore rejects connections to them, so that the client resolves the hostname again. An Evicted is immutable.
 type Evicted []Eviction
 
 // Eviction is one address of a name, with the time until which it would have stayed in the cache.
@@ -34,14 +33,17 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 			routed := func(host string) bool { return cluster.HostMatches(host, name) }
 			for _, a := range n.Addresses {
 				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
-					// An address expires keptFor after DNS last returned it, or after a pod last queried its wildcard name,
-					// whichever is earlier. A zero time means that the limit has not begun to run.
+					// The address has left the cache, although a route still has its name. Work out when it would have
+					// expired: keptFor (a day) after the earlier of these two times.
+					//   - a.Last is when DNS last returned it. It is zero while DNS still does.
+					//   - n.LastQueried is when a pod last queried the name. It is zero unless the name is under a wildcard.
 					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.LastQueried, now)}, time.Time.Compare)
 					newlyEvicted = append(newlyEvicted, Eviction{name, a.Addr, last.Add(keptFor)})
 				}
 			}
 		}
 	}
+	// Forget the evictions whose address is back in a cache, or would have expired by now.
 	next := slices.DeleteFunc(append(newlyEvicted, e...), func(old Eviction) bool {
 		for _, cache := range after {
 			if _, isBack := cache.Names[old.Name].Find(old.Addr); isBack {

@@ -15,9 +15,11 @@ const (
 	mostRetired = 10_000
 )
 
-// Retired keeps the cache entries of hostnames that no route has any more. Traffic to their addresses does not go through a VIP.
-// If a route returns, as after kubectl replace --force, its pods still use addresses that no lookup by the holder would find
-// again: those of wildcard matches, and those that a CDN gave out earlier. A Retired is immutable.
+// Retired keeps the cache entries of hostnames that no route has any more, in case the route returns, as after kubectl replace
+// --force. Its pods may then still use addresses that the holder could not find again by a lookup: those of names that matched a
+// wildcard, and those that a CDN gave out earlier.
+//
+// While a name is retired, traffic to its addresses does not go through a VIP. A Retired is immutable.
 type Retired map[string]RetiredName
 
 // RetiredName is a hostname's cache entry at the time when its last route was removed.
@@ -26,8 +28,8 @@ type RetiredName struct {
 	At   time.Time `json:"at"`
 }
 
-// Next returns the retired hostnames once the caches, one for each VIP, have changed from before to after. onGateway is true on
-// a gateway. It keeps the names longer than the nodes do, so that no node restores an address that the gateway would reject.
+// Next returns the new Retired after the DNS caches have changed from before to after. Each VIP has one cache. A gateway
+// (onGateway) keeps the names longer than the nodes do, so that no node restores an address that the gateway would reject.
 func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGateway bool) Retired {
 	next := Retired{}
 	for name, old := range r {
@@ -35,8 +37,8 @@ func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGate
 			next[name] = old
 		}
 	}
-	// Merge the caches, because the holders of two VIPs may have found different addresses for one name. All their names are
-	// retired at first, and the loop over after takes back those that are still in use.
+	// Retire all names of before, and then take back those that after still has. The caches are merged, because the holders of
+	// two VIPs may have found different addresses for one name.
 	var previous Cache
 	for _, cache := range before {
 		previous.Merge(*cache, now)

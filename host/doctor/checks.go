@@ -96,13 +96,14 @@ func ownProblems(h Host) []Finding {
 	return out
 }
 
-// onlyWarnings are the reasons of problems that a healthy system can have too. OverLimit: a rate limit drops packets on purpose.
-// Outdated and Unreached: a node that filters pings can seem to lack a feature.
+// onlyWarnings are the reasons of problems that a healthy system can have too. A rate limit drops packets on purpose (OverLimit).
+// A node that filters pings can seem to lack a feature (Outdated), or to be unreachable (Unreached).
 var onlyWarnings = []cluster.Reason{cluster.OverLimit, cluster.Outdated, cluster.Unreached}
 
-// severity is Error for a problem that has an effect on traffic, and for an unreadable object, which may hide such a problem. The
-// effect makes only a Warning if its reason is in onlyWarnings, or if the problem is that of one pod, namespace or Service. That
-// object's owner must then fix it, and the installation is sound.
+// severity returns Error for an unreadable object, which may hide any problem. It also returns Error for a problem that affects
+// traffic (Effect.Weight > 0), with two exceptions:
+//   - The problem is that of one pod, namespace or Service. Its owner must fix it, and the installation is sound.
+//   - Its reason is in onlyWarnings.
 func severity(p cluster.Problem) Severity {
 	ofTenant := p.Object.Kind == cluster.KindPod || p.Object.Kind == cluster.KindNamespace || p.Object.Kind == cluster.KindService
 	if p.Reason == cluster.Unreadable || (p.Effect.Weight() > 0 && !ofTenant && !slices.Contains(onlyWarnings, p.Reason)) {
@@ -122,7 +123,7 @@ func holders(hosts []Host) []Finding {
 		allowedNodeAnswered bool     // a gateway on one of those nodes has answered
 	}
 	seen := map[netip.Addr]tally{}
-	asked := map[string]bool{}
+	asked := map[string]bool{} // the gateways that were asked and have answered
 	for _, h := range hosts {
 		asked[h.Name] = true
 	}
@@ -149,7 +150,7 @@ func holders(hosts []Host) []Finding {
 	var out []Finding
 	for addr, s := range seen {
 		object := cluster.KindVIP.Named(addr.String())
-		// heldElsewhere: no gateway that answered holds the VIP, but they name another holder, and they have a quorum.
+		// heldElsewhere is true if the gateways that answered have a quorum, and name a holder that is not one of them.
 		heldElsewhere := len(s.held) == 0 && s.holderNotAsked && s.voters > s.replicas/2
 		switch {
 		case s.voters < s.replicas && (len(s.held) == 1 || heldElsewhere):

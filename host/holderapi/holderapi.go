@@ -54,18 +54,21 @@ type Server struct {
 	// AppliedCache returns the VIP's DNS cache as it is applied in nftables, its version, and a channel that is closed when the
 	// version changes.
 	AppliedCache func(vip netip.Addr) (dnscache.Cache, uint64, <-chan struct{})
-	// Confirm verifies a claim, which is a DNS answer that a node has seen, by resolving the hostname itself. It returns the
-	// hostname's cache entry once that is applied. It returns an error if no route of the VIP has the hostname.
+	// Confirm verifies a claim, which is a DNS answer that a node has seen. For that the holder resolves the hostname itself.
+	// Confirm returns the hostname's cache entry once that is applied. It returns an error if no route of the VIP has the
+	// hostname.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
 	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
 	OnProblems func(vip, agent netip.Addr, report ProblemReport)
 	// ServesCache reports whether this server currently serves a VIP's DNS cache. Each VIP has its own cache, and a client may
 	// ask at one VIP for the cache of another, such as one without a holder. ServesCache may be nil, which means always.
 	ServesCache func(vip netip.Addr) bool
-	// Relay is for a node that cannot reach the gateway with a VIP's cache. It returns a new client for that gateway, through
-	// which this server proxies the node's request. For any other node it returns nil. The field may be nil.
+	// Relay serves a node that lacks the address family of a VIP, and so cannot reach its holder. That node asks here instead.
+	// Relay returns a new client for the holder, through which this server proxies the request. For any other node it returns
+	// nil. The field may be nil.
 	Relay func(vip, node netip.Addr) *Client
-	// CannotReach reports whether a node cannot reach this server, because it lacks the server's address family. It may be nil.
+	// CannotReach is for the other side of Relay. It reports whether a node lacks this server's address family. Only then does
+	// this server accept a proxied request in that node's name. It may be nil.
 	CannotReach func(node netip.Addr) bool
 	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
 	Standbys func() []string
@@ -88,7 +91,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
 	defer listener.Close()
-	// The TTL of a connection's SYN tells a node from a masqueraded pod on it: see onlyNodes and withTTL.
+	// Some calls are only for nodes (onlyNodes), but a masqueraded pod has its node's address. The TTL of the connection's SYN
+	// tells them apart, so the kernel must save the SYNs for withTTL.
 	if err := saveSYNs(listener); err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
@@ -143,14 +147,14 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 		s.confirm(w, r, vip)
 		return
 	}
-	if s.OnProblems != nil && r.UserAgent() == Agent {
+	if s.OnProblems != nil && r.UserAgent() == Agent { // an agent's poll also carries its problems
 		s.OnProblems(vip, from, reportOf(r))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
 	tag := r.Header.Get("If-None-Match")
 	clientVersion, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole cache
-	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
+	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))          // the client's name, if it is a standby gateway
 	for {
 		cache, version, updated := s.AppliedCache(vip)
 		// A standby acknowledges a version by polling for the next one. A version later than ours is from another holder, and
@@ -184,7 +188,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
-		if s.refuses(w, vip) { // this gateway served the cache for a VIP without a holder, and no longer does
+		if s.refuses(w, vip) { // check again: this gateway may have served the cache only while the VIP had no holder
 			return
 		}
 	}

@@ -112,13 +112,14 @@ func (g guard) checkToken(r *http.Request) error {
 	return nil
 }
 
-// errPage refuses a request that a web page may have made a browser send.
+// errLocalProgramOnly is the reply to a request that localProgramOnly refuses.
 var errPage = errors.New("a change must be requested from the gateway's own host, by IP address, and not from a browser: run sallyport handover or sallyport alone there")
 
 // localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request must
-// come from a program on this host, not from a web page. It must have HandoverHeader, which a browser does not let another
-// site's page set. It must have no Origin or Sec-Fetch-Site, which browsers add to a POST. Its Host must be safe, because
-// another site may make its own name resolve to this host (DNS rebinding).
+// come from a program on this host, and not from a web page in a browser here. So the request must have:
+//   - the custom header HandoverHeader, which a browser does not let another site's page set
+//   - no Origin or Sec-Fetch-Site, which browsers add to a POST
+//   - a safe Host, because another site may make its own name resolve to this host (DNS rebinding)
 func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !fromThisHost(r) || !isSafeHostHeader(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {

@@ -41,13 +41,16 @@ var HelmValues = map[string]string{
 	"--vip":                 "gateway.vips",
 }
 
-// flagInText matches a flag, such as "--vip", for ForHelm to replace. It must not be replaced in "sallyport doctor --vip", or in
-// "--vip (Helm: ...)". In those cases the match includes the words around the flag, so it is not found in HelmValues.
+// flagInText matches a flag, such as "--vip", for ForHelm to replace. Two uses of a flag must stay as they are:
+//   - in a command for the reader to type: "sallyport doctor --vip"
+//   - where the text names the Helm value already: "--vip (Helm: ...)"
+//
+// There the match includes the words around the flag. It is then no key of HelmValues, and is not replaced.
 var flagInText = regexp.MustCompile(`(sallyport \w+ |[\w-]+)?--[a-z][a-z-]*( \(Helm)?`)
 
 // ForHelm rewrites advice for a reader in a cluster. Messages name flags, which the chart sets from its values.
 func ForHelm(text string) string {
-	if !strings.Contains(text, "--") { // every route's conditions pass here each second
+	if !strings.Contains(text, "--") { // a shortcut: this runs for every route's conditions each second
 		return text
 	}
 	return flagInText.ReplaceAllStringFunc(text, func(flag string) string {

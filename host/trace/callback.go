@@ -12,9 +12,11 @@ import (
 // This file has the steps of `sallyport trace` for an inbound connection to a VIP, which the code names a "call". It comes from a
 // partner (a callback) or from a pod (a hairpin).
 //
-// A walk is one run of the trace. Its methods check the Facts that were collected from the agent and the gateways, and add steps
-// to the report. beginStep, or setting w.name, starts a step. w.ok passes it, and w.add gives another verdict with three texts:
-// what was found, what was expected, and the fix.
+// A walk is one run of the trace. Its methods check the facts that were collected from the agent and the gateways, and add steps
+// to the report. Common is the part of those facts that both kinds of program report. To add a step:
+//   - w.beginStep gives its name and node. Setting w.name gives only a new name.
+//   - w.ok passes it.
+//   - w.add gives another verdict, with three texts: what was found, what was expected, and the fix.
 
 // CallSteps are the names of the steps for a call, in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
@@ -42,16 +44,16 @@ func (w *walk) hairpin() {
 	if !w.serviceAnswers(gw, a.Callers[max(0, allowed)]) {
 		return
 	}
-	w.beginStep("agent", a.Node).applied(a.Common)
+	w.beginStep("agent", a.Node).applied(a.Common) // checks that the agent could write its latest rules
 	// This adds the steps "sets" and "rules", which check the node's nftables. The last argument is the text if "sets" passes.
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet))
-	w.readErrors(a.Common)
+	w.readErrors(a.Common) // adds a step if the agent could not read all of its kernel's state
 }
 
 // callbackFacts returns the holder's facts about an inbound connection, or else any gateway's. If there are none, it adds a
 // step that says so and returns false.
 func (w *walk) callbackFacts() (gw Gateway, known bool) {
-	w.silentGateways()
+	w.silentGateways() // adds a note for each gateway that did not answer
 	if len(w.Gateways) == 0 {
 		w.noGatewayAnswered(w.Question.Packet.Dst)
 		return gw, false
@@ -76,10 +78,12 @@ func (w *walk) call() {
 	if !held {
 		return
 	}
+	// filter checks the holder's nftables in two steps, which it names itself: "admission" for the sets, and "gateway's rules".
 	w.beginStep("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
+	// This step fails if the holder's tunnel device, ip rules or routes still lack something (PendingTunnel).
 	w.checkPresent("gateway's tunnel", slices.Concat(holder.PendingTunnel.Device, holder.PendingTunnel.Rules, holder.PendingTunnel.Routes), "the routes to the pods are present")
-	w.address(holder, to.Dst)
-	w.impairments(holder)
+	w.address(holder, to.Dst) // checks that the holder has the VIP, and that no other host claims it
+	w.impairments(holder)     // reports the holder's faults that harm the VIP's traffic
 	w.readErrors(holder.Common)
 }
 

@@ -17,14 +17,14 @@ import (
 //   - w.Agent.View.Addr is the pod's address, and a Connection's Translated is its source after SNAT.
 //   - w.ok reports a passed check. w.add takes a verdict, what was found, what was expected, and how to fix it.
 //   - w.where is the node that the next results are about.
+//   - w.Dialled is the Service's address, if the pod connects to a Service.
 
 // connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
 	w.beginStep("connections", w.Agent.Node)
 	unsteered := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
 	switch {
-	case unsteered < 0:
-	// Dialled is set if the pod has connected to a Service's address.
+	case unsteered < 0: // all connections are steered
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
 		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[unsteered].From.Port()),
 			vip.String(), doctor.IPVSAdvice)
@@ -55,8 +55,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		w.lostInTunnel(h, unanswered)
 	}
 	w.where = h.Node
-	// A connection that the partner resets leaves no conntrack entry, so only the holder's problems with the route can show
-	// it.
+	// If the partner resets a new connection, no conntrack entry remains. The holder may still have noticed, so show its problems
+	// with the route.
 	if len(h.RouteProblems) > 0 {
 		w.add(Note, firstFew(h.RouteProblems), "a route without problems", "follow the advice in the message; --probe opens a new connection")
 	}
@@ -87,7 +87,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 }
 
 // lostInTunnel checks for packets that enter the tunnel at one end and do not come out at the other. Neither end can
-// detect that alone.
+// detect that alone. unanswered has the sources of the connections for which the pod's node has seen no reply.
 func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	// Remote is the address to which the node tunnels the VIP's packets.
 	node, remote := w.Agent.Node, w.Agent.Remote
@@ -96,11 +96,11 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), remote)
-	// In this case the agent's probes of the tunnel have run without an error, but neither a ping nor a TCP connection got
-	// through.
+	// Path is the result of the agent's own test of the tunnel. The next case applies if that test has run, and neither a ping
+	// (LargestReturned is its size) nor a TCP connection got through.
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.LargestReturned == 0 && !w.Agent.Path.TCPConnected && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
-	// In this case the holder has seen a reply that the pod's node has not.
+	// The next case applies if the holder has seen a reply that the pod's node has not.
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
 		found, sender, receiver = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
 	default:

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Question identifies the packet to trace.
+// Question identifies the packet that `sallyport trace` follows from a pod to a partner.
 type Question struct {
 	Namespace string         `json:"namespace"`
 	Pod       string         `json:"pod"`
@@ -20,7 +20,8 @@ type Question struct {
 	From netip.Addr `json:"-"`
 }
 
-// Source returns the pod's address if the question has that in Pod, and no Namespace. Otherwise it returns the zero Addr.
+// Source returns the pod's address, if the user has named the pod by its address. Pod then has that address, and Namespace is
+// empty. Otherwise Source returns the zero Addr.
 func (q Question) Source() (addr netip.Addr) {
 	if q.Namespace == "" {
 		addr, _ = netip.ParseAddr(q.Pod)
@@ -104,10 +105,10 @@ type Step struct {
 	Cure     string  `json:"cure,omitempty"` // how to fix it
 }
 
-// Report is the result of Walk.
+// Report is the result of a trace. Walk, which checks the steps one after another, returns it.
 type Report struct {
 	Pod         string `json:"pod"`            // namespace/name
-	From        string `json:"from,omitempty"` // the caller; if it is set, Pod is empty
+	From        string `json:"from,omitempty"` // the external client of an inbound connection; Pod is then empty
 	Destination string `json:"destination"`
 	Steps       []Step `json:"steps"`
 	// FirstWrong is the number, from 1, of the first step that is wrong; 0: none is.
@@ -122,14 +123,15 @@ type Report struct {
 	WhyUnproven string `json:"unseen,omitempty"`
 }
 
-// Unchecked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
-// ended at such a step, all later ones.
+// Unchecked returns the names of the steps that could not be checked. Those are the steps whose verdict is Unknown. If the trace
+// ended at such a step, they are also all later steps, which never ran.
 func (r Report) Unchecked() (names []string) {
-	// all has the steps without the probe. ended becomes the index in all of the last step, if that step is Unknown.
+	// all has the names of all possible steps, except the probe. If the trace ended at an Unknown step, ended becomes that step's
+	// index in all.
 	ended, all := -1, Steps[:len(Steps)-1]
 	var probe []string
 	if r.From != "" {
-		all = CallSteps
+		all = CallSteps // the steps of an inbound connection
 	}
 	for _, s := range r.Steps {
 		if s.Name == probeStep {

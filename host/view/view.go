@@ -35,15 +35,15 @@ type View struct {
 	file    string
 	changed func()
 	log     *slog.Logger
-	// roster is set only on a gateway (see podfilter.go). It stores all pods of the cluster compactly, and snap has only those
-	// that the gateway needs. If sourceFillsRoster is true, the source writes pods straight to the roster, and delivers Snapshots
-	// without pods.
+	// roster stores all pods of the cluster compactly. It is nil except on a gateway, whose view then has only the pods that it
+	// needs (see podfilter.go). If sourceFillsRoster is true, the source writes pods straight to the roster, and delivers
+	// Snapshots without pods.
 	roster            *podstore.Store
 	sourceFillsRoster bool
 	outside           cluster.Outside // the gateways that run outside the cluster; Snapshot lists them as Nodes
 
 	mu           sync.Mutex
-	snap         cluster.Snapshot
+	snap         cluster.Snapshot          // the view
 	joined       cluster.Memo[joinedNodes] // caches snap's Nodes with outside added
 	hasSnapshot  bool                      // snap is set, by the source or from the saved file
 	live         bool                      // snap comes from the source
@@ -153,9 +153,9 @@ func (v *View) Run(ctx context.Context) error {
 
 // deliver accepts a view from the source, and reports whether the view has changed.
 //
-// A file may have broken while the daemon was down, or a directory may not be mounted yet. That must not remove routes, or their
-// pods would use the node's IP. So deliver adds the saved objects that the source lacks, until the source has read everything.
-// After that, only an object that the source rejects as invalid keeps its saved version.
+// If the source is a directory, a manifest may have broken while this process was down, or the directory may not be mounted yet.
+// That must not remove routes, or their pods would use the node's IP. So until the source has read everything, deliver adds the
+// saved objects that it lacks. After that, an object keeps its saved version only if the source rejects it as invalid.
 func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
 	if v.savedRemainder != nil {
@@ -173,6 +173,7 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 			v.savedRemainder = nil
 		}
 	}
+	// Without a roster, every delivery counts as a change. With one, moveToRoster compares s with the last view.
 	changed := v.roster == nil || v.moveToRoster(&s)
 	v.snap, v.hasSnapshot, v.live = s, true, true
 	v.mu.Unlock()
@@ -252,8 +253,8 @@ func (v *View) runSaves(ctx context.Context) error {
 		v.mu.Unlock()
 		began := time.Now()
 		var err error
-		// NotRealTime runs this at nice -20 in a real-time process. On a busy host, a normal-priority thread would wait long for
-		// a CPU, and a pause of the garbage collector would wait for it.
+		// If this is a real-time process, NotRealTime saves on a thread at nice -20. Normal priority would be too low: on a busy
+		// host the thread would wait long for a CPU, and so prolong the garbage collector's pauses.
 		priority.NotRealTime(func() { err = savedview.Save(v.file, s) })
 		if err != nil {
 			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))

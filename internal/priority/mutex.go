@@ -7,8 +7,8 @@ import (
 )
 
 // Mutex is a lock with a priority ceiling, for data that the leader election shares with normal-priority threads. Such a
-// thread is raised to the election's priority while it holds the lock or waits for it. At normal priority, the process's
-// other threads could keep it from the CPU for longer than a lease, and the election would wait as long.
+// thread is raised to the election's priority while it holds the lock or waits for it. Otherwise the process's other threads
+// could keep it off the CPU for longer than a lease, and the election would wait as long for the lock.
 //
 // The goroutine that has locked a Mutex must unlock it, and must unlock nested ones in reverse order.
 type Mutex struct {
@@ -40,8 +40,10 @@ func (m *Mutex) Unlock() {
 		// Go has queued the woken waiter on this thread's P. Let it run before this thread drops to its low priority.
 		runtime.Gosched()
 	}
-	if !allInOneClass.Load() { // otherwise withAllThreadsIn has changed every thread's class, and will restore them
-		_ = setClass(0, before)
+	// Restore this thread's class. Skip that during a garbage collection for which withAllThreadsIn has put all threads into one
+	// class, because that function restores them itself.
+	if !allInOneClass.Load() {
+		_ = setClass(0, before) // 0: the calling thread
 	}
 	runtime.UnlockOSThread()
 }

@@ -59,23 +59,25 @@ func Raise(w Policy) (inEffect string, raised bool) {
 	// A thread of normal priority keeps its Go processor (P) while it waits for a CPU. Add Ps, so that one is always free for
 	// the election's heartbeats.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
-	// RelaxSysmon sets the timer slack of the runtime's sysmon thread. It runs last, because a change of class resets the
-	// slack.
+	// RelaxSysmon sets the timer slack of the runtime's sysmon thread. It runs last, because a change of scheduling class resets
+	// the slack.
 	defer RelaxSysmon()
 	if w != RealTime {
 		return raise(niced)
 	}
-	// The garbage collector waits for other threads by spinning, which can starve them in real time. So Collect triggers the
-	// collections instead of the runtime.
-	disableGC()
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + realTimeProcs) // this stops the world, which is unsafe in real time
+	// The garbage collector waits for other threads by spinning, which can starve them in real time. So turn off the runtime's
+	// collections. Collect triggers them instead.
+	disableGC() // saves the GOGC value in gogc
+	// Real time needs still more Ps. Add them first: GOMAXPROCS stops the world, which is unsafe in real time.
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + realTimeProcs)
 	err := setAll(realtime, nil)
 	if worst, readErr := lowest(); err == nil && readErr == nil && worst == realtime {
 		inRealTime.Store(true)
 		isRaised.Store(true)
 		exempt.addSysmon() // takes the runtime's sysmon thread out of real time again
 		if gogc >= 0 {
-			// The user has not set GOGC=off. Touch the heap that garbage will fill now, so that heartbeats take no page faults.
+			// Unless the user has set GOGC=off, touch in advance the memory that garbage will fill. Heartbeats then take no page
+			// faults.
 			NotRealTime(func() { newCollector(gogc).prefault() })
 		}
 		new(threadReserve).replenish() // creates idle real-time threads in advance
@@ -88,7 +90,7 @@ func Raise(w Policy) (inEffect string, raised bool) {
 		err = errors.New("its cgroup has no real-time budget (cpu.rt_runtime_us), as in any pod on a kernel with RT_GROUP_SCHED")
 	}
 	inEffect, raised = raise(niced)
-	if raised { // so CAP_SYS_NICE is not what is missing
+	if raised { // nice has worked, so the process has CAP_SYS_NICE, and err is the real reason
 		inEffect = fmt.Sprintf("%s, real time refused: %v", inEffect, err)
 	}
 	return inEffect, false

@@ -36,6 +36,7 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 func (s *Server) readRequest(c *pendingClient) error {
 	conn := c.conn.socket
 	b := &peekedConn{conn, make([]byte, 1)}
+	// s.pending limits the clients that have not sent their request yet. Acquire returns nil if the limit is reached.
 	release := s.pending.Acquire(c.from.Addr())
 	if release == nil {
 		_ = conn.SetReadDeadline(time.Now().Add(overflowTimeout))
@@ -82,7 +83,7 @@ func (s *Server) authenticate(client netip.Addr, user, password string) *proxy.R
 		return proxy.Refuse(proxy.BadCredentials, "Proxy Authentication Required: configure the client with a user name and password for this proxy")
 	}
 	release := s.passwordChecks.Acquire(client)
-	if release == nil {
+	if release == nil { // the limit is reached, so wait for a turn
 		ctx, cancel := context.WithTimeout(s.tunnelsCtx, requestTimeout/2)
 		defer cancel()
 		if release = s.passwordChecks.Wait(ctx, client); release == nil {

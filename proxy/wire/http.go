@@ -26,6 +26,7 @@ type request struct {
 
 // http reads a CONNECT request, or a request for an http:// URL. If the request lacks credentials, http answers 407 and reads
 // another request. Many clients send credentials only after that challenge, on the same connection (RFC 9110, 9.3.6 and 11.7).
+// admit checks the user name and password.
 func (c client) http(admit Admit) (*ClientRequest, error) {
 	var challenge error // the refusal that was sent as a 407, if any
 	for {
@@ -79,7 +80,7 @@ func (c client) readRequest() (*request, error) {
 		return nil, invalid("request line that begins with", parts[0])
 	}
 	r := &request{method: parts[0], target: parts[1], version: parts[2]}
-	r.fields, err = head.fields(false)
+	r.fields, err = head.fields(false) // false: reject malformed fields instead of repairing them
 	return r, err
 }
 
@@ -108,6 +109,7 @@ func (c client) readError(err error) error {
 	return errors.Join(new(request).writeRefusal(c, status, why, false), why)
 }
 
+// answer tells the client the proxy's decision: the refusal or, if that is nil, that its tunnel is open.
 func (r *request) answer(w io.Writer, refusal *proxy.Refusal) error {
 	switch {
 	case refusal != nil:

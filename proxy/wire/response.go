@@ -14,12 +14,15 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
+// An Exchange forwards one plain HTTP request and its response. This file has the response's direction, from the partner to the
+// client. Exchange.Send forwards the request at the same time.
+
 // maxResponseHeadBytes limits the status line and header fields of a partner's response.
 const maxResponseHeadBytes = 64 << 10
 
 // Receive streams the partner's interim responses and its final response to the client.
 func (x *Exchange) Receive(client io.Writer, partner io.Reader) error {
-	defer close(x.switched)
+	defer close(x.switched) // Send waits on it to learn whether the protocol was upgraded
 	s := newStream(client, partner)
 	for {
 		r, err := x.readResponse(s)
@@ -116,9 +119,9 @@ func (x *Exchange) copyResponseBody(s stream, r *response) error {
 		return s.copyRest()
 	case x.request.method == http.MethodHead, r.status == http.StatusNoContent, r.status == http.StatusNotModified:
 		return nil
-	case r.body == undeclared:
+	case r.body == undeclared: // the body ends with the connection
 		return s.copyRest()
-	case r.body != chunked:
+	case r.body != chunked: // r.body is the Content-Length
 		return s.copy(int64(r.body))
 	}
 	decode := x.request.version == http10

@@ -38,9 +38,9 @@ type Block struct {
 
 	mu            sync.Mutex
 	use           vip.BlockUse          // which addresses routes or connections use
-	onLink        bool                  // see OnLink
+	onLink        bool                  // whether neighbours look for the block's addresses by ARP or NDP
 	interfaceAddr *layer2.InterfaceAddr // the VIP on its interface; nil unless this host holds the VIP
-	claimedAt     time.Time
+	claimedAt     time.Time             // when this host last got or lost the VIP
 	conflicts     map[netip.Addr]conflict
 }
 
@@ -58,7 +58,7 @@ const (
 	conflictReportedFor = 2 * time.Minute
 )
 
-// AddBlock returns the Block of a VIP. Call it before any Claim.
+// AddBlock creates the Block of a VIP. Call it before any Announcer.Claim.
 func (a *Announcer) AddBlock(v vip.VIP) *Block {
 	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{}}
 	b.loop = reconcile.New("block", a.log, b.listen)
@@ -67,7 +67,8 @@ func (a *Announcer) AddBlock(v vip.VIP) *Block {
 	return b
 }
 
-// Run follows the VIP's interface until the context ends. A standby listens too, so that switches know its multicast groups.
+// Run keeps a listener on the VIP's interface until the context ends. A standby listens too, so that switches already know its
+// IPv6 multicast groups when it takes over.
 func (b *Block) Run(ctx context.Context) error {
 	defer b.stopListening()
 	b.loop.Kick()
@@ -94,7 +95,7 @@ func (b *Block) RecordConnected(sources []netip.Addr) {
 	b.use.RecordConnected(inBlock, boottime.Now())
 }
 
-// OnLink reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
+// NeighboursAsk reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
 func (b *Block) OnLink() bool {
 	if b == nil {
 		return false
@@ -131,7 +132,7 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 	}
 }
 
-// inUse returns the addresses to announce and to reply for.
+// inUse returns the addresses to announce and to reply for, the most urgent first.
 func (b *Block) inUse() []netip.Addr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -167,7 +168,7 @@ func (b *Block) listen(context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The last address is the VIP itself, on whose interface the block is.
+	// A VIP can have several addresses, on different interfaces. The last is the VIP itself, and the block is on its interface.
 	if vipAddr := interfaceAddrs[len(interfaceAddrs)-1]; b.listener == nil || !b.listener.Listens(vipAddr) {
 		b.stopListening()
 		listener, err := host.ListenBlock(vipAddr, v.Block)
@@ -199,9 +200,9 @@ func (b *Block) answer(l *layer2.BlockListener) {
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
 			_ = b.announcer.host.Answer(*interfaceAddr, q) // if it fails, the neighbour asks again
-			// With the option onlink of --vip, this host has no address in the asker's subnet. The kernel then sends the answer
-			// through a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well, which
-			// reaches the asker directly.
+			// b.vip.OnLink is the option onlink of --vip: this host has no address in the asker's subnet. The kernel then sends
+			// the answer through a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well,
+			// which reaches the asker directly.
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {
 				_ = b.announcer.host.AnnounceFor(*interfaceAddr, q.For, 0)
 			}
@@ -209,8 +210,8 @@ func (b *Block) answer(l *layer2.BlockListener) {
 	}
 }
 
-// handleQuery records a conflict if the frame's sender uses an address of the block. It returns the VIP's address and interface
-// if the frame needs a reply, and otherwise nil.
+// handleQuery records a conflict if the frame's sender (q.From) uses an address of the block. If the frame asks for such an
+// address (q.For), handleQuery returns the VIP's address and interface for the reply, and otherwise nil.
 func (b *Block) handleQuery(q layer2.Query) *layer2.InterfaceAddr {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -8,9 +8,11 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// A responder answers ARP or NDP for one address while it is claimed (this host holds the VIP). The address is on a separate
-// device (layer2.HeldDevice), so the kernel does not answer for it in IPv6 or with strict ARP. Its socket outlives a claim,
-// because closing a packet socket takes longer than a handover.
+// A responder answers ARP or NDP for one address while it is claimed (this host holds the VIP). The holder has the address on a
+// separate device (layer2.HeldDevice), and not on the interface at which requests arrive. In IPv6 or with strict ARP, the kernel
+// does not answer for such an address.
+//
+// The responder's socket stays open after the claim ends, because closing a packet socket takes longer than a handover.
 type responder struct {
 	listener *layer2.BlockListener // listens for a prefix: here, the single address
 
@@ -30,8 +32,8 @@ func (a *Announcer) startAnswering(e layer2.InterfaceAddr) (err error) {
 		}
 	}
 	r.setInterfaceAddr(&e)
-	// Leave and rejoin the IPv6 solicited-node group, because the interface may have silently forgotten it. No switch notices
-	// the Leave, because the socket that listens for address conflicts stays in the group.
+	// Leave and rejoin the IPv6 solicited-node group: an interface silently forgets its groups if its MTU drops below IPv6's
+	// minimum. No switch notices the Leave, because another socket (that of layer2.ConflictListener) stays in the group.
 	r.listener.Leave()
 	return r.listener.Join([]netip.Addr{e.Addr})
 }
@@ -71,7 +73,7 @@ func (a *Announcer) respond(r *responder) {
 	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
 		r.mu.Lock()
 		e := r.interfaceAddr
-		// Answer only if the kernel will not, and only while the lease lasts: the fence is open for that long.
+		// Answer only if the kernel will not (NeedsAnswer), and only while this host's lease for the VIP lasts (fence.IsOpen).
 		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
 		if answers {
 			_ = a.host.Answer(*e, q) // after a failure, the neighbour asks again

@@ -33,14 +33,15 @@ func (h *Host) WatchRemovals(ctx context.Context, addrs []netip.Addr, log *slog.
 	return loop.RunOn(ctx, h.Changes(ctx, Removals))
 }
 
-// WaitUntilLost blocks until the host has lacked one of its own addresses, such as the node IP, for the duration patience, and
-// then returns an error. It returns nil when ctx is done.
+// WaitUntilLost detects that the host has lost one of its own addresses, such as the node IP. It returns an error once addr has
+// been missing for the duration patience, and nil when ctx is done.
 //
-// The time counts only once the address's interface has another address in its place, or if the address was never seen. So an
-// outage of the link, which removes all addresses, is no loss. The address counts as missing even if a gateway has added it as
-// a VIP, on HeldDevice.
+// An outage of the link removes all addresses, and is no loss. So the time counts only once the interface has another address in
+// addr's place. If addr was never seen, the time counts from the start. A copy of addr on HeldDevice, where a gateway puts the
+// VIPs that it holds, is ignored.
 func (h *Host) WaitUntilLost(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	index := 0 // of the interface that had the address last
+	// AwaitPersistent calls the function after each change. Once a Condition has lasted for MinDuration, it returns its text.
 	lost := reconcile.AwaitPersistent(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
 		all, err := h.addresses()
 		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr && !h.onHeldDevice(a) }); i >= 0 {

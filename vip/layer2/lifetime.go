@@ -7,10 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A VIP's address has a lifetime (valid_lft), which its holder keeps restarting. If the gateway dies on a host without an agent
-// to clean up, the kernel removes the address. For a routed VIP, which the network delivers by a route, a BGP speaker then
-// withdraws that route. For a layer 2 VIP, the host then no longer answers ARP, even if other software removes the nftables rules
-// that silence a VIP without a lease.
+// A VIP's address has a lifetime (valid_lft), which its holder keeps restarting. So the kernel removes the address if the gateway
+// dies on a host without an agent to clean up. That helps with both kinds of VIP:
+//   - The network delivers a routed VIP by a route. A BGP speaker withdraws that route once the address is gone.
+//   - A layer 2 VIP is found by ARP. Without the address the host no longer answers, even if other software has removed the
+//     nftables rules that silence a VIP without a lease.
 const (
 	// layer2Lifetime is in seconds. It is long, because it must never end before the lease, and because each restart
 	// wakes all software that watches addresses.
@@ -44,7 +45,7 @@ func (e InterfaceAddr) RenewLifetimeEvery() time.Duration {
 // process died, the host would relay the VIP's packets to that MAC. The deletion is here and not in Add, because at that moment
 // packets that are already routed still need the entry.
 func (h *Host) RenewLifetime(e InterfaceAddr) error {
-	at, err := h.withAddressDevice(e)
+	at, err := h.withAddressDevice(e) // the address may be on another device than e.Interface
 	if err != nil {
 		return err
 	}
@@ -52,8 +53,8 @@ func (h *Host) RenewLifetime(e InterfaceAddr) error {
 		return err
 	}
 	if e.Addr.Is6() {
-		// Add may have installed a local route ahead of the kernel's own. That route would outlast the address's lifetime, and
-		// keep this host from reaching the next holder.
+		// Add may have installed a local route before the kernel added its own. Remove it: it would outlast the address's
+		// lifetime, and keep this host from reaching the next holder.
 		h.retireEarlyRoute(e)
 	}
 	if !e.Routed {

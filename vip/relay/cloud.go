@@ -14,18 +14,19 @@ import (
 
 // A cloud delivers a VIP's packets to one gateway, and accepts packets from the VIP only from that gateway. After a failover it
 // takes seconds to switch to the new holder. Until then, the rules in this file make the old gateway relay for the holder, in
-// both directions. The holder does not know which gateway the cloud accepts, so it sends a copy to each:
+// both directions. The holder does not know which gateway the cloud accepts, so it sends a copy of its packets to each. The
+// cloud's source check then passes only one of them:
 //
-//	in:   partner → the gateway that has the address → segment → holder
-//	out:  holder ┬→ its own uplink                     the cloud's source check
-//	             └→ segment → each other gateway's     passes one of them
+//	in:   partner → the gateway to which the cloud delivers → segment → holder
+//	out:  holder ┬→ its own uplink → partner
+//	             └→ segment → each other gateway → its uplink → partner
 //
 // The segment is the VXLAN network between the gateways and nodes. Some clouds map the VIP 1:1 to a private address of the
 // gateway, its anchor. Each gateway then rewrites the packets to and from its own anchor.
 
-// A gateway must tell a partner's packet that another gateway has relayed from a packet that a node has sent over the segment. So
-// on the segment, a relayed packet's source MAC begins with the byte relayedMAC. Inside a host, it is "tagged" instead: its skb
-// priority is relayedPriority, because no bit of the fwmark is free on every host.
+// Two kinds of packet reach a gateway over the segment: nodes' own packets, and partners' packets that another gateway has
+// relayed. To tell them apart, a relayed packet's source MAC begins with the byte relayedMAC. Inside a host, it is "tagged"
+// instead: its skb priority is relayedPriority, because no bit of the fwmark is free on every host.
 const (
 	relayedPriority = 0x5353_0001
 	relayedMAC      = 0x06
@@ -68,7 +69,8 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain string, then wire.Statement)) {
 	// network and segment are the chains for the packets that arrive from the cloud's network and from the segment.
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.EtherTypeIs(v.ip()), v.Anchor.IsValid()
-	// The chain partners tags a partner's packet, and passes it to the chain v.name(sent), which forwards it to the holder.
+	// The chain fromPartner tags a partner's packet, and passes it to the chain v.name(sent), which forwards it to the holder.
+	// v.name gives the VIP's chain or counter of a kind, such as "sent-192.0.2.10".
 	partners := r.chain(v.name("of-partner"), wire.Hook{})
 	if anchored {
 		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
@@ -84,10 +86,12 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	l.dropStandbyHealthChecks(r, network)
 	unlessHolder(network, wire.Goto(partners))
 
+	// Now the packets from the segment. If this host is not the holder, it passes them on, and a relayed one is tagged again.
 	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
 	unlessHolder(segment, wire.All(relayed, wire.Goto(partners)))
 	unlessHolder(segment, wire.Goto(v.name(sent)))
-	// From here on, this host is the holder. It counts the relayed packets, and addresses them to its own anchor.
+	// Packets reach the remaining rules only on the holder. It counts the relayed ones. If it has an anchor, it addresses them to
+	// that anchor, and also undoes the rewrite above for the packets from the network.
 	r.add(segment, relayed, v.cameByTheCloud(), wire.Count(v.name(received)))
 	if anchored {
 		r.add(network, ip, wire.RewriteDst(v.Anchor))
@@ -96,10 +100,10 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	}
 }
 
-// cameByTheCloud selects the relayed packets that are counted as proof that the cloud still delivers the VIP to another gateway.
-// For a public VIP with an anchor, these are only the packets from public addresses. Hosts in the cloud's own network, such as a
-// monitoring system, reach every gateway's anchor directly, so their packets prove nothing. For any other VIP the result is nil,
-// which matches all packets.
+// cameByTheCloud selects the relayed packets that the holder counts. The count shows whether the cloud still delivers the VIP to
+// another gateway. For a public VIP with an anchor, only packets from public addresses count. Hosts in the cloud's own network,
+// such as a monitoring system, reach every gateway's anchor directly, so their packets prove nothing. For any other VIP the
+// result is nil, which matches all packets.
 func (v Routed) cameByTheCloud() wire.Statement {
 	if !v.Anchor.IsValid() || !vip.IsPublic(v.Addr) {
 		return nil
@@ -116,16 +120,20 @@ func (v Routed) cameByTheCloud() wire.Statement {
 func (l Layout) relayOutbound(r rules, segmentIn string) {
 	egress, own := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
 	segmentOut := r.chain("segment-out", egress.On(l.Device))
+	// A relayed packet leaves for the segment: replace its tag by the source MAC that says the same.
 	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
 	// A copy of an outgoing packet still has the uplink's Ethernet header. Address it to all gateways.
 	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(own), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
 
 	for i, iface := range l.Underlays { // the host's interfaces to the cloud's network
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
-		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
+		r.add(out, isTagged, untag, wire.Return) // a copy from the holder, which sendCopies has tagged
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
-			// vips are all cloud VIPs. copied are the SNAT addresses of the VIPs whose next hop to the partners (v.Exit) is on
-			// iface. Their packets are copied to the other gateways. otherAnchors are the anchors of other interfaces.
+			// Collect three lists of source addresses:
+			//   - vips: all cloud VIPs.
+			//   - copied: the SNAT addresses whose packets are copied to the other gateways. These belong to the VIPs whose next
+			//     hop to the partners (v.Exit) is on iface.
+			//   - otherAnchors: the anchors that are on other interfaces than iface.
 			var vips, copied, otherAnchors []string
 			for _, v := range l.VIPs {
 				if v.Cloud && v.ip() == ip {
@@ -148,7 +156,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 			// The cloud would drop packets from a VIP to a node, so send them over the segment.
 			if len(vips) > 0 {
 				toNode := wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst()))
-				if slices.Contains(l.Headerless, iface) {
+				if slices.Contains(l.Headerless, iface) { // iface has no Ethernet headers
 					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
 					r.add(segmentOut, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode)
 				} else {
@@ -186,7 +194,7 @@ func (v Routed) redirectICMP(r rules, chain string) {
 	}
 }
 
-// sendCopies sends the copies that the holder has made of its packets out by this host's uplink.
+// sendCopies adds the rules for the holder's copies. They arrive over the segment, and this host sends them on by its own uplink.
 func (l Layout) sendCopies(r rules, segmentIn string, v Routed) {
 	chain, ip := r.chain(v.name(outbound), wire.Hook{}), v.ip()
 	isCopy := wire.All(wire.DstMAC.Is(wire.MAC(l.AllGateways)), wire.EtherTypeIs(ip))

@@ -20,7 +20,7 @@ type Layout struct {
 	VIPs         []Routed
 	Device       string   // the segment's VXLAN device
 	SegmentIndex int      // the interface index of Device
-	Underlays    []string // the interfaces by which packets may arrive
+	Underlays    []string // the host's real interfaces, on which the network may deliver packets
 	// HealthPort is a TCP port at the VIPs that is never relayed, so that only the holder answers there; 0: none.
 	HealthPort uint16
 	TunnelPort uint16
@@ -28,8 +28,8 @@ type Layout struct {
 	// The rest is for cloud VIPs, which a cloud's API moves between the gateways. For those the nodes join the segment too.
 	MAC, AllGateways net.HardwareAddr                // this host's MAC on the segment, and the gateways' multicast MAC
 	Nodes            map[netip.Addr]net.HardwareAddr // the other hosts on the segment, by each of their addresses
-	Headerless       []string                        // the underlays without Ethernet headers
-	// NoOtherGateway is true without another gateway. The rules must then send nothing to AllGateways: the device has no FDB
+	Headerless       []string                        // the underlays without Ethernet headers, such as WireGuard's
+	// NoOtherGateway is true if this is the only gateway. The rules must then send nothing to AllGateways: the device has no FDB
 	// entry for that MAC, and would flood the packet to every node.
 	NoOtherGateway bool
 }
@@ -37,8 +37,9 @@ type Layout struct {
 // Routed is a routed VIP.
 type Routed struct {
 	vip.VIP
-	// A cloud needs time to move a VIP to a new holder. If Exit is set, the holder meanwhile copies its outgoing packets to the
-	// other gateways, which send them on, each by its own Exit.
+	// Exit is for the seconds after a failover in which a cloud still accepts the VIP's outgoing packets only from the old
+	// holder. If Exit is set, the new holder meanwhile copies those packets to the other gateways. Each of them sends the copies
+	// to the partners by its own Exit.
 	Exit *Exit
 }
 
@@ -115,9 +116,9 @@ func (l Layout) buildTable(tx *wire.Transaction) {
 		tx.AddSet(routedRelayTable, settledSetOf(a))
 	}
 	if l.hasCloud() {
-		l.addNodes(tx)
+		l.addNodes(tx) // the map from each node's address to its MAC
 	}
-	addSplitChains(tx, routedRelayTable)
+	addSplitChains(tx, routedRelayTable) // for the end of the GRO detour: see relayInbound
 	for _, v := range l.VIPs {
 		for _, kind := range []string{sent, received, outbound} {
 			tx.AddCounter(routedRelayTable, v.name(kind), wire.Counts{})
@@ -131,13 +132,15 @@ func (l Layout) buildTable(tx *wire.Transaction) {
 	segment := r.chain("segment-in", ingress.On(l.Device))
 	l.dispatch(r, segment, fromSegment, func(v Routed) netip.Addr { return v.Addr })
 	if l.hasCloud() {
-		l.relayOutbound(r, segment)
+		l.relayOutbound(r, segment) // the copies of outgoing packets: see Routed.Exit
 	}
 }
 
-// dispatch sends the packets of each VIP to its chain of a kind. Other packets cost one lookup. destination returns the address
-// by which a VIP's packets are recognized. On an underlay that is Routed.Source, because a cloud may have translated the VIP to a
-// private address of this host.
+// dispatch adds rules to a base chain that send each VIP's packets on to that VIP's own chain. kind says which: fromNetwork or
+// fromSegment. Other packets cost one lookup.
+//
+// destination returns the address by which a VIP's packets are recognized. On an underlay that is Routed.Source, the VIP's SNAT
+// address, because a cloud may have translated the VIP to a private address of this host.
 func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) netip.Addr) {
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 		chains := map[string]string{}
@@ -151,15 +154,16 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 			r.add(chain, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.EtherTypeIs(ip), wire.GotoBy(chains, ip.Dst()))
 		}
 	}
-	l.relayBlocks(r, chain, kind)
+	l.relayBlocks(r, chain, kind) // a block is a CIDR of further egress IPs that moves with a VIP
 }
 
 // relayInbound adds the chains for the packets to one VIP.
 func (l Layout) relayInbound(r rules, v Routed) {
 	ip := wire.EtherTypeIs(v.ip())
 	toHolder := r.chain(v.name(sent), wire.Hook{})
-	// Tunnel packets first take a detour that undoes GRO (grosplit.go), and return in splitChain. The detour overwrites the skb
-	// priority. In a cloud, a partner's packet has a tag in that field (cloud.go), so a tagged packet skips the detour.
+	// The kernel cannot send a tunnel packet that GRO has merged. So tunnel packets first take a detour through lo that splits
+	// them (toSplit), and are forwarded when they return in splitChain (fromSplit). The detour overwrites the skb priority. In a
+	// cloud, that field "tags" a partner's relayed packet (cloud.go), so a tagged packet skips the detour.
 	r.add(toHolder, wire.Count(v.name(sent)), isNotTagged, toSplit(v.Addr, l.TunnelPort))
 	r.add(toHolder, wire.Forward(v.Addr, l.SegmentIndex))
 	r.add(splitChain, fromSplit(v.Addr, l.SegmentIndex))

@@ -30,8 +30,8 @@ type RoutedRelay struct {
 	nft      *nft.TableReconciler
 	applied  Layout    // the VIPs, nodes and interfaces that the table was last written for
 	compared time.Time // when the table was last compared with the kernel
-	// leaving and settled mirror two nftables sets, whose elements change without a new Layout. syncTable needs them to rebuild
-	// the table.
+	// leaving and settled are copies of two nftables sets, whose elements change between calls of Apply. syncTable needs them to
+	// rebuild the table.
 	leaving map[netip.Addr]time.Time // the addresses that this host is giving up (StartRelaying), each with its expiry
 	settled map[netip.Addr]bool      // the SNAT addresses of the cloud VIPs that the cloud delivers here (SetSettled)
 }
@@ -114,7 +114,7 @@ func (s *RoutedRelay) syncTable(l Layout) error {
 	for addr := range s.settled {
 		tx.AddElements(routedRelayTable, settledSetOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
-	if _, err := s.nft.Keep(&tx); err != nil {
+	if _, err := s.nft.Keep(&tx); err != nil { // Keep commits only what differs from the kernel
 		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", routedRelayTable, l.kernelRequirements(), err)
 	}
 	s.applied = l
@@ -122,9 +122,9 @@ func (s *RoutedRelay) syncTable(l Layout) error {
 	return nil
 }
 
-// leavingFor is how long StartRelaying stays in effect. That is long enough for the address to be removed, after which its
-// packets are relayed anyway. It is short, so that the element has usually expired when the VIP returns, and StopRelaying needs
-// no transaction.
+// leavingFor is how long StartRelaying keeps an address in the nftables set. That is long enough for the address to be removed
+// from the host, after which its packets are relayed anyway. It is also short: by the time the VIP returns, the set element has
+// usually expired, so that StopRelaying need not delete it.
 const leavingFor = 2 * time.Second
 
 // StartRelaying starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
@@ -132,6 +132,7 @@ const leavingFor = 2 * time.Second
 func (s *RoutedRelay) StartRelaying(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The last argument of SetElement says whether to add the element (true) or to delete it.
 	err := s.nft.SetElement(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingFor}, true)
 	s.leaving[addr] = time.Now().Add(leavingFor)
 	return err
@@ -150,9 +151,9 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 	return nil
 }
 
-// SetSettled records whether the cloud delivers a VIP to this host, its holder. Until it does, the cloud accepts the VIP's
-// outgoing packets only from another gateway, so the holder copies them to all others. settled stops that copying, and false
-// restarts it. source is the address that this host SNATs to.
+// SetSettled records whether a VIP is "settled": the cloud has moved it to this host, its holder. Until then, the cloud accepts
+// the VIP's outgoing packets only from the gateway that it still assigns the VIP to. So the holder copies those packets to all
+// other gateways while the VIP is not settled. source is the address that this host SNATs to.
 func (s *RoutedRelay) SetSettled(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

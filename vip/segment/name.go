@@ -10,19 +10,21 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// The segment is the VXLAN network for routed VIPs, which move by BGP or by a cloud's API. Cilium gives all pods of a node the
-// smallest MTU of the devices that it attaches to. On a node with Cilium, the segment's VXLAN device therefore gets a name that
-// Cilium ignores, as the tunnel's device does. The gateway and the agent share the device and restart at different times, so an
-// existing device usually keeps its name.
+// The segment is the VXLAN network for routed VIPs, which move by BGP or by a cloud's API. Its device has one of two names:
+//   - Normally it is vip.SegmentDevice.
+//   - On a node with Cilium it is vip.HiddenSegmentDevice, a name that Cilium ignores. Cilium would otherwise lower the MTU of
+//     all the node's pods, because it gives them the smallest MTU of the devices that it attaches to.
+//
+// The gateway and the agent share the device and restart at different times, so an existing device usually keeps its name.
 
 // ChooseName chooses the name of the segment's device, and sets it as the Interface of the routed VIPs.
 func ChooseName(vips []vip.VIP, tunnelDevice string) {
 	name := vip.SegmentDevice
 	switch link, err := Find(); {
 	case needsBGPSpeaker(vips): // keeps the default name
-	case err == nil:
+	case err == nil: // if the device exists
 		name = link.Attrs().Name
-	case strings.HasPrefix(tunnelDevice, tunnel.CiliumIgnoredPrefix): // the tunnel device's name shows that the node has Cilium
+	case strings.HasPrefix(tunnelDevice, tunnel.CiliumIgnoredPrefix): // the tunnel device has such a name if the node has Cilium
 		name = vip.HiddenSegmentDevice
 	}
 	for i := range vips {

@@ -17,14 +17,14 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
-// underlays finds the host's uplinks for the segment, the VXLAN network between the gateways. An underlay is an interface on
-// which the segment's packets, or partners' packets, may arrive. Once found, it stays an underlay for as long as it exists,
-// because packets keep arriving on it while its routes are withdrawn.
+// underlays finds the interfaces that lie under the segment, the VXLAN network between the gateways. An underlay (or uplink) is
+// an interface on which the segment's packets, or partners' packets, may arrive. Once found, it stays an underlay for as long as
+// it exists, because packets keep arriving on it while its routes are withdrawn.
 type underlays struct {
 	links           *netlink.Handle
 	found           map[int]bool // the indexes of the interfaces found so far
 	lastDefaultScan time.Time    // when all interfaces were last checked for a default route
-	// scanIsCurrent is true from that check until a link or a default route changes.
+	// scanIsCurrent is true if no link and no default route has changed since lastDefaultScan.
 	scanIsCurrent atomic.Bool
 
 	headerless []string // the underlays without Ethernet headers, as of the last find
@@ -43,16 +43,18 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 	// The routes to these destinations are looked up below. DefaultRouteProbe is an address whose lookup finds the default route.
 	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(cfg.Local.Is6()))
 	for _, v := range cfg.VIPs {
+		// A gateway uses the interface that --vip names, if there is one. An agent always uses the default route.
 		if v.Uplink == "" || cfg.Program == Agent {
 			destinations = append(destinations, uplink.DefaultRouteProbe(v.Addr.Is6()))
 		} else if link, err := u.links.LinkByName(v.Uplink); err == nil {
 			u.found[link.Attrs().Index] = true
 		}
 	}
-	// Listing all default routes is costly. Do it at most once in verifyEvery, and only after a change.
+	// A lookup finds only the best default route. Finding the others takes a scan of all default routes, which is costly. So scan
+	// at most once in verifyEvery, and only after a change.
 	scanDefaults := time.Since(u.lastDefaultScan) >= verifyEvery && !u.scanIsCurrent.Swap(true)
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
-		for _, hop := range uplink.Hops(to, 0) {
+		for _, hop := range uplink.Hops(to, 0) { // 0: through any interface
 			u.found[hop.Index] = true
 		}
 		if scanDefaults && to == uplink.DefaultRouteProbe(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
@@ -76,6 +78,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			delete(u.found, index)
 		case err != nil:
 			return nil, 0, fmt.Errorf("read interface %d: %w", index, err)
+		// Leave out lo, dummy devices and Sallyport's own devices.
 		case link.Attrs().Flags&net.FlagLoopback == 0 && link.Type() != "dummy" && !uplink.IsOurs(link):
 			names, mtu = append(names, link.Attrs().Name), min(mtu, link.Attrs().MTU)
 			if link.Attrs().EncapType != "ether" {

@@ -12,14 +12,16 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Watch calls changed when the kernel may have lost a part of the segment, which the next Apply restores. It returns
-// when ctx is done.
+// Watch follows the segment: the VXLAN network that joins gateways without a common layer 2 network. It calls changed when the
+// kernel may have lost a part of it, such as an address or an FDB entry. The next Apply restores that part. Watch returns when
+// ctx is done.
 func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, changed func()) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	watchers.Go(func() {
+		// These are changes of interfaces, removals of addresses and FDB entries, and changes of interfaces' settings.
 		for range h.Changes(ctx, layer2.Links|layer2.Removals|layer2.LinkLosses|layer2.Settings) {
-			s.stale.Store(true)
+			s.stale.Store(true) // make the next Apply compare the addresses and FDB entries
 			changed()
 		}
 	})
@@ -30,7 +32,7 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 		}
 	})
 	return s.nft.Watch(ctx, log, func(string) {
-		s.guardStale.Store(true)
+		s.guardStale.Store(true) // the same for the nftables rules that guard the segment's UDP port
 		changed()
 	})
 }
@@ -49,14 +51,14 @@ func (s *Segment) Pending() (tables []netfilter.Pending, device []string) {
 		note("is missing or down")
 		return tables, device
 	}
-	for _, f := range s.faults(link) {
+	for _, f := range s.faults(link) { // the settings of the device that are wrong
 		note("%s", f.text)
 	}
 	addrs, _ := s.missingAddresses(link) // Apply reports a failure to read
 	for _, p := range addrs {
 		note("lacks the address %s", p)
 	}
-	have, err := s.entries(link.Attrs().Index)
+	have, err := s.entries(link.Attrs().Index) // FDB entries
 	wanted := s.wantedEntries(s.members)
 	for _, e := range have {
 		delete(wanted, e)

@@ -17,8 +17,8 @@ type Host struct {
 	// Interfaces are the interfaces of the VIPs that the host may hold. The value is "" for a routed (BGP or cloud) VIP that may
 	// use any interface.
 	Interfaces map[netip.Addr]string
-	// PendingInterfaces are the named interfaces of the VIPs that the host cannot hold yet. When such an interface appears, the
-	// gateway may start to hold its VIP before the tables are planned again.
+	// PendingInterfaces are the interfaces that --vip names for the VIPs that the host cannot hold yet. They matter because, once
+	// such an interface appears, the gateway may get its VIP before the tables are planned again.
 	PendingInterfaces map[netip.Addr]string
 	// ConfiguredRouters are the next hops from the option gateway= of --vip, by VIP. They take precedence over the host's own
 	// routes.
@@ -44,8 +44,8 @@ func (h Host) inSubnet(iface string, dst netip.Prefix) bool {
 	return slices.ContainsFunc(h.Subnets[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
 }
 
-// Stray is a misrouted destination: its packets leave by another interface than the VIP's, because no route to it can use that
-// interface. OutInterface is the interface that they use, or "" if the host has no route to it.
+// Stray is a destination whose packets do not leave by the VIP's interface, because no kernel route to it can use that interface.
+// OutInterface is the interface that they use instead, or "" if the host has no route to the destination.
 type Stray struct {
 	Route        string // the EgressRoute's name
 	VIP          netip.Addr
@@ -58,14 +58,15 @@ type Stray struct {
 	NoneRoutable   bool // the host has no route to any part of any destination of the EgressRoute
 }
 
-// Plan returns the shared table's kernel routes to the EgressRoutes' destinations in one address family. If two EgressRoutes
-// have the same destination, the first by precedence decides. After these come the routes to the clients of inbound connections:
-// see callerRoutes. Plan returns no routes if the host's own already use the right interfaces.
+// Plan returns the shared table's kernel routes in one address family. They lead to the EgressRoutes' destinations, and then to
+// the clients of inbound connections (see callerRoutes). If two EgressRoutes have the same destination, the first by precedence
+// decides. If the host's own routes already use the right interfaces, Plan returns none.
 func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	t, strays := planDestinations(plan, h)
 	if !slices.ContainsFunc(t.routes, func(w Route) bool { return w.Interface != "" }) {
 		return nil, strays
 	}
+	// Leave the destinations' exceptions, and the cluster's own CIDRs (plan.Excluded), to the host's own routes.
 	for _, e := range slices.Concat(t.except, plan.Excluded) {
 		t.add(Route{Dst: e.Masked()}, "")
 	}
@@ -90,7 +91,7 @@ func (t *table) add(w Route, outIface string) {
 // planDestinations plans the routes to the destinations, and to the inbound clients, of the VIPs in h.Interfaces.
 func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	t = &table{outIfaces: map[netip.Prefix]string{}}
-	routes := plan.RoutesByVIP()
+	routes := plan.RoutesByVIP() // an EgressRoute with several VIPs appears once for each
 	for i, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
 		iface, holdable := h.Interfaces[r.VIP()]
 		if !holdable {
@@ -107,7 +108,7 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				t.except = append(t.except, d.Except...)
 			}
 			outIface, alreadyPlanned := t.outIfaces[dst] // by an earlier EgressRoute
-			for _, sample := range d.Samples() {
+			for _, sample := range d.Samples() {         // one or two addresses of the CIDR
 				if !alreadyPlanned && outIface == "" {
 					outIface = h.OutInterface(sample)
 				}
@@ -122,7 +123,7 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			case alreadyPlanned || !router.IsValid(): // the wrong interface, and no route of ours can correct that
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, OutInterface: outIface})
 				t.add(Route{Dst: dst}, outIface)
-			case h.inSubnet(iface, dst): // not via the router: it would miss the replies, and may be stateful
+			case h.inSubnet(iface, dst): // send directly: a stateful router would not see the replies
 				t.add(Route{Dst: dst, Interface: iface}, iface)
 			default:
 				t.add(Route{Dst: dst, Interface: iface, Via: router}, iface)
@@ -134,8 +135,8 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				}
 			}
 		}
-		// An EgressRoute is NoneRoutable if the host has no route even to a part of any of its destinations. The pseudo routes of
-		// callerRoutes, which come after len(routes), never are.
+		// An EgressRoute is NoneRoutable if the host has no route even to a part of any of its destinations. From i ==
+		// len(routes) on, r is one of callerRoutes, and those are never NoneRoutable.
 		noneRoutable := i < len(routes) && len(unroutable) == len(r.Destinations) &&
 			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
 		for _, dst := range unroutable {
@@ -178,6 +179,7 @@ func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (replyRoutes
 	return replyRoutes
 }
 
+// containsClusterAddr reports whether the CIDR contains a pod (plan.Members, sorted) or a node (plan.Peers).
 func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) })
 	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)

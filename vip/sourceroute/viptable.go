@@ -46,14 +46,16 @@ func (h Host) soleConfiguredRouter(iface string) (sole netip.Addr) {
 }
 
 // NeedVIPTables reports whether each VIP needs its own routing table, because the shared table cannot serve all VIPs. shared has
-// the routes of that table. For VIPs on several networks the result does not depend on the EgressRoutes, so that no tenant's edit
-// changes how another tenant's packets are routed.
+// the routes of that table.
+//
+// If the VIPs are on several networks, the answer is true whatever the EgressRoutes say. So one tenant's edit does not change how
+// another tenant's packets are routed.
 func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	exits := map[exit]bool{}
+	// PendingInterfaces has the VIPs that this host cannot hold yet, because their interface is not ready.
 	for vip, iface := range h.PendingInterfaces {
-		// The VIP waits for its interface. If that interface has no subnet yet, this host may get the VIP as soon as it has one,
-		// before the routes for it are added. In that time, only a table of its own keeps the VIP's packets from leaving by
-		// another interface.
+		// If the interface has no subnet yet, this host may take the VIP as soon as it gets one, before the tables are planned
+		// again. Until then, only a table of its own keeps the VIP's packets from leaving by another interface.
 		if iface != h.Default && len(h.Subnets[iface]) == 0 {
 			return true
 		}
@@ -88,13 +90,16 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	return false
 }
 
-// MayLeaveByWrongInterface reports whether a VIP's packets could leave by another interface when the shared table has no route
-// for them. That happens when a connection lasts after its destination has been removed from the EgressRoute, and when the VIP's
-// interface goes down. A table for each VIP costs every packet of the host some ip rules, so a host with a single uplink does
-// without them.
+// MayLeaveByWrongInterface reports whether the host's own routes could send a VIP's packets out of another interface. Those
+// routes apply whenever the shared table has no route for a packet, which happens in two cases:
+//   - A connection lasts after its destination has been removed from the EgressRoute.
+//   - The VIP's interface goes down.
+//
+// A table for each VIP would prevent that. But it adds ip rules that every packet of the host must pass, so a host with a single
+// uplink does without.
 func MayLeaveByWrongInterface(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
-		// The host's routes can go wrong for a VIP with gateway=, for one that is not on the default route's interface, and if
+		// The host's routes can be wrong in three cases: the VIP has gateway=, it is not on the default route's interface, or
 		// several interfaces have a router.
 		if iface != "" && (h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
 			return true
@@ -151,10 +156,11 @@ func sharedTableOmitsPartners(plan cluster.Plan) bool {
 	return false
 }
 
-// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. The routes ignore a
-// destination's except list, because the nftables rules have already dropped such packets. They also cover the addresses outside
-// all destinations, because a connection can last after its destination has been removed. The Strays are the destinations that
-// cannot leave by the VIP's interface.
+// PlanVIPTable returns the routes for one VIP's own table, as if no other VIP had an EgressRoute. It also returns the
+// destinations that cannot leave by the VIP's interface (Stray).
+//
+// The routes ignore a destination's except list, because the nftables rules have already dropped such packets. They also cover
+// the addresses outside all destinations, because a connection can last after its destination has been removed.
 func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) {
 	// If the VIP has no router, and is not on the default route's interface, it borrows the gateway= of the other VIPs on its
 	// interface.
@@ -168,7 +174,8 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 	if !e.router.IsValid() {
 		return nil, strays
 	}
-	// A Route without an interface is a throw route: it leaves the destination to the host's own routes.
+	// Give each stray a throw route, which is a Route without an Interface. It leaves the destination to the host's own routes.
+	// The second argument of t.add is the interface that the packets will use.
 	for _, s := range strays {
 		t.add(Route{Dst: s.Dst}, s.OutInterface)
 	}
@@ -190,16 +197,17 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 			}
 		}
 	}
-	// With src_valid_mark, the reverse-path filter looks the host's own pods up in this table, so they need throw routes: see
-	// tunnel.Config.reversePathRule.
+	// Give the host's own pods throw routes. With the sysctl src_valid_mark, the reverse-path filter looks their addresses up in
+	// this table: see tunnel.Config.reversePathRule.
 	for _, pod := range h.Pods {
 		t.add(Route{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
 	}
 	return withoutNeedlessThrows(t.routes), strays
 }
 
-// withoutNeedlessThrows removes the throw routes (those without an interface) that are not an exception from a wider route. They
-// would do harm in IPv6, where the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
+// withoutNeedlessThrows keeps a throw route (one without an interface) only if a wider route of the table would otherwise match.
+// The others would do harm in IPv6, where the fast path's lookup ends at a throw route (net/ipv6/fib6_rules.c,
+// fib6_rule_action_alt).
 func withoutNeedlessThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {

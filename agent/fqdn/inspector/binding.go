@@ -23,12 +23,13 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 		_, some := bindingOf(rr)
 		hints = append(hints, some...)
 	}
-	// A query for a non-default port has labels such as _8443._https before the hostname (RFC 9460, 2.3).
+	// A query for a non-default port has labels such as _8443._https before the hostname (RFC 9460, 2.3). host lacks them.
 	host := chain[0]
 	for strings.HasPrefix(host, "_") {
 		_, host, _ = strings.Cut(host, ".")
 	}
-	matches := c.match(chain) // the routes' FQDN destinations that the name belongs to
+	// Find the routes' FQDN destinations that the name belongs to. If there are none, try the name without those labels.
+	matches := c.match(chain)
 	if len(matches) == 0 && host != chain[0] {
 		matches = c.match([]string{host})
 	}
@@ -46,16 +47,17 @@ func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSe
 //     response's CNAME chain do not count as other names.
 //   - One of its hints is an address that the node's rules neither steer nor block.
 func (c *inspection) correctBindings(set *addressSet) {
+	// set.owner and set.kind are the records' DNS name and type. signed means that they have a DNSSEC signature.
 	isSafe, chain, signed := c.safeToOffer(set.matches), c.chainFromQuestion(), c.signed(set.owner, set.kind)
-	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
+	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR { // returning nil removes the record
 		target, hints := bindingOf(rr)
 		leadsToOtherName := target != "" && target != set.matches[0].name && !slices.Contains(chain, target)
 		if leadsToOtherName || slices.ContainsFunc(hints, func(a netip.Addr) bool { return !isSafe(a) }) {
 			c.unsafe = true // the response must not be delivered unchanged
 			return nil
 		}
-		// The node rejects connections in a family in which the route has no VIP, so remove such a hint too. That is only a
-		// convenience, and so not worth breaking a DNSSEC signature.
+		// Also remove the record if a hint is of an address family in which the route has no VIP, because the node would reject
+		// that connection. This is only a convenience, and so not worth breaking a DNSSEC signature.
 		if !signed && slices.ContainsFunc(hints, func(a netip.Addr) bool { return !c.hasVIPForFamily(set.matches, a) }) {
 			return nil
 		}
@@ -63,7 +65,7 @@ func (c *inspection) correctBindings(set *addressSet) {
 	})
 }
 
-// bindingOf returns the target of an SVCB or HTTPS record, "" for the record's own name, and its address hints.
+// bindingOf returns the target and the address hints of an SVCB or HTTPS record. The target is "" if it is the record's own name.
 func bindingOf(rr dns.RR) (target string, hints []netip.Addr) {
 	binding, is := rr.(*dns.SVCB)
 	if https, isHTTPS := rr.(*dns.HTTPS); isHTTPS {

@@ -16,10 +16,12 @@ import (
 // node's rules send its packets through the VIP, or block them because the route has no VIP of that family. The rules have only
 // the addresses that the VIP's holder has found by its own lookup. A connection to any other address would bypass the VIP.
 //
-// c.names.Steered returns a hostname's cache entry, with the addresses that the rules have. A match is a route's FQDN destination
-// that the response belongs to. An addressSet is the response's A or AAAA records of one DNS name, their owner.
+// These names recur:
+//   - A match pairs a route with the hostname by which the response belongs to it. Several routes can match one response.
+//   - An addressSet is the response's A or AAAA records of one DNS name, which is called their owner.
+//   - c.names.Steered returns a hostname's cache entry (record), with the addresses that the rules have.
 
-// safeToOffer returns a function that reports whether an address is safe for all of the matches.
+// safeToOffer returns a function that reports whether an address is safe for every matching route.
 func (c *inspection) safeToOffer(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*dnscache.Name, len(matches))
@@ -35,7 +37,7 @@ func (c *inspection) safeToOffer(matches []match) func(netip.Addr) bool {
 				namesWithAddr = append(namesWithAddr, m.name)
 			}
 		}
-		// Every match must have the address, by its hostname or by a CIDR of its route.
+		// Every matching route must cover the address, by its hostname or by one of its CIDRs.
 		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(namesWithAddr, m.name) && !m.coveredByCIDR(addr) })
 	}
 }
@@ -60,11 +62,12 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 		c.fillTruncated(set, replacements)
 		return
 	}
-	// unconfirmed is the last address that was unsafe. inVIPFamily counts the records that are not removed for their family, and
-	// kept counts those that stay or are replaced.
+	// unconfirmed is the last address that was unsafe. inVIPFamily counts the records that pass the test of their address family
+	// below. kept counts those of them that stay or are replaced.
 	var unconfirmed netip.Addr
 	var kept, inVIPFamily int
 	signed := c.signed(set.owner, set.kind)
+	// edit replaces each record by the function's result, and removes it if that is nil.
 	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
 		addr, _ := lookup.AddressOf(rr)
 		c.unsafe = c.unsafe || !safeToOffer(addr) // if set, the original response must not be delivered
@@ -110,7 +113,7 @@ func (c *inspection) rewriteAddresses(set *addressSet) {
 func (c *inspection) hideUnknownTargets(set *addressSet) {
 	m := set.matches[0]
 	record := c.names.Steered(m.route.VIP(), m.name)
-	if record.HasTargets(m.chain[1:]) {
+	if record.HasTargets(m.chain[1:]) { // m.chain is the hostname, followed by its CNAME targets
 		return
 	}
 	// If the cache has no address for the name, the chain stays in two cases:
@@ -121,8 +124,10 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 		return
 	}
 	c.unsafe = true
+	// Without any cached address, the answer would end up empty, and the resolver would not ask again. So a CNAME or A query
+	// gets SERVFAIL, unless the response is truncated. Other types, including AAAA, get the empty answer.
 	if kind := c.Question[0].Qtype; noCachedAddrs && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
-		c.fail() // an empty answer would keep the resolver from asking again
+		c.fail()
 		return
 	}
 	for _, name := range m.chain[:len(m.chain)-1] {

@@ -29,7 +29,7 @@ const (
 // route.
 type Findings struct {
 	mu          sync.Mutex
-	unconfirmed map[hostKey]finding // a pod was given an address that the holder does not find
+	unconfirmed map[hostKey]finding // a DNS response had an address that the holder does not find
 	tooDeep     map[hostKey]finding // a name has more labels than a * wildcard matches
 }
 
@@ -69,9 +69,9 @@ func (f *Findings) record(m match, from source, o outcome) {
 		return
 	}
 	next := finding{name: m.name, from: from, first: now, last: now, outcome: o}
-	// If the same server disagreed about this name before, keep the earlier start time. But start anew if the holder has found
-	// new addresses since then. Such a name, like a CDN's, merely has other addresses in each answer, and the servers do not
-	// disagree.
+	// If the same server has disagreed about this name before, keep the earlier start time. The exception is a name for which the
+	// holder has found new addresses since then. Its addresses change from one answer to the next, as on a CDN, so the two
+	// servers do not really disagree.
 	if seenBefore && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
 		next.first = before.first
 	}
@@ -98,7 +98,8 @@ func (f *Findings) noteTooDeep(hosts []fqdnDestination, name string) {
 	f.tooDeep[hostKey{hosts[i].route.Name, hosts[i].Host}] = finding{name: name, last: time.Now()}
 }
 
-// Problems report the names for which a pod's DNS server and the gateways' disagree.
+// Problems report the names on which two DNS servers disagree: the one that a pod uses, and the one that the gateways use. If the
+// pod still got some address, the disagreement must have lasted for disagreeFor.
 func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problems []cluster.Problem) {
 	for key, found := range f.pruneAndCopy(&f.unconfirmed, routes) {
 		result := "so the pod got no address"

@@ -23,7 +23,7 @@ const (
 	MostHeld, mostHeldForPod = 2048, 256
 )
 
-// Names gives access to the node's copy of the hostnames' addresses, which the holders resolve. An address is "steered" once
+// Names is the node's copy of the hostnames' addresses, which the holders resolve. An address is "steered" once
 // the node's rules send the connections to it into the tunnel.
 type Names interface {
 	// Steered returns a name's record with the addresses that are steered to the VIP, or nil.
@@ -71,7 +71,7 @@ type Verdict struct {
 
 // Inspect judges a response from a server to a pod. It may wait for holdTimeout.
 func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, message []byte) Verdict {
-	hosts, known := in.view.Load().hostsOf(pod)
+	hosts, known := in.view.Load().hostsOf(pod) // see the fields of inspection
 	r := parse(message)
 	if len(hosts) == 0 || r == nil {
 		return Verdict{}
@@ -96,7 +96,8 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 			// Keep the addresses that are not steered from reaching the pod.
 			c.rewriteAddresses(set)
 		case dns.TypeHTTPS, dns.TypeSVCB:
-			// Remove the records that would lead the client to another name, or to an address that is not steered.
+			// These records are service bindings (RFC 9460). Remove those that would lead the client to another name, or to an
+			// address that is not steered.
 			c.correctBindings(set)
 		}
 	}
@@ -157,6 +158,7 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 		}
 		sets[i].addrs = append(sets[i].addrs, addr)
 	}
+	// Add the sets for responses that have no address records, or that have service bindings.
 	switch chain, kind := c.chainFromQuestion(), c.Question[0].Qtype; {
 	case c.Rcode != dns.RcodeSuccess:
 	case kind == dns.TypeHTTPS || kind == dns.TypeSVCB:
@@ -172,7 +174,8 @@ func (c *inspection) addressSets() (sets []*addressSet) {
 }
 
 // match returns the FQDN destinations that a CNAME chain belongs to. It first looks for destinations that match one of the
-// chain's names. If there are none, it looks for destinations whose own CNAME chain leads to one of those names.
+// chain's names. If there are none, the pod may have asked for a destination's CNAME target directly. So it then looks for
+// destinations that are known to lead to one of those names.
 func (c *inspection) match(chain []string) []match {
 	found := matchHosts(c.hosts, chain)
 	for i := range found {
@@ -186,7 +189,7 @@ func (c *inspection) match(chain []string) []match {
 	}
 	switch {
 	case len(found) == 0 && c.known:
-		// Nothing matches. Record it if the name has too many labels for a * wildcard, but ** would match it.
+		// Record a likely mistake in the route: *.example does not match a.b.example, but **.example would.
 		c.Findings.noteTooDeep(c.hosts, chain[0])
 	case len(found) > 0 && found[0].name != chain[0] && chain[0] == c.question():
 		// The pod has asked for a name that no route lists, and that name leads to a route's hostname.

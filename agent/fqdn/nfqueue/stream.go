@@ -13,10 +13,12 @@ import (
 	"github.com/sallyport/sallyport/agent/fqdn/inspector"
 )
 
-// This file handles DNS over TCP. It reassembles the server's messages from the queued segments, and passes each to the
-// inspector. The inspector may ask to replace a message. It calls a message "unsafe" if the pod must not get the original, for
-// example because the node does not send one of its addresses through the VIP yet. A replacement is written in place, so that
-// no sequence number shifts. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
+// This file handles DNS over TCP. It reassembles the server's messages from the segments that the NFQUEUE delivers, and passes
+// each message to the inspector. The inspector may return a replacement, which is written in place, so that no sequence number
+// shifts.
+//
+// The inspector marks a message "unsafe" if the pod must not get the original. For example, the node may not send one of its
+// addresses through the VIP yet. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
 
 const (
 	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream
@@ -51,8 +53,8 @@ type stream struct {
 	partial  []byte          // the start of an incomplete message, from its length field on
 	lastDone <-chan struct{} // closed when the last segment has its verdict
 
-	// The remaining fields belong to the function that receive returns. The call for each segment waits for that of the
-	// previous one.
+	// stream.receive returns a closure for each segment, and only those closures use the remaining fields. They need no lock,
+	// because each closure waits for that of the previous segment (lastDone) before it uses them.
 	//
 	// oldestSeq is the lowest sequence number that may still be retransmitted. Earlier bytes were not inspected, or their
 	// replacement is forgotten, so a segment with such bytes resets the connection.
@@ -108,8 +110,9 @@ func (all *streams) sweep(now time.Time) {
 	})
 }
 
-// receive takes a segment, and returns the work that inspects the messages that it completes. A resolver cannot use a
-// message before its last byte, so the earlier segments pass at once.
+// receive takes a segment, and returns a closure that the caller must run. The closure inspects the messages that the segment
+// completes, and then gives the segment's verdict. A segment that completes no message passes without inspection, because a
+// resolver cannot use a message before its last byte.
 func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspector.Verdict) func(context.Context, deliver) {
 	// The stream has missed its beginning if the connection is older than this process, or was idle and forgotten. It then
 	// synchronises at a segment that looks like the start of a response.
@@ -117,7 +120,7 @@ func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspect
 	if resyncs {
 		s.nextSeq, s.synced = p.dataSeq(), true
 	}
-	synced, inOrder := s.synced, int32(s.nextSeq-p.dataSeq()) >= 0
+	synced, inOrder := s.synced, int32(s.nextSeq-p.dataSeq()) >= 0 // in order: no gap before this segment
 	var messages []message
 	if synced && inOrder {
 		messages = s.splitMessages(p)
@@ -199,8 +202,8 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 	return p.withPayload(payload)
 }
 
-// beginsResponse reports whether a segment can be the beginning of a DNS response: a length alone, or one before a header with
-// the QR bit, the opcode QUERY and one question.
+// beginsResponse reports whether a segment can be the beginning of a DNS response. It must hold either the 2-byte length field
+// alone, or that field and then a DNS header with the QR bit, the opcode QUERY and one question.
 func beginsResponse(payload []byte) bool {
 	return len(payload) == lengthSize || len(payload) >= lengthSize+6 && payload[lengthSize+2]&0xf8 == 0x80 && be.Uint16(payload[lengthSize+4:]) == 1
 }

@@ -44,14 +44,14 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	// OlderConnectionsFile passes unfinished work on to the next agent. When a route gains a hostname, a pod may already have
-	// connections to it, which bypass the VIP. The file exists until those are dealt with. It may be "".
+	// When a route gains a hostname, a pod may already have connections to it, which bypass the VIP. OlderConnectionsFile exists
+	// until those older connections are dealt with, so that a restarted agent can finish the work. It may be "".
 	OlderConnectionsFile string
 	Marks                tunnel.Marks
 	MarkOf               ctmark.Reader                     // reads the agent's ct mark of an entry
 	PodOf                func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
 	EventsHidden         func() bool                       // reports whether other software keeps conntrack events from showing leaks
-	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
+	// Observers get each new entry of a selected pod, and each entry of conntrack zone 0 that a search reads.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catcher // the BPF programs for Cilium; may be nil
 	Log       *slog.Logger
@@ -93,14 +93,15 @@ func (l *Searcher) Expect(plan cluster.Plan) {
 // Close ends the subscription to events.
 func (l *Searcher) Close() { _ = l.suspects.subscribe(cluster.Plan{}) }
 
+// drain reads the pending conntrack events, and keeps their suspects for the next search.
 func (l *Searcher) drain() {
 	l.searchMu.Lock()
 	defer l.searchMu.Unlock()
-	l.suspects.drain(sync.OnceValue(l.Begin))
+	l.suspects.drain(sync.OnceValue(l.Begin)) // Begin copies the detector's state, so it is called only if an event needs that
 }
 
-// Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack can do a sweep: it
-// deletes the entries that alsoSweep.Stale reports. The zero Scope deletes nothing.
+// Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack can also do a sweep, which
+// deletes outdated entries: those for which alsoSweep.Stale returns true. The zero Scope deletes nothing.
 func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 	l.searchMu.Lock()
 	defer l.searchMu.Unlock()
@@ -110,8 +111,8 @@ func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 		}
 	}()
 	search := l.Begin()
-	// Read the pending conntrack events, and check ct marks. Skip that during a sweep, because new pods are waiting for the
-	// sweep to end. Also skip it if the node has no selected pod (Idle).
+	// Read the pending conntrack events, and check on a sample whether other software clears the agent's ct marks. Skip both
+	// during a sweep, because new pods are waiting for it to end. Also skip them if the node has no selected pod (Idle).
 	if alsoSweep.Stale == nil && !search.Idle() {
 		l.suspects.drain(func() *leaks.Search { return search })
 		l.suspects.checkMarks()
@@ -150,7 +151,7 @@ func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
 	for _, b := range pastNetfilter {
 		if err == nil && toEnd[b.Opened] { // the opening time is such a connection's ID
-			err = l.catch.Divert(b)
+			err = l.catch.Divert(b) // sends its further packets through netfilter
 		}
 	}
 	return err
@@ -163,7 +164,7 @@ func (l *Searcher) pastNetfilter(search *leaks.Search) ([]cilium.Bypassing, erro
 	}
 	return l.catch.Bypassing(func(b cilium.Bypassing) bool {
 		c := connectionPastNetfilter(b)
-		search.RecordExisting(c)
+		search.RecordExisting(c) // if the pod has just gained a hostname, notes c as older than that
 		return search.ShouldBeSteered(c)
 	})
 }

@@ -19,20 +19,22 @@ import (
 // Each search for leaks needs all suspects, and dumps are slow. So the agent learns of new suspects from conntrack events, and
 // looks up the known ones by their tuples. It dumps a pod's entries only when the pod's destinations have changed, or when it may
 // have missed a suspect.
+//
+// A leaks.Search is one search. It has the routes as they were at its start, and decides which connections they match.
 
 const (
 	// mostSuspects limits the memory and the look-ups. With more suspects, each search dumps the entries of all selected pods.
 	mostSuspects = 4096
 	// mostSampled limits the sample of marked connections. Other software may clear a connection's ct mark, and so make it a
-	// suspect. checkMarks looks for that in the sample, because events about changed marks would cost five times as much as those
-	// about new entries.
+	// suspect. Events about changed marks would show that, but cost five times as much as those about new entries. So checkMarks
+	// polls a sample instead.
 	mostSampled = 1024
 )
 
 // suspects keeps the suspects between searches. Only subscribe may be called while another method runs.
 type suspects struct {
-	markOf           ctmark.Reader
-	eventsUnreliable func() bool // whether other software's rules may suppress events or clear ct marks
+	markOf           ctmark.Reader // returns the agent's ct mark of an entry, or 0
+	eventsUnreliable func() bool   // whether other software's rules may suppress events or clear ct marks
 	observers        []func(*conntrack.Entry)
 	index            conntrack.Index // finds a pod's entries without a dump of the whole table
 	hasPods          atomic.Bool     // the plan selects a pod
@@ -64,7 +66,8 @@ func (s *suspects) subscribe(plan cluster.Plan) error {
 	return s.newEntries.Follow(leaks.Selected(plan))
 }
 
-// drain processes the pending conntrack events. It calls search only when it must decide whether an unmarked entry is a suspect.
+// drain processes the pending conntrack events. search returns the Search that decides whether an unmarked entry is a suspect.
+// It is called only if there is such an entry.
 func (s *suspects) drain(search func() *leaks.Search) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +81,7 @@ func (s *suspects) drain(search func() *leaks.Search) {
 	s.mustDumpAll = s.mustDumpAll || !complete || s.eventsUnreliable() || len(s.sinceLastSearch) == mostSuspects
 }
 
-// observe adds a marked entry to the sample, and shows every entry to the observers.
+// observe adds an entry to the sample if it is marked, and its connection has not ended. It shows every entry to the observers.
 func (s *suspects) observe(e *conntrack.Entry) {
 	if s.markOf(e) != 0 && !e.Over() && len(s.markedSample) < mostSampled {
 		s.markedSample[e.Original] = true
@@ -102,10 +105,11 @@ func (s *suspects) checkMarks() {
 	s.mustDumpAll = s.mustDumpAll || err != nil
 }
 
-// read returns the search's suspects. present are in the table now, and gone have come and gone since the last search.
+// read returns the search's suspects, in two lists. present has those that are in the conntrack table now. gone has those that an
+// event has reported since the last search, and that have disappeared again.
 //
-// The same pass over the table also deletes stale entries for package sweep. So it reads the entries that sweepScope selects too,
-// and deletes those for which sweepScope.Stale returns true. It examines each entry before it deletes it.
+// To save a dump, read also works for package sweep, which deletes stale entries. It also reads the entries that sweepScope
+// selects, and deletes those for which sweepScope.Stale returns true. It first checks whether they are suspects.
 func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
@@ -134,11 +138,11 @@ func (s *suspects) read(search *leaks.Search, sweepScope sweep.Scope) (present, 
 		s.observe(e)
 		keepIfSuspect(e)
 		if s.markOf(e) == 0 && !e.Over() {
-			search.RecordExisting(connectionOf(e))
+			search.RecordExisting(connectionOf(e)) // it may predate a hostname that the pod has just gained
 		}
 		return sweepScope.Stale != nil && sweepScope.Stale(e)
 	}
-	if sweepScope.Callbacks {
+	if sweepScope.Callbacks { // pods may have inbound connections, which the index must find too
 		s.index.ExpectCallbacks()
 	}
 	if sweepScope.Everything {

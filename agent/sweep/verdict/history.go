@@ -35,20 +35,20 @@ type routeHistory struct {
 	versions []routeVersion
 	created  time.Time // of the EgressRoute; a change means a deletion that this agent has missed
 	missing  bool      // the last plan lacks the route
-	// deleted is when the route's DeletionGrace began: when it disappeared, or when it returned. It is zero if the route was
-	// never deleted, or ForgetExpired has forgotten that.
+	// deleted is when the route's DeletionGrace began. That is when the route disappeared, and the grace begins again if it
+	// returns. It is zero if the route was never deleted, and after ForgetExpired.
 	deleted time.Time
 }
 
-// admitted reports whether a version of the route has had the connection's VIP and destination.
+// mayHaveAllowed reports whether any version of the route has the connection's VIP and destination.
 func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
 	return slices.ContainsFunc(h.versions, func(v routeVersion) bool {
 		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
 	})
 }
 
-// Follow records the next plan, which has the current routes and the pods that they select. It reports whether a DeletionGrace
-// has begun, because a route was deleted or has returned.
+// RecordPlan records the next plan, which has the current routes and the pods that they select. It reports whether a
+// DeletionGrace has begun, because a route was deleted or has returned.
 func (d *History) Follow(plan cluster.Plan, now time.Time) (graceBegun bool) {
 	if d.routesOfPod == nil {
 		d.routesOfPod = map[netip.Addr][]string{}
@@ -72,9 +72,9 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (graceBegun bool) {
 		delete(missing, r.Name)
 		replaced := len(h.versions) > 0 && !h.created.Equal(r.Created)
 		h.created = r.Created
-		// If the route has returned, its grace starts again. After the grace the agent makes idle pods send a packet, from which
-		// the holder recreates their conntrack entries. The wait is for a holder that has not seen the route return yet, and
-		// would drop that packet.
+		// If the route has returned, its grace starts again. The holder may have deleted the route's conntrack entries meanwhile.
+		// So after the grace, the agent makes idle pods send a packet, from which the holder recreates them. The grace gives the
+		// holder time to see the route return. Before that, it would drop the packet.
 		if h.missing || replaced {
 			h.missing = false
 			h.deleted = now
@@ -94,7 +94,7 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (graceBegun bool) {
 	return graceBegun
 }
 
-// Due reports whether the DeletionGrace of a route of one of this node's pods is over, so that its connections must be checked.
+// Due reports whether connections must be checked now. That is so if a pod has had a route whose DeletionGrace is over.
 func (d *History) Due() bool {
 	for _, names := range d.routesOfPod {
 		if slices.ContainsFunc(names, d.graceIsOver) {
@@ -113,13 +113,13 @@ func (d *History) isGone(name string) bool {
 	return d.routes[name].missing && d.graceIsOver(name)
 }
 
-// routeCandidates helps to decide whether a connection belonged to a deleted route. Its "candidates" are those present and former
-// routes of the pod that have had the connection's VIP and destination. There may be none, because the history is bounded, and
-// begins when the agent starts.
+// routeCandidates helps to decide whether a connection belonged to a deleted route. A "candidate" is a present or former route of
+// the pod that may have allowed the connection (mayHaveAllowed). There may be none, because the history is bounded, and begins
+// when the agent starts.
 type routeCandidates struct {
 	deleted         bool // a candidate was deleted and its grace is over, even if it has returned since
 	mayReturn       bool // a candidate is missing, and its grace is not over
-	existing        bool // a candidate exists, and has no deletion whose grace is over
+	existing        bool // a candidate exists, and does not count as deleted
 	anyRouteDeleted bool // like deleted, but for any route of the pod, candidate or not
 }
 
@@ -147,7 +147,7 @@ func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCand
 // ForgetPod forgets the routes of an address whose pod is gone.
 func (d *History) ForgetPod(addr netip.Addr) { delete(d.routesOfPod, addr) }
 
-// ForgetExpired forgets the deletions whose grace is over.
+// ForgetExpired forgets the deletions whose grace is over. If such a route is still missing, it forgets the route too.
 func (d *History) ForgetExpired() {
 	for addr, names := range d.routesOfPod {
 		d.routesOfPod[addr] = slices.DeleteFunc(names, d.isGone)

@@ -2,14 +2,15 @@
 // node. It uses no clock and no I/O. The table "What an edit does to open connections" in docs/reference/egressroute.md has the
 // same rules for users.
 //
-// A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet that it
-// sees, so an answered connection outlasts most edits. But a holder drops what it refuses, and sends no reset. So the agent must
-// act on three kinds of connection, which would hang:
+// A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder "admits" a connection if a route
+// allows it, and then creates a conntrack entry. It does not check later packets, so an answered connection outlasts most edits.
+// But a holder drops what it does not admit, and sends no reset. So three kinds of connection would hang without the agent:
 //
-//   - An unanswered connection, which may have reached the holder after the edit. Each retransmission has the same ct mark.
-//   - A connection of a deleted route. The gateways delete its conntrack entry, unless another route admits it at that moment.
-//     They create the entry again only if the current plan allows it.
-//   - A connection that has outlasted an edit, if the holder loses its entry, as by a reboot or a shorter timeout.
+//   - An unanswered connection. It may have reached the holder only after the edit, and each retransmission has the same ct mark.
+//   - A connection of a deleted route. The gateways delete its entry, unless another route admits it at that moment. They create
+//     the entry again only if the current plan allows it.
+//   - A connection that the current plan would not admit, once the holder loses its entry. A reboot or a shorter timeout can
+//     cause that.
 //
 // The agent ends a TCP connection through a VIP with a reset, and never by deleting the node's entry. Without that entry, the
 // next packet would go to another VIP, whose holder may still have an entry with the old VIP and would drop the packet.
@@ -47,7 +48,8 @@ type Change struct {
 	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes the VIPs that no EgressRoute has
 	// any more, but that still have connections.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
-	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
+	// MarkOf returns the agent's bits of an entry's ct mark, or 0. ResetMark is their value in the connections that await
+	// their reset.
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
 	Routes    *History // the routes that the node's pods have had
@@ -63,8 +65,9 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	}
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
-	// from sums up the EgressRoutes that may have admitted the connection: whether one is deleted, whether one still exists, and
-	// whether one has only just disappeared (mayReturn).
+	// The entry does not say which EgressRoute has admitted the connection. The candidates are the pod's present and former
+	// routes with its VIP and destination. from says whether a candidate is deleted, is still existing, or has only just
+	// disappeared (mayReturn).
 	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
@@ -73,7 +76,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	case !hasPolicyRoute && outbound: // the node no longer knows the connection's VIP
 		return resetOrDelete(e)
-	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
+	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // if a VIP is Gone, nftables rules reset its TCP connections
 		return Delete
 	case outbound && c.revoked(e, policyRoute.VIP):
 		return resetOrDelete(e)
@@ -82,11 +85,11 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	case !answered(e) && steeringOf(c.After, e).chosen != policyRoute.VIP: // a new attempt would use another VIP, or none
 		return resetOrDelete(e)
 	case !from.deleted && (from.existing || !from.anyRouteDeleted):
-		// No deleted route is known to match. The history may be incomplete, so either an existing route must match, or the pod
-		// must have lost no route at all. Then no deletion can have removed the holder's entry.
+		// No deletion of a route can have removed the holder's entry. It is not enough that no candidate is deleted, because the
+		// history of routes may be incomplete. A candidate must also exist, or the pod must have lost no route at all.
 		return Keep
 	}
-	// From here on, the holder may have deleted its entry together with a route. It surely has if only deleted routes match.
+	// From here on, the holder may have deleted its entry together with a route. It surely has if all candidates are deleted.
 	// planAdmits means that the new plan accepts the connection at the same VIP, so the holder would create the entry again.
 	onlyDeletedRoutes := from.deleted && !from.existing
 	switch planAdmits := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
@@ -94,7 +97,9 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	case planAdmits && e.Promptable():
 		return Prompt
-	case planAdmits, e.Open() && !onlyDeletedRoutes: // a further prompt could do harm (see IfLost), or the holder may still have the entry
+	// Ask if the plan admits the connection, but a further prompt could do harm (see IfLost). Also ask if the plan does not
+	// admit an open connection, but the holder may still have its entry.
+	case planAdmits, e.Open() && !onlyDeletedRoutes:
 		return Ask
 	}
 	return resetOrDelete(e) // no route admits it: reset TCP, and let any other flow start again
@@ -130,8 +135,8 @@ func IfLost(c *Change, e *conntrack.Entry) Verdict {
 	return Reset
 }
 
-// revoked reports whether the pod's namespace has lost its permission: some route may have admitted the connection, and each such
-// route now excludes the namespace.
+// revoked reports whether the pod's namespace has lost its permission for the connection. It is true if the connection has
+// candidate routes, and all of them now exclude the namespace.
 func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (excluded bool) {
 	for _, name := range c.Routes.routesOfPod[e.Original.Src] {
 		if c.Routes.routes[name].admitted(e, vip) {
@@ -189,7 +194,7 @@ func (c *Change) AffectedPods() []netip.Addr {
 	for i, r := range c.After.Routes {
 		edited[i] = r.Pods > 0 && !versionOf(r).equal(before[r.Name])
 	}
-	pods := slices.Concat(c.After.Rerouted(c.Before), c.Before.Rerouted(c.After))
+	pods := slices.Concat(c.After.Rerouted(c.Before), c.Before.Rerouted(c.After)) // the pods that have gained or lost a route
 	for i := range c.After.Pods {
 		if pod := &c.After.Pods[i]; slices.ContainsFunc(pod.Routes, func(r int) bool { return edited[r] }) {
 			pods = append(pods, pod.Addr)

@@ -13,10 +13,10 @@ import (
 )
 
 // This file reads Helm's own records of the release, to diagnose an upgrade or uninstall that has not finished, and an
-// installation without pods.
+// installation without pods. The type release has what was read from the API server. A finding has what was found, and its cure.
 //
-// Helm refuses to upgrade a release whose last command has not finished. Helm does accept a rollback to that unfinished
-// revision. The rollback creates the objects that are missing, and restarts nothing.
+// If a helm command is killed, the release stays locked: Helm refuses to upgrade it. The cure is a rollback to that same
+// unfinished revision, which Helm accepts. The rollback creates the objects that are missing, and restarts nothing.
 
 const (
 	instanceLabel = "app.kubernetes.io/instance"
@@ -34,7 +34,8 @@ type revision struct {
 // may not read it.
 func (r release) lastRevision() (last revision) {
 	name := "sallyport"
-	// Find the release's name. The agents' DaemonSet is the best source, but an uninstall deletes it before the ClusterRoles.
+	// Find the release's name, in a label of its objects. The agents' DaemonSet is the best source, so it comes last and wins.
+	// The ClusterRoles serve during an uninstall, which deletes the DaemonSet first.
 	for _, role := range r.ClusterRoles {
 		if role.Annotations["meta.helm.sh/release-namespace"] == r.namespace {
 			name = role.Labels[instanceLabel]
@@ -90,7 +91,7 @@ func (r release) cleanupDaemonSet() *metav1.ObjectMeta {
 func (r release) unfinishedUninstall() []doctor.Finding {
 	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
 		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
-	switch _, cleanupPods := r.workload("cleanup"); {
+	switch _, cleanupPods := r.workload("cleanup"); { // the second result is how many pods the DaemonSet should have
 	case r.lastRevision().status == uninstalling:
 		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
 			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
@@ -101,13 +102,15 @@ func (r release) unfinishedUninstall() []doctor.Finding {
 	return nil
 }
 
-// whyHooksWait returns, in parentheses, why the pods of the uninstall hooks do not run, or "".
+// whyHooksWait explains why an uninstall is stuck: the pods of its Helm hooks do not run. It returns the reason in parentheses,
+// or "".
 func (r release) whyHooksWait() string {
 	for i := range r.hooks {
 		if why := whyWaiting(&r.hooks[i]); why != "" && r.hooks[i].Status.Phase != corev1.PodSucceeded {
 			return " (pod " + r.hooks[i].Name + ": " + why + ")"
 		}
 	}
+	// The pods may not exist at all. rejection returns why the API server refused to create the pods of a matching workload.
 	why, _ := r.rejection(func(o corev1.ObjectReference) bool {
 		return strings.HasSuffix(o.Name, "-uninstall") || strings.HasSuffix(o.Name, "-cleanup")
 	})
@@ -117,7 +120,8 @@ func (r release) whyHooksWait() string {
 	return ""
 }
 
-// whyNoPods explains why an installation has no pod, and what to do. searched is the namespace in which no pod was found.
+// whyNoPods explains why an installation has no pod, and what to do. searched is the namespace in which no pod was found. It may
+// differ from the release's, r.namespace.
 func (r release) whyNoPods(searched string) string {
 	var causes []string
 	for _, f := range r.causes() {
@@ -125,9 +129,9 @@ func (r release) whyNoPods(searched string) string {
 	}
 	agents, _ := r.workload("agent")
 	gateways, _ := r.workload("gateway")
-	// removed means that the workloads are certainly gone: Complete says that all lists could be read. orphaned means that the
-	// agents' ClusterRole is left, which helm uninstall would have deleted.
+	// removed means that the workloads are certainly gone. r.Complete says that all lists could be read from the API server.
 	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
+	// helm uninstall would have deleted the agents' ClusterRole too.
 	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
 	case searched != r.namespace && !removed:

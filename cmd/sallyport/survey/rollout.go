@@ -36,6 +36,7 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 		return nil
 	}
 	gateways := r.membersOf("gateway")
+	// An Outside gateway runs outside the cluster, so the rollout does not concern it.
 	isOld := func(m Member) bool { return !m.Outside && m.revision != set.Status.UpdateRevision }
 	stopped := slices.IndexFunc(gateways, func(m Member) bool {
 		return !m.Outside && !isOld(m) && !m.Ready && now.Sub(m.created) > rolloutTimeout
@@ -47,8 +48,8 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.undoAdvice(set))
 }
 
-// changingVoters matches the StatefulSet's annotation sallyport.dev/electorate, which describes the set of voters, while
-// the number of gateways is being changed.
+// The voters are the gateways that take part in the election. The StatefulSet's annotation sallyport.dev/electorate describes
+// them. changingVoters matches it only while their number is being changed, and captures the new and the previous number.
 var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
 
 // undoAdvice returns advice on undoing a stopped rollout. It never suggests a rollback across a change of the set of voters.
@@ -68,9 +69,9 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	return ""
 }
 
-// scaledDown returns "" unless the StatefulSet has been scaled below the number of voters that its gateways expect. It then
-// returns the kubectl command that scales it up again. A helm upgrade would not do: Helm 4 refuses to overwrite a field that
-// kubectl has set.
+// scaledDown checks whether the StatefulSet has been scaled below the number of voters that its gateways expect. If so, it
+// returns the kubectl command that scales it up again, and otherwise "". A helm upgrade would not do: Helm 4 refuses to overwrite
+// a field that kubectl has set.
 func (r release) scaledDown() string {
 	set := r.gateways()
 	if set == nil || set.Spec.Replicas == nil {

@@ -21,7 +21,8 @@ import (
 )
 
 // This file collects the facts for "sallyport trace": it asks agents and gateways, at their HTTP path /trace, how they would
-// handle one packet. A trace.Question describes that packet and its sender.
+// handle one packet. A trace.Question describes that packet and its sender. The sender is a pod or, for an inbound connection to
+// a VIP, the external client Question.From. Facts.Silent lists the agents and gateways that gave no answer.
 
 // Workloads finds the pods of applications.
 type Workloads interface {
@@ -34,7 +35,7 @@ type Workloads interface {
 // is the pod's namespace, as for kubectl, and ResolvePodName then clears c.Namespace. In `trace -n sallyport shop/web` it is the
 // namespace of Sallyport's Helm release, as for the other commands.
 //
-// current is the namespace of the kubeconfig's context.
+// current is the namespace of the kubeconfig's context. trace.PodName uses its second argument if the name has no namespace.
 func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
 	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
@@ -49,6 +50,7 @@ func (c *Config) ResolvePodName(ctx context.Context, cluster Workloads, name, cu
 	if _, err := c.pods(ctx, cluster); err == nil { // if the namespace has Sallyport's pods, it is the release's
 		return trace.PodName(name, corev1.NamespaceDefault)
 	}
+	// The namespace has neither. Take it for the pod's, unless the name gives another one.
 	q, err := trace.PodName(name, given)
 	if q.Namespace == given {
 		c.Namespace = ""
@@ -69,7 +71,7 @@ type traceTarget struct {
 // Trace collects the facts about a traced packet, running outside the cluster. It queries all gateways and, if a pod sends
 // the packet, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
-	// podInAPI is the sending pod as the API server has it. It stays nil for an inbound connection, whose client is q.From.
+	// podInAPI is the sending pod as the API server has it. It stays nil for an inbound connection.
 	var podInAPI *trace.Pod
 	if !q.From.IsValid() {
 		pod, err := cluster.Pod(ctx, q.Namespace, q.Pod)
@@ -183,9 +185,10 @@ func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, e
 	return body, err
 }
 
-// gather asks all targets concurrently, and collects their answers. It asks again if the agent's answer changes the question: if
-// the destination is a Service or a VIP, or if the pod uses another VIP than a gateway has assumed. In an answer, View is how
-// that agent or gateway would treat the packet. View.Found says that it knows the pod, and View.Node is the pod's node.
+// gather asks all targets concurrently, and collects their answers. It asks again if the agent's answer changes the question.
+//
+// In an answer, Node is the node of the agent or gateway itself, and View is how it would treat the packet. View.Found says that
+// it knows the pod, and View.Node is the pod's node.
 func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*traceTarget) trace.Facts {
 	facts := trace.Facts{Question: q}
 	var vip netip.Addr
@@ -196,7 +199,7 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	for _, t := range targets {
 		if a := t.answer.Agent; a != nil && a.View.Node == a.Node && a.Endpoint.IsValid() {
 			// The agent of the pod's own node says that the destination is a Service, which the node DNATs to a.Endpoint.
-			// Routes match after DNAT, so ask again for the endpoint.
+			// Routes match after DNAT, so ask again for the endpoint. Dialled keeps the original packet.
 			facts.Dialled, q.Packet.Dst, q.Packet.Port = q.Packet, a.Endpoint.Addr(), a.Endpoint.Port()
 			facts.Question = q
 			ask(ctx, timeout, server.TracePath(q, netip.Addr{}), targets)
@@ -216,6 +219,7 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool { return t.answer.Gateway == nil })
 		ask(ctx, timeout, server.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
 	}
+	// The agent chooses the pod's VIP. Ask again the gateways whose answer is about another one.
 	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
 		vip := facts.Agent.View.VIP
 		askedForOtherVIP := slices.DeleteFunc(slices.Clone(targets), func(t *traceTarget) bool {

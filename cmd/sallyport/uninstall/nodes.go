@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// unbindPolicies turns the Helm release's admission policies off. They keep a node's not-ready taint until its agent has set the
-// annotation kube.BootIDKey. Helm deletes them last, so they would keep nodes tainted that will never get an agent.
+// unbindPolicies turns the Helm release's admission policies off. These policies keep Kubernetes from removing a node's not-ready
+// taint until the node's agent has set the annotation kube.BootIDKey. Helm deletes them last, when the agents are already gone,
+// so they would keep new or rebooted nodes tainted.
 func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	for _, name := range u.cfg.PolicyBindings {
 		err := u.core.Delete().AbsPath("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings", name).Do(ctx).Error()
@@ -23,8 +24,8 @@ func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 	return nil
 }
 
-// freeNodes removes the startup taint and the agents' annotation from all nodes, so that pods can be scheduled to the nodes whose
-// agent never became ready.
+// freeNodes lets pods be scheduled to the nodes whose agent never became ready. It removes the taint cfg.StartupTaint from all
+// nodes. With cfg.ReleaseNodes, it also removes the annotation kube.BootIDKey.
 func (u *Uninstall) freeNodes(ctx context.Context) error {
 	if u.cfg.StartupTaint == "" && !u.cfg.ReleaseNodes {
 		return nil
@@ -44,17 +45,17 @@ func (u *Uninstall) freeNodes(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// releaseNode removes the annotation kube.BootIDKey. If the node has no such annotation but is still tainted, releaseNode sets
-// the annotation first and then removes it, only to change the Node.
+// releaseNode removes the annotation kube.BootIDKey. That change also makes Kubernetes try again to remove the not-ready taint.
+// Without a change of the Node, its next try can take five minutes.
 func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node) error {
 	if _, annotated := n.Annotations[kube.BootIDKey]; !annotated {
 		if !kube.WaitsForAgent(n) {
 			return nil
 		}
-		// Kubernetes tries again to remove its taint only when the Node changes, which can take five minutes.
+		// The node is still tainted, but has no annotation to remove. Set one first, only so that the Node changes.
 		if err := kube.AnnotateBootID(ctx, u.core, n.Name, &n.Status.NodeInfo.BootID); err != nil {
 			return err
 		}
 	}
-	return kube.AnnotateBootID(ctx, u.core, n.Name, nil)
+	return kube.AnnotateBootID(ctx, u.core, n.Name, nil) // nil removes it
 }

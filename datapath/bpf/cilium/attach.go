@@ -15,7 +15,7 @@ import (
 )
 
 // filters attaches the programs as tc filters, before Linux 6.6. Cilium's filters have the first priority, 1, so ours need it
-// too: within one priority the filter added last runs first. Reserved keeps a placeholder at Cilium's handle, 1, so that a
+// too: within one priority the filter added last runs first. ReservedHandle keeps a placeholder at Cilium's handle, 1, so that a
 // filter that Cilium adds later replaces it and stays after ours.
 var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 

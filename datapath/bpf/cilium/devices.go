@@ -28,13 +28,14 @@ type devices struct {
 	hasTunnel bool
 }
 
-// readDevices decides which of Sallyport's BPF programs belong on which device. sally_catch redirects the pods' packets that
-// Cilium would forward past netfilter. sally_direct sees the packets that arrive without the tunnel, and sally_tunnelled and
-// sally_steered those that arrive and leave through it.
+// readDevices decides which of Sallyport's BPF programs belong on which device. Every device that is not known to lead to a pod
+// counts as one that leads out of the node. The programs are:
 //
-// Every device that is not known to lead to a pod counts as one that leads out of the node. The programs called sally_dns
-// redirect pods' DNS responses to the agent, with one variant for each kind of device and direction. They are attached only if
-// withDNS is true, which means that a route has FQDN destinations.
+//   - sally_catch hands those packets of the pods to netfilter that Cilium would forward past it.
+//   - sally_tunnelled and sally_direct record whether a connection's packets reach a pod through Sallyport's tunnel, or directly.
+//   - sally_steered sees the pods' packets that leave through that tunnel.
+//   - sally_dns redirects the pods' DNS responses to the agent. It has a variant for each kind of device and direction. It is
+//     attached only if withDNS is true, which means that a route has FQDN destinations.
 func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, error) {
 	links, err := listwatch.RetryDump(netlink.LinkList)
 	addrs, addrErr := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
@@ -46,7 +47,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 	for _, a := range addrs {
 		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
 			d.addrs, addressed[a.LinkIndex] = append(d.addrs, addr.Unmap()), true
-		} else if addr.Unmap().Is4() && addr.IsLinkLocalUnicast() { // such as that of a node-local DNS cache
+		} else if addr.Unmap().Is4() && addr.IsLinkLocalUnicast() { // an IPv4 link-local address, as of a node-local DNS cache
 			d.addrs = append(d.addrs, addr.Unmap())
 		}
 	}
@@ -71,9 +72,10 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
-		// These devices get no program. The inlets are Sallyport's own veth devices, to which the programs redirect packets.
+		// These devices get no program: loopback, the inlets, cilium_net and the members of a bond. The inlets are Sallyport's
+		// own veth devices, to which the programs redirect packets.
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
-		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // it carries no packets
+		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // Sallyport's device for VIP addresses, which carries no packets
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":

@@ -8,13 +8,14 @@ import (
 )
 
 // The keys and values of the BPF maps, with the layouts of maps.h. A class is a list of destinations, which all pods with the
-// same routes share. The BPF programs decide in three lookups whether a packet must go to netfilter:
+// same routes share. Cilium bypasses netfilter, so our BPF programs must divert the routes' packets to it. They recognize such a
+// packet in three lookups:
 //  1. The source address gives a class (type source).
 //  2. The class and the destination address give a set of ports (type target).
 //  3. That set must have the packet's protocol and port (type port).
 //
 // The keys addrRange, target and port are for longest-prefix-match (LPM) tries. At is the address or port to match, and Bits the
-// prefix length. Bits includes the 32 bits of a Class or a Set, so 203.0.113.0/24 as a target has 32+96+24.
+// prefix length. As a target, 203.0.113.0/24 has 152 Bits: 32 for Class, 96 for the mapping into IPv6, and its own 24.
 type (
 	// address is an IPv6 address, or an IPv4-mapped one.
 	address [16]byte
@@ -64,11 +65,11 @@ type class struct {
 	ports        map[port]uint32   // the value is always 1
 }
 
-// newClass returns the entries for the union of the destinations. numberPortSet gives each different set of ports a number.
+// newClass returns the entries for the union of the destinations. numberOf gives each different set of ports a number.
 func newClass(number uint32, destinations []nf.Target, numberOf func(ports string) uint32) class {
 	c := class{number: number, destinations: destinations, targets: map[target]uint32{}, ports: map[port]uint32{}}
-	// Flatten cuts the destinations into disjoint boxes: a range of addresses, with a range of protocols and of ports. Each round
-	// takes the n boxes that have the same addresses.
+	// Flatten cuts the destinations into disjoint boxes. A box is a range of addresses (First to Last), with a range of protocols
+	// and a range of ports. Each round takes the n leading boxes that have the same addresses, and makes one set of their ports.
 	for boxes := nf.Flatten(destinations); len(boxes) > 0; {
 		n := 1
 		for n < len(boxes) && boxes[n].First == boxes[0].First {

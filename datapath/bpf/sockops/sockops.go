@@ -127,6 +127,7 @@ func (p *Program) Apply(r steer.Retries) error { return p.kernel.apply(r) }
 
 // Counts returns the counts since the program was attached.
 func (p *Program) Counts() (c Counts, _ error) {
+	// Sooner, Asking and Refused are the three counters in retry.c.
 	err := errors.Join(p.kernel.Sooner.Get(&c.ShorterSYNWait), p.kernel.Asking.Get(&c.LowerMinRTO), p.kernel.Refused.Get(&c.Refused))
 	if err != nil {
 		return c, fmt.Errorf("read a counter of connections: %w", err)

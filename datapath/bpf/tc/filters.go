@@ -14,14 +14,15 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
-// Filters are Hooks that attach programs as tc filters. Among filters of one priority, the one that was added last runs
-// first, and a filter that is replaced keeps its place (net/sched/cls_bpf.c).
+// Filters implements Hooks with tc filters: it attaches BPF programs at a Site, which is a device's ingress or egress. Among
+// filters of one priority, the one that was added last runs first. A filter that is replaced keeps its place
+// (net/sched/cls_bpf.c).
 type Filters struct {
 	Prefix   string // of the programs' names
 	Priority uint16 // filters with another priority are ignored
-	// Reserved keeps our filter ahead of one that other software, such as Cilium, adds later. It is that filter's handle, or 0
-	// for none. Before Put adds our filter, it adds a placeholder with this handle. The other software's filter then replaces the
-	// placeholder, and so runs after ours, even if it arrives while this process is down.
+	// ReservedHandle is the handle under which other software, such as Cilium, will add its filter, or 0. If that filter were
+	// added after ours, it would run first. So Put first adds a placeholder with this handle, and then our filter. The other
+	// filter replaces the placeholder, and so runs after ours, even if it arrives while this process is down.
 	Reserved uint32
 }
 
@@ -66,7 +67,7 @@ func (s Site) Filters() ([]netlink.Filter, error) {
 	})
 }
 
-// at returns the BPF filters with h.Priority at a site, which is a device's ingress or egress.
+// at returns the BPF filters with h.Priority at a site.
 func (h Filters) at(s Site) (found []*netlink.BpfFilter, _ error) {
 	all, err := s.Filters()
 	for _, f := range all {

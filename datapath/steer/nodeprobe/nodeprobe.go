@@ -1,14 +1,16 @@
 // Package nodeprobe lets a gateway test a node's rules from the network, without any process on the node. The probe is an ICMP
 // echo request inside a tunnel packet. It has three outcomes:
 //
-//   - Silence: the node has the agent's rules, which send its selected pods' traffic to the VIPs. They drop an ordinary probe,
-//     and they outlive the agent.
-//   - A reply: the node has only a gateway.
+//   - Silence: the node has the agent's nftables rules, which drop the probe. These rules send the selected pods' traffic to the
+//     VIPs, and they outlive the agent.
+//   - A reply: the node has a gateway's tunnel device, but not the agent's rules.
 //   - A closed UDP port: the node has neither.
 //
-// The agent's rules do answer some special probes, which shows the features that they have. To tell a missing feature from a
-// node that is down, a plain ping without the tunnel follows. In the exported functions, from is this host's address and node
-// is the address of the node under test.
+// Some functions vary the probe's source or sequence number to test one feature of the agent's rules. Rules with that feature let
+// the probe through, so that the node replies. If it does not, a plain ping without the tunnel shows whether the node is up at
+// all.
+//
+// In the exported functions, from is this host's address, and node is the address of the node under test.
 package nodeprobe
 
 import (
@@ -108,7 +110,7 @@ func numberedProbe(ctx context.Context, cfg tunnel.Config, outerSource, from, no
 		}
 		return nil
 	}
-	if cfg.Port == 0 {
+	if cfg.Port == 0 { // the zero cfg: a plain ping
 		ask = func() error {
 			_, err := pings.WriteTo(echo.Request{From: from, To: node, ID: id}.Marshal(), &net.IPAddr{IP: node.AsSlice()})
 			return err
@@ -142,7 +144,7 @@ func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
 		if err != nil {
 			return false
 		}
-		// Type 0 is ICMPv4's echo reply.
+		// buf[0] is the ICMP type: an echo reply has 0 in ICMPv4, and echoReply in ICMPv6. buf[4:] begins with the echo's ID.
 		if n >= 8 && (buf[0] == 0 || node.Is6() && buf[0] == echoReply) && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == node.String() {
 			return true
 		}

@@ -39,15 +39,15 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Work out which routing tables and ip rule priorities are Sallyport's. The tables from TableBase to replyTable always are:
-	// there is one for each value of our fwmark bits. The highest value (ReplySlot) is for the gateways' replies to pods.
+	// Work out which routing tables and ip rule priorities Sallyport uses. It always uses RulePriority, and one table for each
+	// value of its fwmark bits: by default 5300 to 5331. The highest value (ReplySlot) is for the gateways' replies to pods.
 	replyTable, ourBits := a.cfg.TableBase+a.cfg.Marks.ReplySlot(), a.cfg.Marks.SlotBits()
 	firstTable, lastTable, priorities := a.cfg.TableBase, replyTable, []int{a.cfg.RulePriority}
-	// Three further uses count only while one of our ip rules points to them. Such a rule adds its priority, and extends the
-	// range of tables up to its own:
-	//   - the table TableBase itself, for routing by source address
-	//   - the "outward" tables, with each VIP's routes to partners
-	//   - the tables just after replyTable, for inbound connections
+	// Three optional features have further ip rules, which have our protocol number. If the host has such a rule, add its
+	// priority, and extend the range of tables up to the rule's table. With the defaults, these rules point to:
+	//   - 5300, for routing by source address
+	//   - 5365 to 5394, the "outward" tables, with each VIP's routes to partners
+	//   - 5333 to 5362, for inbound connections
 	outward := a.cfg.Outward(false, nil)
 	for _, r := range rules {
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
@@ -55,11 +55,12 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 			lastTable, priorities = max(lastTable, r.Table), append(priorities, r.Priority)
 		}
 	}
+	// Check the ip rules of other software, in the address families that are in use.
 	for _, r := range rules {
 		if r.protocol == tunnel.Protocol || tableNoun[familyOf(r.IPv6)] == "" {
 			continue
 		}
-		r.Src = netip.Prefix{} // earlier releases name the rule without its source, so the problem's name stays the same
+		r.Src = netip.Prefix{} // leave the source out of the problem's name, as earlier releases do
 		object := cluster.Object{Name: ruleString(r.Rule)}
 		if firstTable <= r.Table && r.Table <= lastTable {
 			report(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", firstTable, lastTable)

@@ -11,10 +11,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// mirror is a copy of the kernel's routes in some tables. It follows the kernel's events, whoever made the change,
-// because listing thousands of routes to add one takes longer than all the rest. The routes are read again after an
-// event that is not a simple change, after lost events, and when the copy is old: the kernel sends no events for the
-// routes of a device that goes down (net/ipv4/fib_frontend.c, fib_disable_ip).
+// mirror is a copy of the kernel's routes in some tables. Without it, an Apply would list thousands of routes to add one, which
+// takes longer than all its other work. The mirror follows the kernel's events, whoever made the change. It reads the routes
+// again in three cases:
+//   - An event is not a simple change.
+//   - Events were lost.
+//   - The copy is old. The kernel sends no events for the routes of a device that goes down (net/ipv4/fib_frontend.c,
+//     fib_disable_ip).
 type mirror struct {
 	requests, events *conn // netlink sockets: one lists the routes, the other receives their events
 	family           uint8

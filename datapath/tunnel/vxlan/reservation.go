@@ -15,7 +15,7 @@ import (
 // record the slots in the kernel. Each slot is reserved by an ip rule that routes nothing, and has the slot as its fwmark and the
 // VIP as its destination (Rule.ReservedFor).
 
-// Reserve reserves a fwmark slot for each VIP. It returns marks with Given set to all slots that are then reserved on this host.
+// Reserve reserves a fwmark slot for each VIP. It returns marks, whose map Given then has the slot of every VIP on this host.
 // A reserved slot must not change, because a connection keeps its mark for life. If the agent and the gateway reserve one slot at
 // once, the rule that comes first in the kernel wins.
 //
@@ -38,7 +38,7 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(
 		for _, r := range list {
 			have = append(have, r.Rule)
 		}
-		marks = marks.Reserved(have)
+		marks = marks.Reserved(have) // adds the kernel's reservations to marks.Given, where they win over other entries
 		plan, err := planFor(marks)
 		var reqs []request
 		for _, r := range list { // delete first: a new reservation may be for the same slot
@@ -51,8 +51,8 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(
 				reqs = append(reqs, addRule(r))
 			}
 		}
-		// Stop if there is nothing to write, unless this is the first round with too few slots. marks.Given may still have slots
-		// that no rule reserves any longer, so such a round drops them and tries again.
+		// Stop if there is nothing to write. Too few slots get one more round first: marks.Given may still have slots that no
+		// rule reserves any longer, so it is cleared below, which frees them.
 		if len(reqs) == 0 && (err == nil || previousFitErr != nil) {
 			return marks, err
 		}

@@ -54,8 +54,8 @@ func (a *Applier) applyRouteOnly(ctx context.Context, p *routeOnlyPlan) error {
 	return err
 }
 
-// resolve looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down, and a
-// localEnd that has only the interfaces' indexes.
+// resolveDevices looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down,
+// and a localEnd that has only the interfaces' indexes.
 func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
 	at := localEnd{devices: map[string]int{}}
 	names := []string{plan.SharedTableDevice}
@@ -97,14 +97,14 @@ func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
 
 // missingRequests returns the requests that would add the plan's missing ip rules and routes.
 func (a *Applier) missingRequests(plan tunnel.Plan, at localEnd) (rules, routes []request, err error) {
-	plan.Shortcut = nil // these ip rules only save time, so their absence is no fault
+	plan.Shortcut = nil // the ip rules that let unmarked packets skip ours only save time, so their absence is no fault
 	rules, _, errRules := a.diffRules(plan)
 	routes, _, err = diffRoutes(plan, at, a.lister(plan, at))
 	return rules, routes, errors.Join(errRules, err)
 }
 
-// markForRepair marks the plans for which hit returns true as needing Repair, and reports whether there are any. The caller
-// holds mu.
+// markForRepair marks the plans for which isAffected returns true as needing Repair, and reports whether there are any. The
+// caller holds mu.
 func (a *Applier) markForRepair(hit func(tunnel.Plan) bool) (found bool) {
 	for _, p := range a.routeOnly {
 		if hit(p.Plan) {
@@ -115,8 +115,9 @@ func (a *Applier) markForRepair(hit func(tunnel.Plan) bool) (found bool) {
 	return found
 }
 
-// lostRoutesThrough reports whether routes through an interface are missing. The kernel removes them without an event
-// when the interface goes down or loses its last address. The caller holds mu.
+// markIfRoutesLost marks for Repair the plans that have routes through the interface and lack a route in the kernel. It reports
+// whether there are any. The kernel removes routes without an event when their interface goes down or loses its last address.
+// The caller holds mu.
 func (a *Applier) lostRoutesThrough(name string) bool {
 	return a.markForRepair(func(plan tunnel.Plan) bool {
 		if !slices.ContainsFunc(plan.Routes, func(r tunnel.Route) bool { return r.Device == name }) {

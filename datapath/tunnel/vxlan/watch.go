@@ -24,8 +24,8 @@ import (
 //     and would skip that rule too.
 //   - An interface is up again, and lacks our routes through it.
 //
-// It calls repair with the name of an object of ours that another program has removed or changed. systemd-networkd removes
-// every ip rule when it restarts.
+// It calls repair when other software has removed or changed one of our routes or ip rules, or our device. The argument names
+// the object. For example, systemd-networkd removes every ip rule when it restarts.
 func (a *Applier) Watch(ctx context.Context, reapply func(), repair func(what string)) error {
 	w := &watch{applier: a, mtus: mtus{}, reapply: reapply, repair: repair} // outlives a subscription, so no change is missed between two
 	return w.follower().Run(ctx)
@@ -64,6 +64,7 @@ func (w *watch) open() (*nl.NetlinkSocket, error) {
 	}
 	w.applier.mu.Lock()
 	links, err := w.applier.conn.links()
+	// skipHarmlessRoutes filters out the events of our own route changes, and of additions that replace no route.
 	err = errors.Join(err, skipHarmlessRoutes(sock.GetFd(), w.applier.conn.Port()))
 	w.applier.mu.Unlock()
 	if err != nil {
@@ -88,7 +89,7 @@ func (w *watch) onEvent(m syscall.NetlinkMessage) {
 				w.checkDevice()
 			}
 		}
-	case unix.RTM_NEWRULE:
+	case unix.RTM_NEWRULE: // it matters if it lies among the rules that unmarked packets jump over
 		if len(m.Data) >= unix.SizeofRtMsg && w.applier.forbidsShortcut(decodeRule(m.Data)) {
 			w.reapply()
 		}
@@ -117,9 +118,9 @@ func (w *watch) onLink(l link, gone bool) {
 	wasUp := w.device.up
 	w.device = l
 	w.device.up = l.up && !gone && l.name == name
-	// Check the device if it has gone down, has been put into a bridge or the like, or has an MTU that fits no interface of the
-	// host. An MTU that fits some other underlay is tolerated: a host's agent and gateway share the device, and the other of the
-	// two may use another underlay.
+	// Check the device in three cases: it has gone down, it has a master such as a bridge, or its MTU is suspect. The MTU is fine
+	// if it is that of any interface, less the tunnel's overhead. That need not be our own underlay: a host's agent and gateway
+	// share the device, and they may use different underlays.
 	if wasUp && (!w.device.up || l.master != 0 || !w.mtus.has(l.mtu+tunnel.Overhead)) {
 		w.checkDevice()
 	}
@@ -152,17 +153,17 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	if m.Header.Pid == a.conn.Port() || routeCopy == nil {
 		return ""
 	}
-	// managesTable reports whether a routing table is Sallyport's, so that a change to it needs repair. There are two kinds:
-	//   - The tunnel's tables, which routeCopy covers (routeCopy.last is 0 if it covers none).
-	//   - The tables of a plan from ApplyRoutes. managesTable also marks that plan for repair. If the plan shares its table with
-	//     other software (SharedTableDevice), only an object with our protocol number counts.
+	// managesTable reports whether a change in a routing table needs repair. It does in two kinds of table:
+	//   - The tunnel's tables, numbered from routeCopy.first to routeCopy.last. last is 0 if there are none.
+	//   - The tables of a plan that was passed to ApplyRoutes. managesTable then also marks that plan for repair. If other
+	//     software uses the table too (SharedTableDevice is set), only an object with our protocol number counts.
 	managesTable := func(table int, hasOurProtocol bool) bool {
 		return (routeCopy.last != 0 && routeCopy.first <= table && table <= routeCopy.last) || a.markForRepair(func(p tunnel.Plan) bool {
 			return familyOf(p.IPv6) == routeCopy.family && p.FirstTable <= table && table <= p.LastTable && (hasOurProtocol || p.SharedTableDevice == "")
 		})
 	}
 	switch m.Header.Type {
-	case unix.RTM_DELADDR:
+	case unix.RTM_DELADDR: // with an interface's last address, its routes vanish without events
 		dev, err := a.conn.link("", int(asU32(m.Data[4:]))) // by ifaddrmsg.ifa_index
 		switch {
 		case err != nil:
@@ -175,7 +176,7 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 		if r := decodeRule(m.Data); r.protocol == tunnel.Protocol && managesTable(r.Table, true) {
 			return ruleString(r.Rule)
 		}
-	default:
+	default: // a route event: it counts if it replaces any route, or deletes one of ours
 		e := decodeRoute(m.Data)
 		hasOurProtocol := e.protocol == tunnel.Protocol
 		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0

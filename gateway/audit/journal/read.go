@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Looked summarizes one file that was read.
+// FileStats summarizes one file that was read.
 type Looked struct {
 	Host    string    `json:"host,omitempty"` // "": the host that asks
 	File    string    `json:"file"`
@@ -28,8 +28,8 @@ type Looked struct {
 	Damaged int `json:"damaged"`
 }
 
-// Reading is the result of reading journals (audit logs), apart from the connections: which files were read, and how complete
-// they are.
+// Reading collects what ReadJournal learns about the journals (audit logs) themselves: which files were read, and which times
+// they cover. The connections are not in it: they go to the caller's function.
 type Reading struct {
 	History audit.History `json:"history"`
 	Looked  []Looked      `json:"looked"`
@@ -42,8 +42,8 @@ func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) err
 	// The checkpoint file says up to when the journal is complete. Read it first: the files only grow, so they then have at
 	// least the records that it promises.
 	complete, _ := checkpointOf(path).read()
-	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed. The
-	// current file may be a pipe, such as a shell makes for <(COMMAND).
+	// Open the current file before listing the rotated ones. If it is rotated in between, it is then seen twice, and not missed.
+	// The current file may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the audit log: %w", err)
@@ -69,7 +69,7 @@ func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) err
 		case errors.Is(err, fs.ErrNotExist): // pruned meanwhile
 		case err != nil:
 			errs = append(errs, fmt.Errorf("read an audit log: %w", err))
-		case current != nil && sameFile(f, current):
+		case current != nil && sameFile(f, current): // it was rotated after it was opened, and is read below
 			_ = f.Close()
 		default:
 			read(f, name)
@@ -104,7 +104,7 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 	var r audit.Record
 	for {
 		text, err := lines.ReadSlice('\n')
-		if err != nil && len(text) > 0 { // the line is too long, or is being written, or a crash has cut it short
+		if err != nil && len(text) > 0 { // if the line is too long, is being written, or was cut short by a crash
 			l.Damaged++
 			s.damaged = s.damaged || wasRecord(text)
 		}
@@ -134,8 +134,8 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 	}
 }
 
-// wasRecord reports whether an invalid line is a damaged record, and not a line of the gateway's own log, which a collector may
-// have mixed in. It looks for the end of a record's time and its event key, or for a zero byte.
+// isDamagedRecord reports whether an invalid line was once a record. It may instead be a line of the gateway's ordinary log,
+// which a log collector has mixed in. A record shows itself by the text between its time and its event, or by a zero byte.
 func wasRecord(text []byte) bool {
 	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
 }
@@ -145,6 +145,7 @@ func (s *scanner) add(r *audit.Record, line string) {
 		s.gateway = strings.Clone(r.Gateway)
 	}
 	r.Gateway = s.gateway // the History keeps this string, so it must not point into the read buffer
+	// A damaged record is a gap in the log. Report it with a LostEvent, unless this record is one.
 	if s.damaged && r.Event != audit.LostEvent {
 		s.history.Add(&audit.Record{Time: r.Time, Event: audit.LostEvent, Gateway: r.Gateway, Cause: "a line of the log is damaged"})
 	}

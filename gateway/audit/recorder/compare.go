@@ -9,15 +9,18 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// causeQueueFull is the Cause of a LostEvent, the record that says that records are missing, if the queue was full.
+// A LostEvent is a record in the audit log which says that other records are missing. causeQueueFull is its Cause if the
+// recorder's queue of conntrack events was full.
 const causeQueueFull = "more connections than were written down in time"
 
-// compare reconciles the tracker's open connections with a dump of the conntrack table, after events were dropped or a route
-// has become audited. It appends the resulting records to out. A connection that began and vanished while events were dropped
-// has no record, and compare counts those in a LostEvent.
+// compare lets the audit log catch up after conntrack events were dropped, or after a route has become audited. It compares the
+// open connections that a.tracker knows with a dump of conntrack, and appends the missing records to out. A connection that began
+// and ended while events were dropped cannot be recovered. compare only counts those, in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer *[]item) []audit.Record {
-	// gap says why the comparison is needed. The queue has dropped gap.droppedStarts events of new connections, the kernel has
-	// dropped an unknown number of events (overrun), or a route has become audited (newRoutes).
+	// gap says why the comparison is needed:
+	//   - droppedStarts: the queue has dropped this many events of new connections.
+	//   - overrun: the kernel has dropped an unknown number of events.
+	//   - newRoutes: a route has become audited.
 	gap := a.queue.takeGaps()
 	d := a.directory.Load() // the routes and pods that records refer to
 	var present []audit.Observation
@@ -31,21 +34,21 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer 
 	})
 	if err != nil {
 		a.log.Warn("cannot list conntrack entries, the audit log is incomplete for now", "error", err)
-		a.queue.addGaps(gap)
+		a.queue.addGaps(gap) // for the next attempt
 		return out
 	}
 	out, missing := a.tracker.Compare(out, present, gap.newRoutes, time.Now(), d)
-	// missing are the tracked connections that the dump lacks. First process the events that are still queued: they may report
-	// the ends of those connections, and they change tracker.Found.
+	// missing are the tracked connections that the dump lacks. Before they get end records, process the events that are still
+	// queued. Those may report the real ends, and may change the count of discovered connections below.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
 		out = a.drain(out, drainBuffer)
 		out = a.tracker.EndMissing(out, missing, time.Now(), d)
 	}
-	// Count the lost connections. If the queue has dropped 10 beginnings and 7 connections were discovered without one, as in
-	// the dump, then 3 are lost. tracker.Found is the total of such discoveries, and earlier comparisons have accounted for
-	// a.foundAccountedFor of them.
+	// Count the lost connections. A connection is "discovered" if the tracker learns of it without its start event, as from the
+	// dump. If the queue has dropped 10 start events and 7 connections were discovered, then 3 are lost. tracker.Found is the
+	// total of all discoveries, of which earlier comparisons have used up a.foundAccountedFor.
 	discovered := a.tracker.Found() - a.foundAccountedFor
-	if gap.overrun || gap.newRoutes { // these discoveries may be older connections, so they make up for nothing
+	if gap.overrun || gap.newRoutes { // the discoveries may be older connections, so none offsets a dropped start
 		a.foundAccountedFor += discovered
 	}
 	if !gap.overrun && gap.droppedStarts == 0 {

@@ -24,12 +24,12 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	a.queue.mu.Lock()
 	for i := range batch {
 		ev := &batch[i]
-		// The kernel has dropped events. The writer must then compare its connections with a dump of the table.
+		// If the kernel has dropped events, note that in gaps. The writing goroutine then catches up from a dump of conntrack.
 		if ev.Kind == conntrack.Lost {
 			a.queue.gaps.dropped, a.queue.gaps.overrun, queued = true, true, true
 			continue
 		}
-		if !d.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) {
+		if !d.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) { // the ct mark contains the route's ID
 			continue
 		}
 		var ok bool
@@ -49,16 +49,18 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	e := &ev.Entry
 	fromPod, fromPartner := &e.Original, &e.Reply // what each side sends
 	sent, received := e.Sent, e.Received
-	// In a cloud, the entry has a private address (an anchor) in place of the VIP. The ct mark contains the route's ID.
+	// In a cloud, the entry has a private address (an anchor) in place of the VIP. Anchors.VIP maps it back.
 	s := audit.Observation{
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
 		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
-	if s.Callback { // the partner has opened the connection, so the directions are swapped
+	if s.Callback { // if the partner has opened the connection, the two directions are swapped
 		fromPod, fromPartner = fromPartner, fromPod
 		sent, received = received, sent
 		s.CallerPort = fromPartner.SrcPort
 	}
+	// Key is the connection as the pod sees it, and Port is the VIP's port after SNAT. ICMP has no ports, so its ID stands in for
+	// the source port, and its type and code for the destination port.
 	switch fromPod.Protocol {
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
 		s.Key, s.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, uint16(fromPod.ICMPType)<<8|uint16(fromPod.ICMPCode), fromPod.Protocol), fromPartner.ICMPID
@@ -71,7 +73,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	case ev.Kind == conntrack.Destroyed:
 		s.Kind, s.Expired, s.TrafficKnown = audit.Gone, e.Timeout == 0, e.Counted
 		s.Sent, s.Received = audit.Traffic(sent), audit.Traffic(received)
-	case s.Over:
+	case s.Over: // TCP has closed the connection, but its entry still exists
 		s.Kind = audit.Closed
 	default:
 		return s, false
@@ -102,13 +104,13 @@ func (a *Recorder) HolderUnknown(vip netip.Addr) {
 	}
 }
 
-// Synced records that this kernel has all of the holder's conntrack entries. It returns at once, and takes effect after the
-// events of those entries have been queued.
+// Synced records that this standby's kernel has all of the holder's conntrack entries. It returns at once. The item must follow
+// the events of those entries in the queue, so it is added only after the conntrack listener has been flushed.
 func (a *Recorder) Synced(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
 	}
-	settle := a.queue.prepareSynced(vip)
+	settle := a.queue.prepareSynced(vip) // the function does nothing if Unsynced is called first
 	go func() {
 		if a.listener().Flush(ctx) == nil {
 			settle()

@@ -20,13 +20,13 @@ func (m *Mover) describe() *status.Cloud {
 	for verb, byAnswer := range m.calls {
 		c.Calls[verb] = maps.Clone(byAnswer)
 	}
-	if r.Verb != "" {
+	if r.Verb != "" { // the verb, check or move, of a run that has failed
 		c.Error = fmt.Sprintf("%s: %s", r.Verb, r.Error)
 	}
 	add := func(reason cluster.Reason, format string, args ...any) {
 		p := cluster.Problem{Object: cluster.KindVIP.Named(m.vip.Addr.String()), Reason: reason, Message: fmt.Sprintf(format, args...)}
 		if reason == cluster.MoverFails {
-			// A Harm counts against this gateway in the election.
+			// Give this gateway the fault cluster.Mover for this VIP, which counts against it in the election.
 			p.Harm = cluster.Mover.Of(m.vip.Addr)
 		}
 		if reason == cluster.NotDelivered {
@@ -38,13 +38,13 @@ func (m *Mover) describe() *status.Cloud {
 		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.WaitedForCloud.Round(time.Second), whyUndelivered(r, c.Error))
 	}
 	switch {
-	case !r.Failing: // a single failed run is normal
+	case !r.Failing: // no run has failed, or only one, which is normal
 	case !m.delivery.Eligible():
 		add(cluster.MoverFails, "node %s is not eligible to hold it until the mover's check passes: %s", m.cfg.Node, r.Error)
 	default:
 		add(cluster.MoverFails, "node %s cannot have the cloud move it: %s", m.cfg.Node, c.Error)
 	}
-	if r.TimesFoundElsewhere > 0 { // other software keeps assigning the address elsewhere
+	if r.TimesFoundElsewhere > 0 { // other software has assigned the address elsewhere, several times lately
 		add(cluster.Contested, "node %s had to move it back %d times in %.0f minutes: stop the other program or Sallyport installation that assigns this address in the cloud",
 			m.cfg.Node, r.TimesFoundElsewhere, m.times.ReportFor.Minutes())
 	}

@@ -29,12 +29,12 @@ type Mover struct {
 
 	mu       sync.Mutex
 	delivery *vip.Delivery
-	term     uint64             // see Hold
+	term     uint64             // the election term in which the VIP is held; 0: not held
 	kill     context.CancelFunc // ends the running mover program
 	state    vip.CloudState
 	since    time.Time                    // when state last changed
 	checked  time.Time                    // when a check last gave an answer
-	calls    map[string]map[string]uint64 // by verb and answer
+	calls    map[string]map[string]uint64 // counts the program's runs, by verb and answer
 	logged   map[vip.Verb]string          // the failure or warning that was logged last
 }
 
@@ -48,6 +48,7 @@ func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vipCount int, call ru
 			string(vip.Move):  {string(vip.Yes): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
 		},
 	}
+	// The Delivery's times count from m.started, so it begins at 0.
 	m.delivery = vip.NewDelivery(0, times, vipCount, m.lastCheck.passed())
 	return m
 }
@@ -132,11 +133,11 @@ func (m *Mover) run(ctx context.Context) {
 		m.mu.Lock()
 		now, state := m.now(), m.state
 		var verb vip.Verb
-		giveUp := m.delivery.GiveUp(now)
+		giveUp := m.delivery.GiveUp(now) // the cloud has failed for too long to deliver the VIP here
 		if !giveUp {
-			verb, m.kill = m.delivery.Start(now), kill
+			verb, m.kill = m.delivery.Start(now), kill // verb is "" if no run is due
 		}
-		next, _ := m.delivery.Next()
+		next, _ := m.delivery.Next() // when the next run is due
 		m.mu.Unlock()
 		if state != logged {
 			logged = state
@@ -194,7 +195,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 func (m *Mover) awaitDrained(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, m.times.GiveUpAfter)
 	defer cancel()
-	m.step(m.delivery.Stop)
+	m.step(m.delivery.Stop) // tells it that the gateway is stopping, which makes the checks more frequent
 	for {
 		m.mu.Lock()
 		// ok is false while the cloud may still deliver here. Otherwise the node may shut down without loss at drainedAt.

@@ -15,7 +15,9 @@ import (
 
 // Before a pod gets a DNS response for an FQDN destination, the addresses in it must be in nftables on the pod's node and on
 // the VIP's holder. The agent sends the response's content (a dnscache.Claim) to the holder with Confirm, and the holder
-// resolves the hostname itself with LookUp.
+// resolves the hostname itself with LookUp. It cannot trust the claim, because a pod can choose its DNS server.
+//
+// Each host has a cache entry (a dnscache.Name) for the hostname. The "applied" entry is the version that its nftables has.
 
 const (
 	// claimTimeout limits one request to verify a dnscache.Claim. After that time the holder's lookup continues, and the next
@@ -38,7 +40,7 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 	// in DNS. So the loop runs a second time if a lookup is still needed.
 	for range 2 {
 		var needsLookup bool
-		s.Change(vip, func(b *dnscache.Cache) bool {
+		s.Change(vip, func(b *dnscache.Cache) bool { // runs under the lock; the result says whether the cache has changed
 			needsLookup = b.NeedsLookup(claim, time.Now())
 			return b.RecordQuery(claim.Name, time.Now())
 		})
@@ -78,8 +80,8 @@ func (s *Store) LookUp(ctx context.Context, vip netip.Addr, claim dnscache.Claim
 // claim.
 func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim dnscache.Claim, host string, resolver lookup.Resolver) error {
 	name := claim.Name
-	// A pod that has cached a CNAME record queries only its target (claim.Via). If the hostname no longer leads to that target,
-	// resolve the target instead of the hostname.
+	// Suppose that api.example was a CNAME for old.cdn.example. A pod that has cached that record queries only old.cdn.example,
+	// which is then claim.Via. If api.example no longer leads there, resolve old.cdn.example instead.
 	if target, known := s.Steered(vip, name).Target(claim.Via); known && !target.Current() {
 		name = target.Name
 	}
@@ -141,22 +143,24 @@ func (s *Store) checkHolderResponds(vip netip.Addr) error {
 	return nil
 }
 
-// caughtUp reports whether this host has applied enough of holderEntry for the pod to get its response. n is the applied entry.
-// It must have:
+// caughtUp reports whether this host's nftables has enough of the holder's entry, so that the pod may get its response. n is this
+// host's applied entry. It must have:
 //
 //   - the addresses that DNS currently returns to the holder;
 //   - those of the claim's addresses and CNAME targets that the holder has confirmed.
 func caughtUp(n, holderEntry *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
 	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !holderEntry.HasTargets([]string{target}) })
+	// MayOffer is true for an address that the holder has, and that is not about to expire.
 	addrs := slices.DeleteFunc(slices.Concat(holderEntry.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !holderEntry.MayOffer(a, now) })
+	// Confirms rejects an entry without addresses, so it is skipped if the holder has none.
 	return n.HasTargets(targets) && (len(holderEntry.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }
 
-// await waits until wanted returns true for the part of the hostname's entry that is in nftables (see Steered).
+// await waits until wanted returns true for the hostname's applied entry, as Steered returns it.
 func (s *Store) await(ctx context.Context, vip netip.Addr, name string, wanted func(*dnscache.Name) bool) error {
 	for {
-		_, _, updated := s.AppliedCache(vip)
+		_, _, updated := s.AppliedCache(vip) // closed when nftables gets a new version
 		if wanted(s.Steered(vip, name)) {
 			return nil
 		}

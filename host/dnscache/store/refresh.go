@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
-// These loops keep a VIP's DNS cache current: the holder runs Refresh, and agents and standby gateways run Follow.
+// Each VIP has a DNS cache with the addresses of its routes' hostnames. The VIP's holder resolves the hostnames (Refresh). Agents
+// and standby gateways copy the holder's cache (Follow).
 
 const (
 	// mostLookups is how many names of one VIP are resolved at a time.
@@ -42,7 +43,7 @@ func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Res
 		s.mu.Lock()
 		hostsChanged := s.hostsChanged
 		var due []string
-		next := time.Now().Add(forgetEvery)
+		next := time.Now().Add(forgetEvery) // when to look again if the VIP has no cache
 		if cache := s.caches[vip]; cache != nil {
 			due, next = cache.TakeDue(time.Now())
 		}
@@ -57,6 +58,7 @@ func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Res
 				}
 				s.Change(vip, func(b *dnscache.Cache) bool {
 					if err != nil {
+						// Even a failed lookup may have found CNAME targets, by which the agents recognize DNS responses.
 						changed := b.RecordTargets(name, answer.Targets, time.Now())
 						return b.RecordFailure(name, err.Error(), time.Now()) || changed
 					}
@@ -91,7 +93,7 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			return
 		}
 		s.noteAnswer(vip, err)
-		// The first retry comes at once, because the first failure is usually a TCP reset from a new holder.
+		// After a failure, retry. The first pause is 0, because the first failure is usually a TCP reset from a new holder.
 		if err != nil {
 			select {
 			case <-ctx.Done():
@@ -103,10 +105,12 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 		if pause = 0; ofHolder != nil { // nil: the long poll has ended without a change
 			s.Change(vip, func(b *dnscache.Cache) bool {
 				s.holderCaches[vip] = *ofHolder
-				s.wakeWaiters() // the holder may have confirmed an address that is already in effect
+				// A pod's DNS response may be waiting for the holder to confirm an address. If that address is already in
+				// nftables, no further change would wake the waiter.
+				s.wakeWaiters()
 				changed := b.Merge(*ofHolder, time.Now())
-				changed = s.endWaits(vip, *ofHolder) || changed
-				return b.SetHosts(s.hosts[vip]) || changed
+				changed = s.endWaits(vip, *ofHolder) || changed // unmarks the hostnames that awaited their first result
+				return b.SetHosts(s.hosts[vip]) || changed      // drops the names that no route here has
 			})
 		}
 	}

@@ -48,7 +48,7 @@ type Config struct {
 	// OnGateway is true on a gateway. A gateway keeps an address longer than the nodes do, so that it still allows every
 	// address that a node sends to it.
 	OnGateway bool
-	// Changed is called when the names need to be applied to the kernel.
+	// Changed is called when the addresses need to be applied to the kernel.
 	Changed func()
 	// Routes are the routes that the previous process saved. The first SetRoutes compares with them, because a route may have
 	// been edited while the process was down.
@@ -64,7 +64,7 @@ type Store struct {
 	mu       sync.Mutex
 	caches   map[netip.Addr]*dnscache.Cache
 	hosts    map[netip.Addr][]string     // by VIP: the hostnames and wildcards of its routes, sorted
-	standIns map[netip.Addr][]netip.Addr // by VIP: the VIPs whose holders can resolve them instead
+	standIns map[netip.Addr][]netip.Addr // by VIP: the other VIPs of its routes; see StandIns
 	// retired keeps the entries of hostnames that no route has any more, in case such a route returns.
 	retired dnscache.Retired
 	// holderCaches has the cache last received from each VIP's holder. It may have names that no route here has yet.
@@ -74,7 +74,7 @@ type Store struct {
 	version            uint64                        // of appliedCaches
 	appliedChanged     chan struct{}                 // closed when appliedCaches changes
 	hostsChanged       chan struct{}                 // closed when hosts changes
-	silent             map[netip.Addr]silence        // the VIPs whose holder does not respond
+	silent             map[netip.Addr]silence        // the VIPs whose holder does not answer polls for its cache
 	hostsByCNAMETarget map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
 	// Only an agent uses the next four fields.
@@ -132,12 +132,13 @@ func restore(file string) (s stored, err error) {
 	return s, nil
 }
 
-// SetRoutes makes the Store track the hostnames of these routes. It groups them by VIP, whose holder resolves them. It returns
-// the routes to apply: the given ones, plus the removed destinations that a transition keeps in effect.
+// SetRoutes makes the Store track the hostnames of these routes. A hostname goes into the cache of its route's first VIP, whose
+// holder resolves it. SetRoutes returns the routes to apply: the given ones, plus the removed destinations that a transition
+// keeps in effect.
 func (s *Store) SetRoutes(routes []cluster.Route) []cluster.Route {
 	s.rebuildCaches(s.advanceTransitions(routes))
-	// Advance again. rebuildCaches may have restored a hostname's addresses from s.retired, so that it is resolved without a
-	// lookup. No lookup result would then trigger the apply that advances its transition.
+	// A transition advances when its hostname has been resolved. rebuildCaches may just have restored that hostname's addresses
+	// from s.retired. No lookup result would follow to cause another apply, so advance again now.
 	return s.advanceTransitions(routes)
 }
 
@@ -166,7 +167,7 @@ func (s *Store) advanceTransitions(routes []cluster.Route) []cluster.Route {
 	return s.transitions.AddTo(routes)
 }
 
-// Notes tell which removed destinations are still in effect.
+// Notes returns the notes for the status that say which removed destinations are still in effect.
 func (s *Store) Notes() []cluster.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,8 +211,9 @@ func (s *Store) rebuildCaches(routes []cluster.Route) {
 		}
 		cache.RestoreRetired(s.retired, time.Now(), s.OnGateway)
 		for other, theirs := range s.caches {
-			// If this VIP has a new hostname, its route may have moved here from another VIP. It then keeps the addresses that
-			// its pods were given. SetHosts below drops all other merged names.
+			// If this VIP has a new hostname, its route may have moved here from another VIP. The addresses that its pods were
+			// given must survive the move. So merge the whole of each other cache. SetHosts below drops the hostnames of other
+			// routes again.
 			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
 				cache.Merge(theirs.Clone(), time.Now())
 			}
@@ -220,7 +222,7 @@ func (s *Store) rebuildCaches(routes []cluster.Route) {
 		cache.SetHosts(all)
 		caches[vip] = cache
 	}
-	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.OnGateway)
+	s.retired = s.retired.Next(s.caches, caches, time.Now(), s.OnGateway) // adds the hostnames that only the old caches have
 	s.hosts, s.caches = hosts, caches
 	for vip, holderCache := range s.holderCaches {
 		s.endWaits(vip, holderCache) // stop awaiting the hostnames that the holder has resolved
@@ -241,7 +243,7 @@ func (s *Store) BeginApply() cluster.Names {
 	}
 	if !s.OnGateway {
 		hosts := slices.Concat(slices.Collect(maps.Values(s.hosts))...)
-		s.evicted = s.evicted.Next(before, s.applying, hosts, time.Now())
+		s.evicted = s.evicted.Next(before, s.applying, hosts, time.Now()) // records the addresses evicted since the last apply
 		s.applyingAwaited = slices.Sorted(maps.Keys(s.awaited))
 	}
 	return all
@@ -327,7 +329,7 @@ func (s *Store) StandIns(vip netip.Addr) []netip.Addr {
 	return cluster.SortedAddrs(slices.Clone(s.standIns[vip]))
 }
 
-// Change calls change on the VIP's cache with the lock held, and then Changed if change returned true.
+// Change lets the function change edit the VIP's cache, with the lock held. If it returns true, Config.Changed is called.
 func (s *Store) Change(vip netip.Addr, change func(*dnscache.Cache) bool) {
 	s.mu.Lock()
 	cache := s.caches[vip]
@@ -394,7 +396,7 @@ func (s *Store) Entries() []dnscache.Entry {
 	return all
 }
 
-// Used records which addresses have connections now.
+// RecordUsed records which addresses have connections now.
 func (s *Store) Used(used map[netip.Addr]bool) {
 	s.mu.Lock()
 	vips := slices.Collect(maps.Keys(s.caches))

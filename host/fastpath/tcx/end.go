@@ -24,34 +24,34 @@ const (
 	maxListedKeys = 1 << 16
 )
 
-// OffloadedFlow identifies the pod and route of a connection on the fast path, so that the caller of End can decide on it. All
-// connections of one pod and route have the same value, which therefore also identifies their list of keys.
+// PodRoute identifies all fast-path connections of one pod on one route. They share a list of keys, and End removes them
+// together.
 type OffloadedFlow struct {
 	Pod, Node netip.Addr
 	Counter   int // the index of the route's traffic counter, which identifies the route
 }
 
-// describe returns the pod and route of h, which must be a half for replies. Such a half DNATs to the pod (Addr), and tunnels to
+// podRoute returns the pod and route of h, which must be a half for replies. Such a half DNATs to the pod (Addr), and tunnels to
 // the pod's node (Far). The route with index i has the counters 2i and 2i+1, one for each direction.
 func (h half) describe() OffloadedFlow {
 	return OffloadedFlow{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
 }
 
-// End immediately removes the connections for which isOver returns true. It may miss a connection that is added meanwhile, which
-// is harmless. A connection may use the fast path only after netfilter has passed one of its packets, and netfilter now drops
-// them.
+// End immediately removes the connections for which isOver returns true. It may miss a connection that is added meanwhile. That
+// is harmless: a connection may use the fast path only after netfilter has passed one of its packets, and netfilter already
+// drops the packets of an ended connection.
 func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
 	collectIfOver := func(outside key, h half) {
-		if h.Open != 0 && isOver(h.describe()) { // Open is 0 for a connection that is not on the fast path yet
+		if h.Open != 0 && isOver(h.describe()) { // Offloaded is 0 for a connection that is not on the fast path yet
 			gone = append(gone, pair{h.other(outside), outside})
 		}
 	}
 	ended, keys, complete := p.added.takeEnded(isOver)
 	var errs []error
 	if !complete {
-		keys, errs = nil, append(errs, each(p.kernel.SallyHome, collectIfOver))
+		keys, errs = nil, append(errs, each(p.kernel.SallyHome, collectIfOver)) // walk the whole map instead
 	}
 	for _, outside := range keys {
 		var h half
@@ -62,7 +62,7 @@ func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 		}
 	}
 	for _, g := range gone {
-		errs = append(errs, p.forget(g.inside, g.outside))
+		errs = append(errs, p.forget(g.inside, g.outside)) // deletes both halves
 	}
 	err := errors.Join(errs...)
 	if err != nil {
@@ -75,7 +75,7 @@ func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 // another pod.
 type addedFlows struct {
 	mu    sync.Mutex
-	lists map[OffloadedFlow][]key // a nil list has grown too long, and only a walk finds its keys
+	lists map[OffloadedFlow][]key // a nil list was dropped (see dropList), and only a walk finds its keys
 	size  int                     // the number of keys in all lists
 }
 

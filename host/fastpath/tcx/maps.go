@@ -40,16 +40,18 @@ func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 // flow is a connection's state on its pod's node. It mirrors struct flow of node.c, whose field names are given in parentheses
 // where they differ.
 //
-// A lease here is the permission to bypass netfilter for one second. A packet that passes netfilter (the slow path) renews it. A
-// flow has three leases: for the pod's packets, for the same packets once they are encapsulated, and for the replies.
+// A flow's lease is its permission to bypass netfilter for one second. A packet that passes netfilter (the slow path) renews it.
+// A flow has three leases: for the pod's packets, for the same packets once they are encapsulated, and for the replies. They are
+// unrelated to the election's lease of a VIP.
 //
-// A seal is a checksum over some fields and the entry's key. It shows that the fields were written for that key.
+// A seal is a checksum over some fields and the entry's key. The kernel may reuse a map element for another key while a BPF
+// program still reads it. The seal shows that the fields were written for the key that the program has looked up.
 type flow struct {
 	LeaseUntil       uint64   // end of the lease for the pod's packets (until)
-	Far, Near        [16]byte // the remote and the local tunnel endpoint (ends)
-	EndsSeal         uint64   // seal of Far and Near (ends_seal)
-	SlowPackets      uint32   // packets that netfilter saw before Open was set (slow)
-	Open             uint32   // 1: the connection is on the fast path
+	Far, Near        [16]byte // the tunnel's endpoints (ends)
+	EndsSeal         uint64   // seal of RemoteEnd and LocalEnd (ends_seal)
+	SlowPackets      uint32   // packets that netfilter saw before Offloaded was set (slow)
+	Open             uint32   // 1: the connection is on the fast path (open)
 	Interface        uint32   // the pod's host-side interface; 0 until its first packet
 	Ethernet         [14]byte // header for packets to the pod
 	_                [6]byte
@@ -57,7 +59,7 @@ type flow struct {
 	ReplyLeaseUntil  uint64    // end of the lease for replies (home_until)
 	TunnelLeaseUntil uint64    // end of the lease for the encapsulated packets (wire_until)
 	Acked            [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
-	Out, In          hop       // for the pod's packets, and for the replies
+	Out, In          hop       // TOS, TTL and priority of the pod's packets, and of the replies
 	MaxSize          uint32    // the largest packet that the lease for the pod's packets allows (largest)
 	TunnelMaxSize    uint32    // the same for the encapsulated packets (wire_largest)
 }
@@ -65,21 +67,22 @@ type flow struct {
 // half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
 type half struct {
 	LeaseUntil      uint64   // end of the lease (until)
-	Far, Near, Addr [16]byte // the remote and the local tunnel endpoint, and the address that NAT writes
+	Far, Near, Addr [16]byte // the tunnel's endpoints (ends), and the address that NAT writes
 	Port            [2]byte  // the port that NAT writes
 	ChecksumDelta   uint16   // what writing Addr adds to a checksum
-	VIP             uint32   // index in the LeaseMap, which says until when this gateway holds each VIP
+	VIP             uint32   // into the LeaseMap, which says until when this gateway holds each VIP (vip)
 	Counter         uint32   // index of the traffic counter
 	Interface       uint32   // egress interface towards the partner
 	SlowPackets     uint32   // packets that netfilter saw (slow)
-	Open            uint32   // 1: the connection is on the fast path
+	Open            uint32   // 1: the connection is on the fast path (open)
 	Seal            uint64   // see ofHalf
 	Acked           uint32   // TCP acknowledgement number
 	MaxSize         uint32   // the largest packet that the lease allows (largest)
 	Hop             hop
 }
 
-// inside identifies the VIP that a local tunnel endpoint belongs to. It mirrors struct inside of gateway.c.
+// vipAtEndpoint is the map's value for a local tunnel endpoint: the VIP that it belongs to, and the interface on which nodes
+// reach it (0: any underlay interface). It mirrors struct inside of gateway.c.
 type inside struct{ VIP, Interface uint32 }
 
 // hop records the TOS, TTL and priority that the slow path saw for one direction of a flow. It mirrors struct hop of hop.h.
@@ -88,7 +91,8 @@ type hop struct {
 	Priority          uint32
 }
 
-// ofHalf returns the checksum that binds a half to its key. It covers the fields from Far to Interface.
+// ofHalf returns the value for a half's Seal. It covers the key, and the fields from RemoteEnd to Interface (bytes 8 to 72). The
+// receiver is the random secret of the checksum.
 func (s seal) ofHalf(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
 
 // Indexes of the counters, as in node.c: the fast path's packets in each direction, then the slow path's.

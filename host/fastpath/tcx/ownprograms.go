@@ -62,8 +62,9 @@ func (o ownPrograms) close() error {
 // directions are the two tcx hooks of an interface.
 var directions = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
 
-// hasForeign reports whether other software, such as a network policy, has programs at an interface. A program that the
-// fast path bypasses would see only one packet a second.
+// hasForeign reports whether other software, such as a network policy, has programs at an interface. The fast path
+// would bypass such a program. The program would then see only one packet a second of each flow, the one that takes the slow
+// path.
 func (o ownPrograms) hasForeign(index int) (bool, error) {
 	for _, direction := range directions {
 		attached, err := bpf.Attached(index, direction)

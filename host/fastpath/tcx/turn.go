@@ -25,15 +25,15 @@ type LocalRedirect struct {
 	vips   map[netip.Addr]End
 }
 
-// End is a VIP's tunnel endpoint. Inside is the address to which nodes send their tunnel packets for the VIP. Mark is the
-// fwmark of its packets, within OpenLocalRedirect's mask.
+// VIPEndpoint is a VIP's tunnel endpoint. TunnelAddr is the address to which nodes send their tunnel packets for the VIP. Mark is
+// the fwmark of its packets, within OpenLocalRedirect's mask.
 type End struct {
 	Inside netip.Addr
 	Mark   uint32
 }
 
-// end is a tunnel endpoint on this host, as the program's map has it. It mirrors struct end of turn.c. LeaseIndex (vip in C) is
-// the index of the VIP's lease in the LeaseMap, or neverExpires for an address of the host itself.
+// endpointEntry is the value in the program's map of this host's tunnel endpoints. It mirrors struct end of turn.c. LeaseIndex
+// (vip in C) is the index of the VIP's lease in the LeaseMap, or neverExpires for an address of the host itself.
 type end struct {
 	LeaseIndex, Mark uint32
 }
@@ -67,8 +67,8 @@ func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases 
 	return t, t.Apply()
 }
 
-// Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses. It also
-// restores a detached program.
+// Apply gives the program the tunnel endpoints on this host: those of the VIPs, and the host's own addresses. If the program has
+// been detached, Apply attaches it again.
 func (t *LocalRedirect) Apply() error {
 	ends, err := listwatch.RetryDump(func() (map[[16]byte]end, error) {
 		ends := map[[16]byte]end{}

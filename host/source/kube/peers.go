@@ -59,9 +59,9 @@ const Join = "kube:"
 // Problems returns why the watches of the API server fail at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.watchErrors.problems() }
 
-// NextIsStopped reports whether the StatefulSet's rolling update, once the pod named self is ready, would next replace a pod
-// that is stopped already. Replacing that pod costs no vote, so self can become ready without waiting for its VIPs to have a
-// holder.
+// NextIsStopped helps the gateway's pod named self to decide whether it is ready. Once it is, the StatefulSet's rolling update
+// replaces the next pod. NextIsStopped reports whether that pod is stopped already. Replacing it then costs no vote, so self need
+// not wait for its VIPs to have a holder.
 func (p *Peers) NextIsStopped(self string) bool {
 	pods := p.rollout.Load()
 	return pods != nil && nextIsStopped(*pods, self)
@@ -77,7 +77,8 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		set(last)
 	}
 	kick := make(chan struct{}, 1)
-	// The table caches the watched pods as peers, and signals each change on kick.
+	// hosts is the cache of the watched pods. The first function is called after each change. The second converts a Pod to a
+	// peer.
 	hosts := newTable("Pod", func() {
 		select {
 		case kick <- struct{}{}:
@@ -90,7 +91,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	var reflector sync.WaitGroup
 	defer reflector.Wait()
 	reflector.Go(func() {
-		follow(ctx, resource{
+		follow(ctx, resource{ // lists and watches the pods, and stores them in hosts
 			client: p.client.core, plural: "pods", namespace: p.namespace, labels: p.selector, example: &corev1.Pod{},
 		}, hosts, p.client.watchErrors)
 	})
@@ -118,7 +119,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		addrsNow = cluster.SortedAddrs(addrsNow)
 		if len(addrsNow) == 0 {
 			// An empty list cannot be right: this gateway's own pod belongs in it.
-			p.client.watchErrors.add(noPeers, cluster.Problem{
+			p.client.watchErrors.add(noPeers, cluster.Problem{ // noPeers is the key under which the problem is kept
 				Object: cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, Field: "--join", Reason: cluster.Misconfigured,
 				Message: "no scheduled pod in this namespace has these labels: correct the selector, or check the gateway pods; the last known addresses stay in use",
 			})

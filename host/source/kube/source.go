@@ -24,19 +24,19 @@ const (
 	// minViewInterval is the minimum time between two views. Many pods come and go at once, and a view of thousands of pods
 	// takes milliseconds to build and to apply.
 	minViewInterval = 50 * time.Millisecond
-	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway has a pause between
-	// writing two views to the kernel. That does not delay a new pod that the CNI plugin announces: the gateway then reads its
-	// pods straight from the podstore.Store, without a new view.
+	// viewIntervalPerNode lengthens that time for a gateway in a large cluster, up to maxViewInterval. The gateway then has a
+	// pause between writing two views to the kernel. A new pod that the CNI plugin announces does not wait for that: the gateway
+	// reads it straight from the podstore.Store.
 	viewIntervalPerNode = 200 * time.Microsecond
 	maxViewInterval     = time.Second
 )
 
 // Source watches the API server, and delivers the cluster state as a cluster.Snapshot, called a view.
 type Source struct {
-	// WithOutsideGateways means that gateways run outside the cluster. The label selector for the gateways' Nodes (see
-	// WatchFewNodes) then need not match any Node. Set it before that call.
+	// WithOutsideGateways means that gateways run outside the cluster. WatchFewNodes takes a label selector for the gateways'
+	// Nodes, which may then match none. Set the field before calling WatchFewNodes.
 	WithOutsideGateways bool
-	// NodeTerms name the labels of Nodes that the view keeps.
+	// NodeTerms select nodes by name or label. The view keeps only those labels of a Node that the terms mention.
 	NodeTerms cluster.NodeTerms
 
 	client *Client
@@ -50,8 +50,8 @@ type Source struct {
 	pods             podStore
 	namespaces       *table[cluster.Namespace]
 	nodes            *table[cluster.Node]
-	few              *fewNodes                      // see WatchFewNodes; nil: all Nodes are followed from the start
-	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
+	few              *fewNodes                      // an agent's own Node and the gateways'; nil: all Nodes are watched
+	serviceRanges    atomic.Pointer[[]netip.Prefix] // the Service CIDRs; nil: not known
 	apiServers       *table[objects.Endpoints]
 	callbackServices *callbackServices // the Services of inbound connections to VIPs; nil for a proxy
 }
@@ -60,7 +60,7 @@ type Source struct {
 // gateway.
 func NewSource(client *Client, node string) *Source {
 	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
-	shared := objects.NewIntern()
+	shared := objects.NewIntern() // keeps one copy of the strings and labels that pods have in common
 	s.routes = newTable(v1alpha1.Kind, s.changed, func(obj any) (cluster.Route, field.ErrorList) {
 		r := obj.(*v1alpha1.EgressRoute)
 		route, errs := objects.Route(r)
@@ -89,8 +89,9 @@ func NewSource(client *Client, node string) *Source {
 	return s
 }
 
-// NewProxySource returns a source for `sallyport proxy` in the namespace. It reads only what the proxy's service account may
-// read: that namespace, routes and nodes. If clients is true, it also reads all other namespaces, and all pods.
+// NewProxySource returns a source for `sallyport proxy`, which runs in the namespace. It reads only what the proxy's service
+// account may read: that namespace, routes and nodes. If withClientPods is true, it also reads all other namespaces, and all
+// pods.
 func NewProxySource(client *Client, namespace string, clients bool) *Source {
 	s := NewSource(client, "none") // not "", which would stand for a gateway
 	s.callbackServices, s.readsAllPods = nil, clients
@@ -116,15 +117,15 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	routes := resource{client: s.client.routes, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}
 	pods.example, namespaces.example, nodes.example = &corev1.Pod{}, &corev1.Namespace{}, &corev1.Node{}
 	switch {
-	case s.onlyNamespace != nil:
+	case s.onlyNamespace != nil: // a proxy that reads no pods
 		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.onlyNamespace).String()
-		namespaces.onForbidden = s.namespaces.markSynced
-		_ = s.pods.Replace(nil, "") // an empty list has no errors
-	case s.readsAllPods:
-	case s.node != "":
+		namespaces.onForbidden = s.namespaces.markSynced // without the RBAC permission, go on without the Namespace
+		_ = s.pods.Replace(nil, "")                      // an empty list has no errors
+	case s.readsAllPods: // a proxy that reads all pods
+	case s.node != "": // an agent
 		pods.fields = fields.OneTermEqualSelector("spec.nodeName", s.node).String()
-	default:
-		reflectors.Go(func() { s.followServices(ctx) })
+	default: // a gateway
+		reflectors.Go(func() { s.followServices(ctx) }) // polls the Service CIDRs
 	}
 	reflectors.Go(func() { s.followAPIServers(ctx) })
 	if s.onlyNamespace == nil {
@@ -182,8 +183,8 @@ func (s *Source) changed() {
 	}
 }
 
-// Keys in watchErrors for a list that the API server returns empty, although it must have items: the Nodes, and the gateways'
-// pods.
+// The lists of the Nodes and of the gateways' pods can never be empty. If the API server returns one empty, watchErrors records
+// that under these keys.
 const (
 	noNodes = "no nodes"
 	noPeers = "no peers"
@@ -209,8 +210,8 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 		return cluster.Snapshot{}, false
 	}
 	if len(nodes) == 0 && len(nodeProblems) == 0 {
-		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another
-		// cluster's; trusting it would let every pod out unsteered.
+		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another cluster's.
+		// Trusting it would let every pod's traffic bypass the VIPs.
 		s.client.watchErrors.add(noNodes, cluster.Problem{
 			Object: cluster.Object{Name: "API server " + s.client.watchErrors.server}, Reason: cluster.Unreadable,
 			Message: "it lists no nodes, so its data is ignored: check that this is the right cluster, and whether etcd is being restored; the last good state stays in effect",

@@ -26,18 +26,18 @@ type watchErrors struct {
 	log    *slog.Logger
 
 	mu      sync.Mutex
-	current map[string]cluster.Problem // by watch
-	failing map[string]failures        // by watch
+	current map[string]cluster.Problem
+	failing map[string]failures
 }
 
-// failures is an unbroken series of a watch's errors that are the same fault.
+// failures is an unbroken series of a watch's errors. All of them show the same fault of this gateway (see faultOf).
 type failures struct {
 	fault       cluster.Faults
 	first, last time.Time
 }
 
-// impairsAfter is how long such a series must last before the gateway counts as impaired, and so as the last choice for a
-// VIP. An API server that is starting may reject a valid token.
+// impairsAfter is how long a series of failures must last before the gateway counts as impaired. An impaired gateway is the last
+// choice as a VIP's holder. A short series does not count, because an API server that is starting may reject a valid token.
 var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
 func newWatchErrors(server string, log *slog.Logger) *watchErrors {
@@ -63,7 +63,7 @@ func faultOf(err error) cluster.Faults {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		return 0
 	}
-	// The gateway's copy of the cluster state gets out of date.
+	// After any other error, the gateway's copy of the cluster state gets out of date.
 	return cluster.StaleView
 }
 
@@ -113,7 +113,8 @@ func (t *watchErrors) clear(watchKey string) {
 func (t *watchErrors) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// Once a fault has lasted on one watch, it counts for all watches that have it. Their problems are then equal, and merge.
+	// lasting has the faults that have lasted for impairsAfter on any watch. They count for all watches that have them, so that
+	// those watches' problems are equal, and SortProblems merges them.
 	var lasting cluster.Faults
 	for _, series := range t.failing {
 		if series.last.Sub(series.first) >= impairsAfter[series.fault] {

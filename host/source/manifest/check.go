@@ -44,7 +44,7 @@ type Gateways struct {
 	Blocks cluster.Blocks // each VIP's CIDR of further egress IPs
 	// CheckVIPCount returns an error if there are more VIPs than fwmarks. It may be nil.
 	CheckVIPCount func(vips []netip.Addr) error
-	// Guessed means that the user has not stated VIPs and CheckVIPCount for these manifests. Findings that depend on them are
+	// Guessed means that VIPs and CheckVIPCount are assumptions, which the user has not stated. Findings that depend on them are
 	// notes.
 	Guessed bool
 	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks (inbound connections to a VIP) cannot use.
@@ -58,7 +58,8 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	if err != nil {
 		return Checked{}, err
 	}
-	// r.sources maps each file of a --source directory to that directory. It is empty if there is no such directory.
+	// clusterOf says which cluster a file is for: two objects of one name are duplicates only within a cluster. r.sources maps
+	// each file of a --source directory to that directory, and is empty if there is none.
 	r.clusterOf = func(file string) string { return cmp.Or(r.sources[file], filepath.Dir(file)) }
 	snap := r.snapshot().WithBlocks(g.Blocks)
 	overLimit := cluster.TooManyWildcards(snap)
@@ -71,8 +72,9 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	snap.Problems = nil
 	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
-	// The same object in two directories has caused a note. Keep it only if the directories may be meant as parts of one --source
-	// directory: they have a Node, and none is a --source directory by itself.
+	// If two directories have the same object, readProblems has a note. Drop that note if the files have no Node, or if one
+	// directory is a --source directory by itself. Otherwise the user may mean the directories as parts of one --source
+	// directory.
 	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
 		readProblems = slices.DeleteFunc(readProblems, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
@@ -121,11 +123,11 @@ func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluste
 
 // misplacedVIPs returns the Problems of VIPs that are a Node's address or lie in a pod CIDR.
 //
-// A cloud provider lists a held VIP among the Node's addresses, which is harmless. The manifests may have been exported from such
-// a cluster. So it is only a note if the Node also has another address of the VIP's family, unless the manifests are a --source
-// directory.
+// One case is only a note: the Node also has another address of the VIP's family. A cloud provider lists a held VIP among the
+// Node's addresses, which is harmless, and the manifests may have been exported from such a cluster. In a --source directory,
+// that case is a problem too.
 func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
-	// The function argument says whether a Node lists the VIP only because it has held it.
+	// The function argument excuses a VIP that a Node lists. The first call excuses none, and the second the case above.
 	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
 	definiteProblems := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
 		return len(r.sources) == 0 && slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool {
@@ -135,7 +137,7 @@ func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 	return append(definiteProblems, asNotes(except(all, definiteProblems))...)
 }
 
-// build returns the Problems of the Snapshot on these gateways.
+// buildProblems returns the Problems that these gateways would find in the Snapshot.
 func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Guessed && g.VIPs != nil {
@@ -149,24 +151,26 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	if g.CheckVIPCount == nil {
 		return found
 	}
-	_, withoutFwmark := plan.FitVIPs(g.VIPs, g.CheckVIPCount)
+	_, withoutFwmark := plan.FitVIPs(g.VIPs, g.CheckVIPCount) // the problems of the VIPs for which no fwmark is left
 	if g.Guessed {
 		withoutFwmark = asNotes(withoutFwmark)
 	}
 	return append(found, withoutFwmark...)
 }
 
-// possibleOverlaps returns the overlaps between routes that found lacks. Two routes that overlap matter only to a pod that has
-// both, and found has those cases. What else is reported depends on the pods in the manifests:
+// possibleOverlaps reports routes with overlapping destinations that no pod in the manifests uses together. An overlap matters
+// only to a pod that has both routes, and found already has those cases. The result depends on the pods in the manifests:
 //
-//   - If a pod has an address, the manifests show running pods, and so which routes are used together. Nothing is returned.
-//   - If there are Pods but no pod templates, none of the Pods has both routes. The overlaps are notes.
+//   - If a pod has an address, the manifests show running pods, and so which routes are really used together. Nothing is
+//     returned.
+//   - If there are Pods but no pod templates, the overlaps are notes.
 //   - Otherwise the overlaps are problems.
 func possibleOverlaps(snap cluster.Snapshot, found []cluster.Problem) []cluster.Problem {
 	if slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
 		return nil
 	}
 	overlaps := except(cluster.Overlaps(snap.Routes), found)
+	// Only a workload's pod template has a slash in its name.
 	isTemplate := func(p cluster.Pod) bool { return strings.Contains(p.Name, "/") }
 	if len(snap.Pods) > 0 && !slices.ContainsFunc(snap.Pods, isTemplate) {
 		return asNotes(overlaps)

@@ -18,8 +18,8 @@ import (
 type stamp struct {
 	size     int64
 	inode    uint64
-	modified int64 // mtime
-	changed  int64 // ctime, which unlike mtime cannot be set back
+	modified int64
+	changed  int64 // unlike mtime, it cannot be set back
 	unknown  bool  // stat failed
 }
 
@@ -71,9 +71,10 @@ func (s *Source) pollFile(path string, now time.Time) {
 		f.polls = 0
 	}
 	s.waiting[path] = true
-	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is read after
-	// fullScanEvery polls, at a moment when nobody is writing it. A file whose last change is older than pollEvery is read at
-	// once, so that a starting gateway gets the cluster state as soon as possible.
+	// If the file has changed since the last poll, wait for the next one, because its writer may not be done. There are two
+	// exceptions:
+	//   - It has already waited for fullScanEvery polls, because it changes all the time. It is read when nobody is writing it.
+	//   - Its last change is older than pollEvery. It is read at once, so that a starting gateway gets the cluster state early.
 	if f.polls++; !unchanged && f.polls < fullScanEvery && now.UnixNano()-max(current.modified, current.changed) < int64(s.pollEvery) {
 		return
 	}

@@ -25,9 +25,9 @@ func Load(paths ...string) (cluster.Snapshot, error) {
 
 // loaded is the result of reading files once. It keeps their texts to find the lines of problems.
 type loaded struct {
-	*store
-	intern  objects.Intern // lets objects share equal strings and labels
-	texts   map[string][]byte
+	*store                    // the objects of every file
+	intern  objects.Intern    // lets objects share equal strings and labels
+	texts   map[string][]byte // by file
 	sources map[string]string // by file: its --source directory, if it is in one
 }
 
@@ -36,7 +36,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	var errs []error
 	addNamed := func(name string, text []byte, err error) {
 		if errs = append(errs, err); err == nil {
-			r.add(namedFile, name, text)
+			r.add(namedFile, name, text) // a file that is given by name may have manifests of any kind
 		}
 	}
 	for _, path := range paths {
@@ -60,10 +60,12 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 	return r, errors.Join(errs...)
 }
 
-// readFolder reads a directory in one of two ways. A --source directory configures plain hosts, and is read strictly
-// (sourceFolder). A repository of Kubernetes manifests may have any other content (checkedFolder). The directory counts as a
-// --source directory if a file directly in it has a Node: nobody applies Nodes to Kubernetes, and no --source directory works
-// without them.
+// readFolder reads a directory in one of two ways:
+//   - sourceFolder: a --source directory, which configures plain hosts, is read strictly.
+//   - checkedFolder: a repository of Kubernetes manifests may also have unrelated content.
+//
+// If a file directly in the directory has a Node, it counts as a --source directory. Nobody applies Nodes to Kubernetes, and no
+// --source directory works without them.
 func (r loaded) readFolder(dir string) error {
 	files, deadLinks, err := list(dir)
 	if err == nil && len(files) == 0 {
@@ -98,6 +100,7 @@ func (r loaded) readFolder(dir string) error {
 	return err
 }
 
+// read reads and parses one file. fileOrigin says how strictly.
 func (r loaded) read(fileOrigin origin, file string) {
 	if text, err := safefile.Read(file, MostFile); err != nil {
 		r.unreadable(file, err)

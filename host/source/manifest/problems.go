@@ -8,14 +8,16 @@ import (
 )
 
 // These methods record what is wrong with a manifest as Problems, each with its file and line. Their parameter path is the
-// object's place in its document: "", or "items[3]." in a List.
+// object's place in its document: "", or "items[3]." in a List. p.path, in contrast, is the file's name. A key identifies an
+// object by its kind, namespace and name.
 
 // unreadable records a document that is not valid YAML.
 func (p *parser) unreadable(d *document, err error) {
-	p.addRefused(key{}) // the empty key says that the document could have been any object
-	if p.countProblem("") {
+	p.addRefused(key{})     // the empty key says that the document could have been any object
+	if p.countProblem("") { // true: there are too many to show
 		return
 	}
+	// Look for the usual mistakes in the text first. If there is none, use the YAML library's error.
 	line, cause := diagnoseText(d.text)
 	if line == 0 {
 		line, cause = locateYAMLError(d.text, err)
@@ -55,8 +57,8 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 		field = ""
 	}
 	line := d.lineOf(path + field)
-	// A character that only looks like a space is the likely cause. Look on the problem's line first, then in the whole
-	// document.
+	// If the document has a character that only looks like a space, that is the likely cause. Look on the problem's line first,
+	// then in the whole document.
 	cause := describeInvisible(d.textOfLine(line))
 	if parsed := d.parsed(); cause == "" && parsed.fakeSpaceLine > 0 {
 		line, cause = d.line+parsed.fakeSpaceLine-1, parsed.fakeSpaceHint

@@ -34,7 +34,7 @@ type Endpoints struct {
 	Ports                    []EndpointPort
 	Addrs                    []netip.Addr // the ready pods, sorted
 	Draining                 []netip.Addr // the pods that are terminating and still serving, sorted
-	// Ignored says which entries an API server would have refused.
+	// Ignored has an error for each invalid port or address, which is left out. An API server would have rejected it.
 	Ignored field.ErrorList
 }
 
@@ -153,9 +153,9 @@ func Services(callbackService []CallbackService, endpoints []Endpoints) (service
 	return services, problems
 }
 
-// withPods returns the Service with the pods of own, its EndpointSlices. Each port gets up to most pods in each address family,
-// and cut reports whether there were more. As with kube-proxy, terminating pods that still serve are used for a port and family
-// without a ready pod.
+// withPods returns the Service with the pods of its EndpointSlices. Each port gets up to maxPods pods in each address family,
+// and cut reports whether there were more. If a port has no ready pod in a family, it gets the terminating pods that still serve,
+// as with kube-proxy.
 func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service, cut bool) {
 	s = c.Service
 	s.Ports = slices.Clone(s.Ports)
@@ -167,12 +167,12 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 		}
 	}
 	for i := range s.Ports {
-		p := &s.Ports[i]
+		p := &s.Ports[i] // its name is c.names[i]
 		for _, v6 := range []bool{false, true} {
 			var ready, draining []netip.AddrPort
 			for j, e := range own {
 				if port, has := targets[j][portName{c.names[i], p.Protocol}]; has {
-					// One more than most shows whether the list is cut.
+					// Take one pod more than maxPods, to see whether the list is cut.
 					ready, draining = appendFamily(ready, e.Addrs, v6, port, most+1), appendFamily(draining, e.Draining, v6, port, most+1)
 				}
 			}
@@ -187,7 +187,7 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 	return s, cut
 }
 
-// appendFamily appends up to most addresses of one family from a sorted list, each with the port.
+// appendFamily appends up to maxPods addresses of one family from a sorted list, each with the port.
 func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16, most int) []netip.AddrPort {
 	split, _ := slices.BinarySearchFunc(sorted, netip.IPv6Unspecified(), netip.Addr.Compare)
 	family := sorted[:split]

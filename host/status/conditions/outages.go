@@ -38,12 +38,12 @@ type vipFault struct {
 type episode struct{ first, last time.Time }
 
 // Observe returns, by VIP, the outages at its present holder. It sets Lasting in those that are old enough to change a condition.
-// ownOutages are those that this gateway has, or would have as a holder. reportedFaults has, by VIP, the faults that another
-// holder reports.
+// s is this gateway's state. ownOutages are the outages that this gateway has, or would have as a holder.
 //
-// Another holder reports only the kinds of its faults, and not which routes they affect. Observe infers the routes. That holder
-// would have handed its VIP to a healthier gateway, so this gateway must have the same faults. Its own outages of those kinds
-// therefore show the routes.
+// If another gateway holds a VIP, reportedFaults has the kinds of its faults, but not which routes they affect. Observe takes the
+// routes from ownOutages. For example, the holder reports a firewall fault, and this gateway's firewall drops the route payments.
+// Then payments counts as failing at the holder too. This assumes that both have the same fault: if this gateway were healthier,
+// the holder would have handed the VIP over.
 func (t *Outages) Observe(s ReplicaState, ownOutages []cluster.Outage, reportedFaults map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
 	found := map[netip.Addr][]cluster.Outage{}
 	for _, v := range s.VIPs {
@@ -51,6 +51,7 @@ func (t *Outages) Observe(s ReplicaState, ownOutages []cluster.Outage, reportedF
 		t.recordFaults(v.Addr, holderFaults, now)
 		add := func(o cluster.Outage) {
 			lasted := t.recordFaults(v.Addr, o.Fault, now)
+			// o.Lasting is set already if detecting the outage took seconds. v.Since is when the holder last changed.
 			o.Lasting = (o.Lasting || lasted >= outageGrace) && now.Sub(v.Since) >= newHolderGrace
 			found[v.Addr] = append(found[v.Addr], o)
 		}
@@ -99,14 +100,14 @@ func (t *Outages) recordFaults(vip netip.Addr, faults cluster.Faults, now time.T
 	return longest
 }
 
-// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the status of the condition
-// Dropping.
+// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The Verdict is the new status of the route's
+// condition Dropping: True, False or Unknown.
 //
 // After a failover, the new holder may not have detected the previous holder's outage yet. The route must not look healthy
 // meanwhile. So for detectionTime, outage returns the previous message with Unknown. A VIP that keeps moving cannot prolong this
 // wait, because it also ends once the condition has been Unknown for that long.
 func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
-	before := r.Status.Programmed // as last written to the API
+	before := r.Status.Programmed // as last written to the API; an outage makes this condition False, with reason TrafficDropped
 	for _, v := range vips {
 		for _, o := range s.Outages[v.Addr] {
 			// If the route is already reported as not working, an outage need not have lasted.

@@ -30,8 +30,8 @@ type Change struct {
 	OnlyPodCount bool
 }
 
-// Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
-// stores times.
+// Changes returns the statuses that this replica has to write, sorted by the route's name. now must be in whole seconds, because
+// the API stores times that way.
 func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 	if !s.Applied { // this gateway has not tried to apply any rules yet
 		return nil
@@ -45,7 +45,7 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 	for _, r := range routes {
 		plan, ok := planned[r.Name]
 		if r.Invalid == "" && (!ok || plan.Generation != r.Generation) {
-			continue // the applied view has an older or a newer generation of the route
+			continue // the plan was built from another generation of the route
 		}
 		if !s.IsWriterOf(r, now) {
 			continue
@@ -85,12 +85,11 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 //
 // Nobody writes while a VIP of the route has been without a holder for less than NoHolderGrace, because it may just be moving.
 //
-// In a partition, each side may choose its own writer, and the two must not correct each other forever. So a replica that sees no
-// holder of the first VIP keeps a Programmed condition that became true after it last saw one. And the first voter does not write
-// again once the status says NoHolder.
+// In a partition, each side may choose its own writer. Two checks below keep those from correcting each other forever.
 func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
-	if len(s.Abandoned) > 0 { // this gateway has stopped, and leaves these VIPs without a holder
+	// If this gateway has stopped and leaves VIPs without a holder, it writes only the statuses of their routes.
+	if len(s.Abandoned) > 0 {
 		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
 	}
 	if s.hasVIPOnlyOnOthers(r) {
@@ -111,6 +110,8 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 		if now.Sub(vip.Since) < NoHolderGrace {
 			return false
 		}
+		// If Programmed has become true since this replica lost sight of the holder, another replica sees a holder. Leave its
+		// status alone.
 		if p := r.Status.Programmed; p.Status == True && p.Since.After(vip.Since) {
 			return false
 		}
@@ -122,7 +123,8 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 		}
 	}
 	p := r.Status.Programmed
-	// No VIP has a holder. Do not write if that has only just begun, or if the status of this generation already says so.
+	// No VIP has a holder, so the first voter writes. It does not if that has only just begun. Nor does it if this generation's
+	// status already says NoHolder, which the other side of a partition may have written.
 	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
 		return false
 	}
@@ -134,7 +136,8 @@ func (s ReplicaState) hasVIPOnlyOnOthers(r Route) bool {
 	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.OnlyOnOthers, addr) })
 }
 
-// vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
+// vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order. If the route names a
+// further egress IP that moves with a VIP, the result has that VIP (see Carries).
 func (s ReplicaState) vipsOf(r Route) (vips []status.VIP) {
 	for _, addr := range r.VIPs {
 		if i := slices.IndexFunc(s.VIPs, func(v status.VIP) bool { return v.Carries(addr) }); i >= 0 {
@@ -156,6 +159,8 @@ func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem, now 
 	status.Programmed = s.programmed(vips, status.Accepted, problems)
 	reason, message := s.dropCause(vips, problems)
 	dropping := True
+	// A VIP may have a holder and rules, and still pass no traffic (an outage). Programmed is then false too. verdict is Unknown
+	// just after a failover, while the new holder may not have detected its predecessor's outage yet.
 	if cause, verdict := s.outage(r, vips, now); cause != "" && status.Programmed.Status == True {
 		reason = TrafficDropped
 		message = cause
@@ -180,8 +185,8 @@ func ready(s Status) Condition {
 	return c
 }
 
-// dropCause returns why a route drops traffic of its pods, or two empty strings if it drops none. Agents cannot know that by
-// themselves.
+// dropCause returns why a route drops traffic of its pods, or two empty strings if it drops none. It is for the condition
+// Dropping, because agents cannot know that by themselves.
 func (s ReplicaState) dropCause(vips []status.VIP, problems []cluster.Problem) (reason, message string) {
 	if i := slices.IndexFunc(problems, dropsEgress); i >= 0 {
 		return string(problems[i].Reason), problems[i].Message
@@ -269,7 +274,7 @@ func (s ReplicaState) vipCondition(v status.VIP, consequence string) Condition {
 	switch {
 	case slices.Contains(s.Abandoned, v.Addr):
 		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, consequence, s.Name)
-	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
+	case !v.Held && v.Holder != "": // another gateway holds it, and only that one knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
 	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP is limited to other nodes, which v.Nodes names
 		return notProgrammed(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, consequence, v.Nodes)
@@ -318,5 +323,5 @@ func addresses(vips []netip.Addr) string {
 // longestMessage is in bytes. The API allows 32768 for a condition's message, and 1024 for an event's note.
 const longestMessage = 900
 
-// brief prepares a message for the API.
+// brief prepares a message for the API. It replaces flags by the Helm values that set them, and shortens the result.
 func brief(s string) string { return escape.Brief(status.ForHelm(s), longestMessage) }

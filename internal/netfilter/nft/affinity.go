@@ -15,8 +15,8 @@ import (
 // Gateways of different releases must map a client to the same endpoint, so these two constants and the hash in ringOf
 // are part of the protocol between them.
 const (
-	// ringPoints is how many points each endpoint has on the hash ring. Two endpoints then differ from an even split by
-	// about 6% of the clients.
+	// ringPoints is how many points each endpoint has on the hash ring. With 32 points, two endpoints typically split the clients
+	// about 56% to 44%.
 	ringPoints = 32
 	// ringSeed seeds the hash of a client's address. Without a seed the kernel draws a random one.
 	ringSeed = 0x5a11
@@ -35,6 +35,7 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 		port := wantedChain{name: digestName("affinity", s.Name, p.Addr, p.Protocol, p.Port)}
 		chains := make([]string, len(p.By))
 		for i, to := range p.By {
+			// Each endpoint gets a set of the kind clients, whose elements time out, and a chain that DNATs to it.
 			set := w.set(digestName("clients", s.Name, p.Addr, p.Group, to.Addr()), clients)
 			w.sets[set.Name], chains[i] = wantedSet{kind: clients}, digestName("endpoint", port.name, to)
 			port.rules = append(port.rules, w.kernelRule("send known clients to "+to.String(), "", set.Has(client), wire.Goto(chains[i])))
@@ -44,7 +45,8 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 				w.kernelRule("DNAT to "+to.String(), "", wire.Protocol.Is(wire.Byte(p.Protocol)), w.family.DNAT(to)),
 			}})
 		}
-		// arcs maps the first hash value of each arc to the chain of its endpoint.
+		// The last rule hashes a new client's address to a number below bucketCount. Each range of those numbers (an arc) leads
+		// to one endpoint. arcs maps the first number of each range to that endpoint's chain.
 		arcs := map[uint32]string{}
 		for _, a := range ringOf(p.By) {
 			arcs[uint32(a.first)] = chains[a.endpoint]
@@ -70,7 +72,7 @@ type arc struct{ first, last, endpoint int }
 // own values, and one that joins takes values only for itself. The points depend on the address alone, so all ports of
 // a pod get the same clients.
 func ringOf(endpoints []netip.AddrPort) []arc {
-	var points []arc
+	var points []arc // a point has only last, its place on the ring; its arc begins after the previous point
 	for i, to := range endpoints {
 		for n := range ringPoints {
 			sum := sha256.Sum256(append(to.Addr().AsSlice(), byte(n)))

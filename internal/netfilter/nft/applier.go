@@ -24,7 +24,7 @@ type Applier struct {
 	mirrors map[wire.Table]*mirror                    // cached copies of the kernel's tables
 	cache   *flattenCache                             // the last Apply's CIDRs as disjoint ranges, for reuse
 	owning  bool                                      // tables get this process as their owner (NFT_TABLE_F_OWNER): see Own
-	flags   uint32                                    // of new tables, unless owning
+	flags   uint32                                    // NFT_TABLE_F_* for new tables, unless owning; see Transient
 	commit  func(*wire.Conn, *wire.Transaction) error // Conn.Commit, except in tests
 }
 
@@ -62,8 +62,8 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 		have, err = m.read()
 	}
 	if err == nil {
-		// The table may be an earlier process's, so become its owner. That process may also have left the temporary copy
-		// (stand-in) that replace makes.
+		// An earlier process may have made the table, so take it over. That process may also have ended while it was replacing
+		// the table, and have left a temporary copy behind (the stand-in).
 		a.takeOwnership(m)
 		err = m.removeStandIn()
 	}
@@ -76,18 +76,21 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 
 // write brings the table from have to want. It changes the table in place if it can, and otherwise replaces it.
 func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err error) {
-	want.numberClasses(have) // each list of destinations (class) keeps the number that it has in the kernel
+	// The table numbers its lists of destinations (classes). Reuse the numbers that they have in the kernel.
+	want.numberClasses(have)
 	flags, inPlace := have.flags, want.canUpdateInPlace(have)
-	if have.flags&a.flags != a.flags { // the table has lost flags, as after other software has saved and restored it
+	if have.flags&a.flags != a.flags { // true if the table has lost flags, as by a save and restore of the ruleset
 		inPlace = false
 	}
-	// A table gets new flags if it is missing, if it cannot be updated in place, or if it is to be owned and lacks Persist. That
-	// flag lets a table outlive its owner.
+	// Choose the flags anew if the table has to be created. That is so in three cases:
+	//   - It is missing.
+	//   - It cannot be updated in place.
+	//   - This process wants to own it, but it lacks Persist, the flag that lets a table outlive its owner.
 	if !have.exists || !inPlace || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change
-	// Replace an existing table if it cannot be updated in place, or if it is to gain Persist, which only a new table can.
+	// Replace an existing table if it cannot be updated in place, or if it must gain Persist. Only a new table can get that flag.
 	replace := have.exists && (!inPlace || flags&^have.flags&wire.Persist != 0)
 	switch {
 	case replace:
@@ -105,7 +108,7 @@ func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err er
 	if replace || !have.exists {
 		m.owned = flags&wire.Owner != 0
 	}
-	m.checkedUpTo = m.generation
+	m.checkedUpTo = m.generation // all changes by other software up to this generation of the ruleset are repaired
 	a.log.Info("rules changed", "table", m.table.Name, "family", m.table.Family.String(), "rebuilt", replace,
 		"chains", d.chains, "elements_added", d.added, "elements_removed", d.removed)
 	return nil

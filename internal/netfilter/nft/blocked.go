@@ -20,8 +20,8 @@ func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
 	blocked := map[netip.Addr]bool{}
 	for _, f := range []family{ipv4, ipv6} {
 		err := retryInterrupted(func() error {
-			// trusted has the earlier rules of each chain that accept packets from the device. One without an address accepts
-			// all.
+			// accepted has the rules seen so far that accept packets from the device, by chain and destination address. A rule
+			// without an address accepts all destinations.
 			trusted := map[exception]bool{}
 			return everyRule(f, func(at chainID, expressions string) error {
 				if !strings.HasSuffix(at.chain, "PREROUTING") {
@@ -30,7 +30,7 @@ func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
 				switch r := accessRuleOf(f, expressions); {
 				case r.in == device && r.verdict == verdictAccept:
 					trusted[exception{at, r.to}] = true
-				case trusted[exception{at, r.to}] || trusted[exception{at: at}]:
+				case trusted[exception{at, r.to}] || trusted[exception{at: at}]: // an earlier rule has accepted these packets
 				case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
 					blocked[r.to] = true
 				}
@@ -68,6 +68,7 @@ func accessRuleOf(f family, expressions string) (r accessRule) {
 		case name == "meta" && is(unix.NFTA_META_KEY, unix.NFT_META_IIFNAME),
 			name == "payload" && is(unix.NFTA_PAYLOAD_BASE, unix.NFT_PAYLOAD_NETWORK_HEADER) && is(unix.NFTA_PAYLOAD_OFFSET, destinationOffsets[f]):
 			loaded = name
+		// A cmp is recorded in r. Any other expression, or a cmp that r cannot express, makes it another kind of rule.
 		case name != "cmp" || !r.compare(loaded, is(unix.NFTA_CMP_OP, unix.NFT_CMP_EQ), dataValue(attrs[unix.NFTA_CMP_DATA])):
 			return accessRule{}
 		}

@@ -14,6 +14,8 @@ import (
 // This file compiles a netfilter.Classifier into nftables maps. A packet takes two lookups: its source address gives a class
 // number, and that number with the destination gives a mark or a chain. Sources with the same destinations (targets) share a
 // class, so the maps do not grow with pods times destinations.
+//
+// The methods belong to wantedTable, which builds the contents that a table should have. A kernelTable is what it has now.
 
 // entry is an element of a classifier's maps of targets: a range of destinations, and the mark or chain for it. It lacks the
 // class number that begins the element's key.
@@ -52,10 +54,10 @@ type source struct {
 // compiledClassifier is a classifier whose targets are flattened into disjoint ranges, and whose classes have no numbers yet.
 type compiledClassifier struct {
 	name                     string
-	bySource, byPort, byHost setKind // the types of the maps of sources, of targets with ports, and of those without
+	bySource, byPort, byHost setKind // the key and value types of the maps: of sources, of targets with ports, and without
 	classes                  []class
 	sources                  []source // sorted
-	fallbacks                []source // sorted: the sources that have a second class to try, with that class
+	fallbacks                []source // sorted: a second class for some sources, tried if the first has no match
 	defaults                 class    // the class of all addresses that are not in sources
 }
 
@@ -93,6 +95,7 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 	}
 	out.defaults = defaults[0]
 	out.classes, out.sources = classes, make([]source, 0, len(c.Sources))
+	// w.keys yields the index and the binary address of each source that is of this table's address family.
 	for i, a := range w.keys(len(c.Sources), func(i int) netip.Addr { return c.Sources[i].Addr }) {
 		s := c.Sources[i]
 		if c.Inbound {
@@ -112,6 +115,7 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 // in the kernel, if it has one.
 func (w *wantedTable) numberClasses(have *kernelTable) {
 	for _, c := range w.classifiers {
+		// before has the kernel's elements of each map of targets. targets gets the wanted ones, in the last Apply's memory.
 		var before, targets [targetMaps]elements
 		for i := range targets {
 			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
@@ -174,8 +178,12 @@ func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (strin
 			if err != nil {
 				return nil, nil, err
 			}
-			// No target names protocol 255, which IANA reserves. So the box that includes it comes from a target without ports,
-			// and goes into the map byHost. Other boxes that span several protocols have the same value, and need no entry.
+			// Put the box into one of the maps:
+			//   - If it includes protocol 255, it comes from a target without ports, because no target names that reserved
+			//     protocol. It goes into the map byHost.
+			//   - If it is for TCP, UDP or SCTP alone, it goes into that protocol's map. Inbound and BeforeDNAT targets have no
+			//     ports, and use only byHost.
+			//   - Any other box has the same value as the entry in byHost, and needs none.
 			i := slices.IndexFunc(portProtocolNames[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
 			if b.LastProtocol == 255 {
 				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
@@ -213,10 +221,12 @@ func fingerprint(c class) string {
 	return string(out)
 }
 
-// classNumbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
-// gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal entries,
-// else a free one. A class without sources gets 0. sources, fallbacks and targets are the elements that the kernel's maps have
-// now.
+// classNumbers returns a number for each class, so that a change of one source or target does not renumber the rest. sources,
+// fallbacks and targets are the elements that the kernel's maps have now. A class without sources gets 0. Any other gets the
+// first of these numbers that is not taken yet:
+//   - the number that most of its sources have in the kernel
+//   - the number of a class in the kernel with equal entries
+//   - the lowest free number
 func classNumbers(c compiledClassifier, sources, fallbacks elements, targets [targetMaps]elements) []uint32 {
 	// The three reserved numbers start out as taken. unnumbered counts the classes that have sources but no number yet.
 	ids, taken, unnumbered := make([]uint32, len(c.classes)), map[uint32]bool{0: true, defaultClass: true, exceptedClass: true}, 0

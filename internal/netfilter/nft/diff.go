@@ -24,8 +24,8 @@ func difference(t wire.Table, w *wantedTable, have *kernelTable, flags uint32) *
 	return d
 }
 
-// fill adds the operations that turn have into w. If the table does not exist in the kernel, have.counters are the values that
-// the new counters start from.
+// addOperations adds the operations that turn have into w. If have.exists is false, the table is created. have.counters may still
+// have values then, and the new counters start from them.
 func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 	tx, counters := d.tx, have.counters
 	if !have.exists {
@@ -56,8 +56,10 @@ func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 	for _, c := range w.chains {
 		d.rules(c, have)
 	}
-	// Now delete what is no longer referenced: first the rules of stale chains, which refer to maps, then the maps,
-	// which refer to chains and counters.
+	// Delete the unwanted objects last, each only after those that refer to it:
+	//   - the rules of stale chains, which refer to sets and maps;
+	//   - the sets and maps, which refer to chains and counters;
+	//   - the chains and counters.
 	var stale []string
 	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
 		if !chains[name] {
@@ -99,11 +101,11 @@ func (w *wantedTable) canUpdateInPlace(have *kernelTable) bool {
 	return true
 }
 
-// manyRanges is the number of ranges from which it may be faster to flush a map than to delete them.
+// If more than manyRanges ranges must be deleted from an interval set, it may be faster to flush the set and fill it again.
 const manyRanges = 512
 
-// elements brings one set up to date. Removals come first: an interval that is to
-// be replaced overlaps the one replacing it, and a map's datum cannot be changed.
+// syncElements brings one set up to date. Removals come first, for two reasons. A new interval may overlap the one that it
+// replaces, and the value of a map's element cannot be changed in place.
 func (d *change) elements(set wire.Set, want, have elements) {
 	if set.Dynamic { // the rules fill such a set themselves
 		return
@@ -130,13 +132,13 @@ func (e elements) onWire() []wire.Element {
 	return list
 }
 
-// isIn reports whether the kernel's chain has exactly these rules. It compares their comments, each of which begins with a
-// digest of its rule.
+// matchesKernel reports whether the kernel's chain has exactly these rules. It compares their comments, each of which begins with
+// a digest of its rule.
 func (c wantedChain) isIn(have *kernelTable) bool {
 	return slices.EqualFunc(c.rules, have.rules[c.name], func(want kernelRule, comment string) bool { return want.comment == comment })
 }
 
-// rules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
+// syncRules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
 func (d *change) rules(c wantedChain, have *kernelTable) {
 	if c.isIn(have) {
 		return

@@ -43,11 +43,11 @@ func features(f family) []feature {
 	if f == ipv6 {
 		suffix, addr = "_IPV6", netip.MustParseAddr("2001:db8::1")
 	}
-	// These are the hooks of the trial rules. Each row below has option, rare, basis, hook and rule.
-	const filter, nat = netfilter.ForwardFilter, netfilter.PostroutingNAT
+	const filter, nat = netfilter.ForwardFilter, netfilter.PostroutingNAT // the hooks of the trial rules
 	tables := "CONFIG_NF_TABLES" + suffix
-	return []feature{
+	return []feature{ // option, rare, basis, hook, rule
 		{tables, false, "", filter, wire.Return},
+		// This rule looks a packet up in a map like those of real tables, whose key is a number and a range of addresses.
 		{optionRanges, false, tables, filter, (&wantedTable{family: f}).set(trialMap, hostVerdict).Goto(wire.Priority, f.Dst())},
 		{optionCounter, false, tables, filter, wire.Count(trialCounter)},
 		{optionCT, false, tables, filter, states[netfilter.New]},
@@ -62,13 +62,13 @@ func features(f family) []feature {
 	}
 }
 
-// Missing names the kernel options that our rules need and that this kernel lacks. It tries IPv4, and IPv6 if this applier has a
-// table of that family. The rare features of a family are tried only if the kernel has refused one of its tables.
+// Missing returns the kernel options that our rules need and that this kernel lacks. It tries IPv4, and also IPv6 if this applier
+// has an IPv6 table. The rare features of a family are tried only if the kernel has refused one of its tables.
 func (a *Applier) Missing(context.Context) (names []string, err error) {
-	// refused has the families to try, and whether the kernel has refused the last write of one of their tables.
+	// The keys of refused are the families to try. A value is true if the last write of a table of that family has failed.
 	refused := map[family]bool{ipv4: false}
 	a.mu.Lock()
-	for t, m := range a.mirrors {
+	for t, m := range a.mirrors { // one for each table of this applier
 		refused[t.Family] = refused[t.Family] || m.lastApplyFailed
 	}
 	a.mu.Unlock()
@@ -117,6 +117,7 @@ func try(c *wire.Conn, f family, features ...feature) error {
 	t := trialTable(f)
 	tx.EnsureTable(t)
 	for i, p := range features {
+		// Two trial rules refer to an object, which must be created first.
 		switch p.option {
 		case optionCounter:
 			tx.AddCounter(t, trialCounter, wire.Counts{})

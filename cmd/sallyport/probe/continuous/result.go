@@ -38,7 +38,8 @@ type LongLived struct {
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
-// result judges the measurement as of now.
+// result judges a measurement of `sallyport probe --for` as of now. A tally has the measurement's events, in up to three streams:
+// the new connections, the long-lived TCP connection, and the UDP flow. A gap is a time in which a stream gets no reply.
 func (t *tally) result(now time.Time) Result {
 	r := Result{Verdict: Pass, Unchecked: t.unchecked, Sources: t.sources}
 	fail := func(format string, args ...any) {
@@ -52,8 +53,8 @@ func (t *tally) result(now time.Time) Result {
 			ongoing = s.gap(now)
 		}
 		switch {
-		// If the measurement was cut short, even a shorter ongoing gap fails it: nobody knows how long that gap would have
-		// lasted.
+		// An ongoing gap fails the measurement if it exceeds --max-gap. If the measurement was interrupted, a gap of
+		// minReportedGap is enough, because nobody knows how long it would have lasted.
 		case ongoing > t.MaxGap || (ongoing >= minReportedGap && !t.finished(now)):
 			fail("%s got no reply in the last %.1f s", s.name, ongoing.Seconds())
 		case s.longest > t.MaxGap:
@@ -66,7 +67,8 @@ func (t *tally) result(now time.Time) Result {
 			fail("the server saw the wrong source %s", source)
 		}
 	}
-	// longestRun is the most losses in a row. --max-gap judges that run, so --max-loss, a percentage, leaves it out.
+	// longestRun is the largest number of new connections that were lost in a row. --max-gap already judges that outage. So
+	// --max-loss, a percentage, applies only to the other connections.
 	all, lost, longestRun := t.losses()
 	r.NewConnections = &NewConnections{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.newConns)}
 	if scattered := lost - longestRun; 100*float64(scattered) > t.MaxLoss*float64(all-longestRun) {
@@ -81,7 +83,7 @@ func (t *tally) result(now time.Time) Result {
 		}
 		return &LongLived{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
 	}
-	r.LongLived, r.UDP = judgeLongLived(t.kept), judgeLongLived(t.flow)
+	r.LongLived, r.UDP = judgeLongLived(t.kept), judgeLongLived(t.flow) // the TCP connection, and the UDP flow
 	if now.Before(t.end) {
 		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
 	}

@@ -37,13 +37,13 @@ const (
 type tally struct {
 	Config
 	start, end time.Time
-	newConns   *stream // the new connections
-	kept       *stream // the long-lived TCP connection; nil if the server keeps none open
-	flow       *stream // the UDP flow; nil without Config.UDP
-	flowSeen   bool    // the UDP flow has been counted in sources
-	attempts   []outcome
+	newConns   *stream            // the new connections
+	kept       *stream            // the long-lived TCP connection; nil if the server keeps none open
+	flow       *stream            // the UDP flow; nil without Config.UDP
+	flowSeen   bool               // the UDP flow has been counted in sources
+	attempts   []outcome          // of the new connections, in order
 	sources    map[netip.Addr]int // connections, by the source address that the server saw
-	unchecked  []string           // what this server does not let the measurement check
+	unchecked  []string           // the checks that are not possible with this server
 }
 
 func newTally(c Config, now time.Time) *tally {
