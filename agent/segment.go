@@ -38,15 +38,15 @@ type Peers interface {
 // segmentEndpoint keeps this node on the segment, and routes the cloud VIPs into it. ARP or NDP then finds their holders, so a
 // failover works even while the agent is down.
 type segmentEndpoint struct {
-	cfg     Config
-	view    func() (cluster.Snapshot, bool)
-	log     *slog.Logger
-	segment *segment.Segment // nil without a cloud VIP
-	loop    *reconcile.Loop
-	nodes   cluster.Memo[segment.Members] // caches the members until the view's nodes change; only apply uses it
+	cfg          Config
+	view         func() (cluster.Snapshot, bool)
+	log          *slog.Logger
+	segment      *segment.Segment // nil without a cloud VIP
+	loop         *reconcile.Loop
+	membersCache cluster.Memo[segment.Members] // caches the members until the view's nodes change; only apply uses it
 
-	mu            sync.Mutex
-	joined, found []netip.Addr // the gateways' addresses, from Segment.Join and from Segment.Peers
+	mu                  sync.Mutex
+	fromJoin, fromPeers []netip.Addr // the gateways' addresses, from Segment.Join and from Segment.Peers
 }
 
 func newSegmentEndpoint(cfg Config, routes *vxlan.Applier, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEndpoint, err error) {
@@ -76,7 +76,7 @@ func (e *segmentEndpoint) run(ctx context.Context, h *layer2.Host) error {
 	}})
 	if peers := e.cfg.Segment.Peers; peers != nil {
 		tasks = append(tasks, task.Task{Name: "peers", Run: func(ctx context.Context) error {
-			return peers.Run(ctx, func(found []netip.Addr) { e.setGateways(&e.found, found) })
+			return peers.Run(ctx, func(fromPeers []netip.Addr) { e.setGateways(&e.fromPeers, fromPeers) })
 		}})
 	}
 	return task.RunTasks(ctx, tasks)
@@ -86,7 +86,7 @@ func (e *segmentEndpoint) run(ctx context.Context, h *layer2.Host) error {
 const lookUpEvery = 30 * time.Second
 
 func (e *segmentEndpoint) lookUp(ctx context.Context) {
-	var joined []netip.Addr
+	var fromJoin []netip.Addr
 	for _, name := range e.cfg.Segment.Join {
 		if withoutPort, _, err := net.SplitHostPort(name); err == nil {
 			name = withoutPort
@@ -94,9 +94,9 @@ func (e *segmentEndpoint) lookUp(ctx context.Context) {
 		// A failed lookup is tolerable. A gateway that was found before keeps its FDB entry, as long as its host is one of the
 		// cluster's nodes.
 		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]"))
-		joined = append(joined, addrs...)
+		fromJoin = append(fromJoin, addrs...)
 	}
-	e.setGateways(&e.joined, joined)
+	e.setGateways(&e.fromJoin, fromJoin)
 }
 
 func (e *segmentEndpoint) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
@@ -114,9 +114,9 @@ func (e *segmentEndpoint) apply(context.Context) error {
 		return nil
 	}
 	e.mu.Lock()
-	gateways := slices.Concat(e.joined, e.found)
+	gateways := slices.Concat(e.fromJoin, e.fromPeers)
 	e.mu.Unlock()
-	m := e.nodes.Of(func() (m segment.Members) {
+	m := e.membersCache.Of(func() (m segment.Members) {
 		m.Nodes, m.Sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
 		return m
 	}, snap.Nodes)

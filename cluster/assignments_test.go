@@ -37,7 +37,7 @@ func TestTheCNIDecidesWhoHasAnAddress(t *testing.T) {
 				tenancy.Assigned(Arrival{UID: uid, Addrs: addrs}, now)
 				tenancy.Update(pods, c.after, true, now)
 			}
-			for _, later := range []time.Duration{0, ReturnAfter, time.Hour} {
+			for _, later := range []time.Duration{0, RegainAfter, time.Hour} {
 				s := tenancy.Update(pods, c.after, true, now.Add(later))
 				if has := slices.Contains(s.Pods[0].Addrs, addr); has != c.keeps {
 					t.Errorf("after %s the old pod has the address: %t", later, has)

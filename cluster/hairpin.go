@@ -21,10 +21,10 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 	if len(p.Callbacks) == 0 {
 		return out
 	}
-	var own []netip.Addr
+	var nodeAddrs []netip.Addr
 	for _, n := range s.Nodes {
 		if n.Name == node {
-			own = n.Addrs
+			nodeAddrs = n.Addrs
 		}
 	}
 	pods := slices.Clone(podRanges.Ranges)
@@ -35,7 +35,7 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 	// Many ports share one list of allowed sources. Narrow each list once to the node's pods, and then give it to its ports.
 	lists, index := CallerLists(p.Callbacks) // one callback for each distinct list; index maps each callback to its entry
 	for i, c := range lists {
-		if slices.ContainsFunc(own, func(a netip.Addr) bool { return inRanges(c.From, a) }) {
+		if slices.ContainsFunc(nodeAddrs, func(a netip.Addr) bool { return inRanges(c.From, a) }) {
 			lists[i].From = pods
 		} else {
 			lists[i].From = intersect(c.From, pods)

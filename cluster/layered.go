@@ -35,12 +35,12 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		c.Classes = append(c.Classes, plainTargets(targets))
 		return len(c.Classes) - 1
 	}
-	commons := map[string]*commonClass{}                // by the set of common routes
-	sources := make([]netfilter.Source, len(routeSets)) // the one or two classes of each set of routes
+	commons := map[string]*commonClass{}                     // by the set of common routes
+	classesOfSet := make([]netfilter.Source, len(routeSets)) // the one or two classes of each set of routes
 	for i, routes := range routeSets {
 		isCommon := func(r int) bool { return setsWithRoute[r] >= minClassesToShare }
 		if !slices.ContainsFunc(routes, isCommon) {
-			sources[i].Class = add(rankedTargets(plan, routes, value))
+			classesOfSet[i].Class = add(rankedTargets(plan, routes, value))
 			continue
 		}
 		commonRoutes := slices.DeleteFunc(slices.Clone(routes), func(r int) bool { return !isCommon(r) })
@@ -53,27 +53,27 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		}
 		own := rankedTargets(plan, slices.DeleteFunc(slices.Clone(routes), isCommon), value)
 		// Source.Fallback is 1 + the index of the second class, because 0 means none.
-		switch found := common.compare(own); {
+		switch overlaps := common.overlapWith(own); {
 		case len(own) == 0:
-			sources[i].Class = common.class
-		case found.mayGoFirst && len(found.inside) > 0: // the common class goes first, which needs no copies
-			sources[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
-		case found.mayGoSecond: // the own class goes first, with copies of the common targets inside it
-			own = append(own, found.inside...)
+			classesOfSet[i].Class = common.class
+		case overlaps.mayGoFirst && len(overlaps.inside) > 0: // the common class goes first, which needs no copies
+			classesOfSet[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
+		case overlaps.mayGoSecond: // the own class goes first, with copies of the common targets inside it
+			own = append(own, overlaps.inside...)
 			// Restore the order of the routes and their destinations, which breaks ties.
 			slices.SortFunc(own, func(a, b rankedTarget) int {
 				return cmp.Or(cmp.Compare(slices.Index(routes, a.route), slices.Index(routes, b.route)), cmp.Compare(a.position, b.position))
 			})
 			own = slices.CompactFunc(own, func(a, b rankedTarget) bool { return a.route == b.route && a.position == b.position })
-			sources[i] = netfilter.Source{Class: add(own), Fallback: 1 + common.class}
+			classesOfSet[i] = netfilter.Source{Class: add(own), Fallback: 1 + common.class}
 		default:
-			sources[i].Class = add(rankedTargets(plan, routes, value))
+			classesOfSet[i].Class = add(rankedTargets(plan, routes, value))
 		}
 	}
 	// c.Sources has the pods. So far, each one's Class is an index into routeSets. Replace it by the classes of that set.
 	for i := range c.Sources {
 		s := &c.Sources[i]
-		s.Class, s.Fallback = sources[s.Class].Class, sources[s.Class].Fallback
+		s.Class, s.Fallback = classesOfSet[s.Class].Class, classesOfSet[s.Class].Fallback
 	}
 	return c
 }
@@ -114,8 +114,8 @@ type overlap struct {
 }
 
 // overlapWith works out in which orders the common class and a class with the targets own may be looked up.
-func (l *commonClass) compare(own []rankedTarget) overlap {
-	found := overlap{mayGoFirst: true, mayGoSecond: true}
+func (l *commonClass) overlapWith(own []rankedTarget) overlap {
+	overlaps := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {
 		// First the common targets inside t. The common class may go first only if each wins over t: it has a longer prefix, and
 		// no higher Tier.
@@ -125,8 +125,8 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 			if !t.CIDR.Contains(other.CIDR.Addr()) {
 				break
 			}
-			found.inside = append(found.inside, other)
-			found.mayGoFirst = found.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
+			overlaps.inside = append(overlaps.inside, other)
+			overlaps.mayGoFirst = overlaps.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
 			highestTier = max(highestTier, other.Tier)
 		}
 		// Then the wider common targets that contain t. Their prefix is shorter, so they win only by a lower Tier. For the common
@@ -136,10 +136,10 @@ func (l *commonClass) compare(own []rankedTarget) overlap {
 				break
 			}
 			for _, tier := range l.tiers[netip.PrefixFrom(t.CIDR.Addr(), bits).Masked()] {
-				found.mayGoFirst = found.mayGoFirst && tier < t.Tier
-				found.mayGoSecond = found.mayGoSecond && tier >= highestTier
+				overlaps.mayGoFirst = overlaps.mayGoFirst && tier < t.Tier
+				overlaps.mayGoSecond = overlaps.mayGoSecond && tier >= highestTier
 			}
 		}
 	}
-	return found
+	return overlaps
 }

@@ -22,19 +22,19 @@ const KeysDiffer Reason = "KeysDiffer"
 // are not errors: each case may be intended. The Snapshot must have the pods of all nodes.
 func Notes(s Snapshot) []Problem {
 	var found problems
-	dual := s.dualStack()
+	isDualStack := s.dualStack()
 	for i := range s.Routes {
 		r := &s.Routes[i]
-		var blocked []string              // the CIDRs of a family in which the route has no VIP
-		families := map[bool]bool{}       // the address families of the route's CIDRs; the key is true for IPv6
-		hosts, everything := false, false // a default CIDR is 0.0.0.0/0 or ::/0
+		var blocked []string                    // the CIDRs of a family in which the route has no VIP
+		families := map[bool]bool{}             // the address families of the route's CIDRs; the key is true for IPv6
+		hasFQDN, hasDefaultCIDR := false, false // a default CIDR is 0.0.0.0/0 or ::/0
 		for _, d := range r.Destinations {
-			if hosts = hosts || d.Host != ""; d.Host != "" {
+			if hasFQDN = hasFQDN || d.Host != ""; d.Host != "" {
 				continue
 			}
 			v6 := d.CIDR.Addr().Is6()
 			families[v6] = true
-			everything = everything || d.isEverything()
+			hasDefaultCIDR = hasDefaultCIDR || d.isEverything()
 			if len(addrsOfFamily(v6, r.VIPs)) == 0 {
 				blocked = append(blocked, d.CIDR.String())
 			}
@@ -49,13 +49,13 @@ func Notes(s Snapshot) []Problem {
 		}
 		// If the pods have both families and the route lists only one, say what happens to the other. found.bypass is found.add
 		// for a note about traffic that leaves without the VIP.
-		if dual && len(families) == 1 && !hosts {
+		if isDualStack && len(families) == 1 && !hasFQDN {
 			has, lacks := "IPv4", "IPv6"
 			if families[true] {
 				has, lacks = lacks, has
 			}
 			switch {
-			case !everything:
+			case !hasDefaultCIDR:
 				found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
 					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 					has, lacks)
@@ -84,8 +84,8 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 	// admits. A pod whose Namespace is unknown counts as admitted.
 	selects := make([]bool, len(sel.routes))
 	for i := range s.Pods {
-		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.podMatch(s.Pods[i].Labels)
-		for _, r := range sel.matchedRoutes[choice] { // the routes whose podSelector matches the pod
+		ns, matchIndex := sel.namespace(s.Pods[i].Namespace), sel.podMatchIndex(s.Pods[i].Labels)
+		for _, r := range sel.matchedRoutes[matchIndex] { // the routes whose podSelector matches the pod
 			selects[r] = selects[r] || !ns.known || sel.admitted(ns, r)
 		}
 	}

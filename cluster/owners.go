@@ -72,7 +72,7 @@ func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod,
 
 // Update changes s from the owners of the pods in before to the owners of those in now. It is cheap if few pods differ. It
 // returns the former owners of the addresses that changed or lost their owner.
-func (s Owners) Follow(before, now []Pod) (ended Owners) {
+func (s Owners) Update(before, now []Pod) (ended Owners) {
 	touched := map[netip.Addr]bool{}
 	touch := func(pods []Pod, i int) {
 		if i < len(pods) {
@@ -133,7 +133,7 @@ func AddrsOf(pods []Pod) []netip.Addr {
 
 // OwnershipEnded reports whether the address had an owner in before, and has another or none now. If before is nil, the earlier
 // owners are unknown. The result is then true if the address has no owner now.
-func (s Owners) Ended(before Owners, addr netip.Addr) bool {
+func (s Owners) OwnershipEnded(before Owners, addr netip.Addr) bool {
 	if before == nil {
 		return s[addr] == Owner{}
 	}

@@ -46,7 +46,7 @@ func TestStandingEndsWithThePod(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before, now := OwnersOf(c.before), OwnersOf(c.after)
-			if got := now.Ended(before, a); got != c.ended {
+			if got := now.OwnershipEnded(before, a); got != c.ended {
 				t.Errorf("Ended is %v", got)
 			}
 			if over := now.EndedAddrs(before); slices.Contains(over, a) != c.ended {
@@ -59,7 +59,7 @@ func TestStandingEndsWithThePod(t *testing.T) {
 func TestWithNothingBeforeWhatBelongsToNobodyHasEnded(t *testing.T) {
 	a, b := netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("10.244.1.11")
 	now := OwnersOf([]Pod{{Name: "web", UID: "1", Addrs: []netip.Addr{a}}})
-	if now.Ended(nil, a) || !now.Ended(nil, b) {
+	if now.OwnershipEnded(nil, a) || !now.OwnershipEnded(nil, b) {
 		t.Error("the first look must end the rights of addresses of no pod, and of no others")
 	}
 }
@@ -98,7 +98,7 @@ func TestStandingFollowed(t *testing.T) {
 			for _, addr := range want.EndedAddrs(s) {
 				ended[addr] = s[addr]
 			}
-			if got := s.Follow(pods, next); !maps.Equal(got, ended) {
+			if got := s.Update(pods, next); !maps.Equal(got, ended) {
 				t.Fatalf("from %v to %v\n%v\nhave ended, want\n%v", pods, next, got, ended)
 			}
 			if !maps.Equal(s, want) {

@@ -67,18 +67,18 @@ type OwnerUpdate struct {
 
 // RegainAfter is how long a pod waits to regain an address that has reappeared on another interface. Either the pod's sandbox was
 // recreated, or a new pod has the address. If the API still shows the old pod after this time, the sandbox was recreated.
-const ReturnAfter = 10 * time.Second
+const RegainAfter = 10 * time.Second
 
 // RegainUnseenAfter replaces RegainAfter if NodeNetwork does not show the address at all, as after a boot. With some CNIs,
 // NodeNetwork never shows a pod's address.
-const UnseenAfter = time.Minute
+const RegainUnseenAfter = time.Minute
 
 // Update compares the pods of the cluster state with the node's network, and returns the pods without the addresses that they
 // have lost. For an address that the network has never shown, Update trusts the cluster state.
 //
 // podsAreCurrent means that the pods come from the API server, and not from a saved copy. If it is false, no pod regains its
 // address on another interface.
-func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now time.Time) OwnerUpdate {
+func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bool, now time.Time) OwnerUpdate {
 	// First take in the addresses that the CNI plugin has reported.
 	t.applyAssignments(pods, now)
 	var out OwnerUpdate
@@ -126,13 +126,13 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now ti
 				if currentLink != loss.other {
 					loss.other, loss.since = currentLink, now
 				}
-				after := ReturnAfter
+				after := RegainAfter
 				if !seen {
-					after = UnseenAfter
+					after = RegainUnseenAfter
 				}
 				// The pods must be current, and this one must not be terminating. The network must also show the address
 				// (seen). That is waived where it may never do so: after a boot (loss.link is zero), or for a Learned link.
-				if (seen || loss.link == PodLink{} || loss.link.Learned) && live && !p.Terminating {
+				if (seen || loss.link == PodLink{} || loss.link.Learned) && podsAreCurrent && !p.Terminating {
 					left := after - now.Sub(loss.since)
 					if left <= 0 {
 						link, hasLink, loss = currentLink, seen, nil
@@ -143,12 +143,12 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, live bool, now ti
 			case hasLink && !network.mayStillUse(addr, link): // the pod's interface or route has just disappeared
 				loss = &lostAddr{link: link, other: currentLink, since: now}
 				out.Lost = append(out.Lost, podIP)
-				if seen && live && !p.Terminating && (out.RecheckIn == 0 || ReturnAfter < out.RecheckIn) {
-					out.RecheckIn = ReturnAfter
+				if seen && podsAreCurrent && !p.Terminating && (out.RecheckIn == 0 || RegainAfter < out.RecheckIn) {
+					out.RecheckIn = RegainAfter
 				}
 			case !hasLink && network.NoPodSinceBoot: // the address is from before the boot
 				loss = &lostAddr{other: currentLink, since: now}
-				out.RecheckIn = cmp.Or(out.RecheckIn, ReturnAfter)
+				out.RecheckIn = cmp.Or(out.RecheckIn, RegainAfter)
 			case !hasLink && seen: // the network shows the address for the first time
 				link, hasLink = currentLink, true
 			}

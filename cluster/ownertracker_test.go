@@ -29,7 +29,7 @@ func TestTenancy(t *testing.T) {
 		"a new sandbox of a pod that the network shows only by its packets": {
 			{pods: "a/1", behind: PodLink{Interface: 5, Learned: true}, interfaces: []int{5}, want: "a/1"},
 			{pods: "a/1", want: "left a/1"},
-			{at: 1 * s, pods: "a/1", want: "", again: UnseenAfter - s},
+			{at: 1 * s, pods: "a/1", want: "", again: RegainUnseenAfter - s},
 			{at: 60 * s, pods: "a/1", want: "back a/1"},
 		},
 		"a bridge that forgot a silent pod": {
@@ -40,7 +40,7 @@ func TestTenancy(t *testing.T) {
 		"the next pod behind a bridge, before the API shows it": {
 			{pods: "a/1", behind: port(5), interfaces: []int{5}, want: "a/1"},
 			{pods: "a/1", interfaces: nil, want: "left a/1"},
-			{at: 1 * s, pods: "a/1", behind: port(6), interfaces: []int{6}, want: "", again: ReturnAfter},
+			{at: 1 * s, pods: "a/1", behind: port(6), interfaces: []int{6}, want: "", again: RegainAfter},
 			{at: 3 * s, pods: "a/1!", behind: port(6), interfaces: []int{6}, want: ""},
 			{at: 60 * s, pods: "a/1!", behind: port(6), interfaces: []int{6}, want: ""},
 			{at: 61 * s, pods: "a/1! b/2", behind: port(6), interfaces: []int{6}, want: "b/2"},
@@ -49,12 +49,12 @@ func TestTenancy(t *testing.T) {
 		},
 		"the next pod at once, in one step": {
 			{pods: "a/1", behind: port(5), interfaces: []int{5}, want: "a/1"},
-			{pods: "a/1", behind: port(6), interfaces: []int{6}, want: "left a/1", again: ReturnAfter},
+			{pods: "a/1", behind: port(6), interfaces: []int{6}, want: "left a/1", again: RegainAfter},
 		},
 		"another claims the address while the pod's port lives": {
 			{pods: "a/1", behind: port(5), interfaces: []int{5, 6}, want: "a/1"},
 			{pods: "a/1", behind: port(6), interfaces: []int{5, 6}, want: "a/1"},
-			{pods: "a/1", behind: port(6), interfaces: []int{6}, want: "left a/1", again: ReturnAfter},
+			{pods: "a/1", behind: port(6), interfaces: []int{6}, want: "left a/1", again: RegainAfter},
 		},
 		"a route taken away and put back": {
 			{pods: "a/1", behind: route(5), interfaces: []int{5}, want: "a/1"},
@@ -63,14 +63,14 @@ func TestTenancy(t *testing.T) {
 		},
 		"a route to another interface": {
 			{pods: "a/1", behind: route(5), interfaces: []int{5}, want: "a/1"},
-			{pods: "a/1", behind: route(6), interfaces: []int{5, 6}, want: "left a/1", again: ReturnAfter},
+			{pods: "a/1", behind: route(6), interfaces: []int{5, 6}, want: "left a/1", again: RegainAfter},
 		},
 		"a sandbox made anew": {
 			{pods: "a/1", behind: route(5), interfaces: []int{5}, want: "a/1"},
 			{at: 1 * s, pods: "a/1", want: "left a/1"},
-			{at: 100 * s, pods: "a/1", behind: route(6), interfaces: []int{6}, want: "", again: ReturnAfter},
+			{at: 100 * s, pods: "a/1", behind: route(6), interfaces: []int{6}, want: "", again: RegainAfter},
 			{at: 104 * s, pods: "a/1", behind: route(6), interfaces: []int{6}, want: "", again: 6 * s},
-			{at: 105 * s, pods: "a/1", behind: route(7), interfaces: []int{7}, want: "", again: ReturnAfter},
+			{at: 105 * s, pods: "a/1", behind: route(7), interfaces: []int{7}, want: "", again: RegainAfter},
 			{at: 115 * s, pods: "a/1", behind: route(7), interfaces: []int{7}, want: "back a/1"},
 			{at: 116 * s, pods: "a/1", want: "left a/1"},
 		},
@@ -88,23 +88,23 @@ func TestTenancy(t *testing.T) {
 			{pods: "a/1", want: "left a/1"},
 		},
 		"an address of before a boot that the next pod has": {
-			{pods: "a/1", want: "", saved: true, closed: true, again: ReturnAfter},
-			{pods: "a/1", want: "", closed: true, again: UnseenAfter},
-			{at: 1 * s, pods: "a/1", behind: route(5), interfaces: []int{5}, want: "", again: ReturnAfter},
+			{pods: "a/1", want: "", saved: true, closed: true, again: RegainAfter},
+			{pods: "a/1", want: "", closed: true, again: RegainUnseenAfter},
+			{at: 1 * s, pods: "a/1", behind: route(5), interfaces: []int{5}, want: "", again: RegainAfter},
 			{at: 2 * s, pods: "a/1!", behind: route(5), interfaces: []int{5}, want: ""},
 			{at: 3 * s, pods: "b/2", behind: route(5), interfaces: []int{5}, want: "b/2"},
 			{at: 4 * s, pods: "b/2", want: "left b/2"},
 		},
 		"an address of before a boot that its pod has again": {
-			{pods: "a/1", closed: true, want: "", again: ReturnAfter},
+			{pods: "a/1", closed: true, want: "", again: RegainAfter},
 			{at: 5 * s, pods: "a/1", want: "", again: 55 * s},
-			{at: 6 * s, pods: "a/1", behind: port(5), interfaces: []int{5}, want: "", again: ReturnAfter},
+			{at: 6 * s, pods: "a/1", behind: port(5), interfaces: []int{5}, want: "", again: RegainAfter},
 			{at: 16 * s, pods: "a/1", behind: port(5), interfaces: []int{5}, want: "back a/1"},
 			{at: 17 * s, pods: "a/1", want: "left a/1"},
 			{at: 99 * s, pods: "a/1", want: ""},
 		},
 		"the same on a network that shows nothing": {
-			{pods: "a/1", closed: true, want: "", again: ReturnAfter},
+			{pods: "a/1", closed: true, want: "", again: RegainAfter},
 			{at: 59 * s, pods: "a/1", want: "", again: 1 * s},
 			{at: 60 * s, pods: "a/1", want: "back a/1"},
 			{at: 61 * s, pods: "a/1", want: "a/1"},

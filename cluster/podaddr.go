@@ -29,9 +29,9 @@ func (c podAddr) routes() []int {
 type nonPodAddrs map[netip.Addr]string
 
 // newNonPodAddrs collects the nodes' addresses, the VIPs that routes use (vips), and those that the gateways are configured with.
-func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddrs {
+func newNonPodAddrs(nodes map[string]*Node, vips, configuredVIPs []netip.Addr) nonPodAddrs {
 	f := nonPodAddrs{}
-	for _, v := range slices.Concat(vips, known) {
+	for _, v := range slices.Concat(vips, configuredVIPs) {
 		f[v] = "a VIP"
 	}
 	for _, n := range nodes {
@@ -62,7 +62,7 @@ func (f nonPodAddrs) describe(a netip.Addr) string {
 // podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod. It also reports
 // mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP. s.found collects those Problems. Its
 // methods bypass and drop name a Problem's effect on the traffic.
-func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
+func (s *selection) podAddrs(pods []Pod, nonPod nonPodAddrs) []podAddr {
 	addrs := make([]podAddr, 0, len(pods))
 	for i := range pods {
 		p := &pods[i]
@@ -89,7 +89,7 @@ func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
 			continue
 		}
 		for _, addr := range p.Addrs {
-			if whose := others.describe(addr); whose != "" {
+			if whose := nonPod.describe(addr); whose != "" {
 				if len(c.all) > 0 {
 					s.found.bypass(podObject(p), "status.podIPs", HostNetwork,
 						"%s is %s, so %s cannot steer the pod's traffic: correct the address, or use sallyport proxy for a process on the host's network",

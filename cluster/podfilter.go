@@ -16,11 +16,11 @@ import (
 //
 // A PodFilter is not safe for concurrent use.
 type PodFilter struct {
-	node         string
-	callbacks    bool // a route allows inbound connections
-	namespaces   []Namespace
-	sel          *selection // matches pods against the routes' selectors
-	nonPodLabels []string   // keys that a podSelector requires, but that are a namespace's or Cilium's, not a pod's
+	node          string
+	callbacks     bool // a route allows inbound connections
+	namespaces    []Namespace
+	sel           *selection // matches pods against the routes' selectors
+	foreignLabels []string   // keys that a podSelector requires, but that are a namespace's or Cilium's, not a pod's
 
 	ownCIDRs     reserved // the cluster's own CIDRs
 	destinations []Destination
@@ -62,9 +62,9 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 	for _, r := range routes {
 		c.callbacks = c.callbacks || len(r.Callbacks) > 0
 		if r.PodSelector != nil {
-			c.nonPodLabels = append(c.nonPodLabels, slices.DeleteFunc(r.PodSelector.requiredKeys(), func(key string) bool {
-				_, cure := labelOrigin(key)
-				return cure == "" || slices.Contains(c.nonPodLabels, key)
+			c.foreignLabels = append(c.foreignLabels, slices.DeleteFunc(r.PodSelector.requiredKeys(), func(key string) bool {
+				_, advice := labelOrigin(key)
+				return advice == "" || slices.Contains(c.foreignLabels, key)
 			})...)
 		}
 		// If a route lists 0.0.0.0/0, it also matches the public IPv6 addresses, and vice versa. Those are "implied".
@@ -100,13 +100,13 @@ func (c *PodFilter) Needs(p *Pod) bool {
 	//   - a podSelector matches it, but its Namespace is unknown.
 	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
 		(c.callbacks && p.Node == c.node) ||
-		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatch(p.Labels)]) > 0)
+		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatchIndex(p.Labels)]) > 0)
 }
 
 // Facts calls found for each Fact that the pod shows, with the address that shows it, if any.
 func (c *PodFilter) Facts(p *Pod, found func(Fact, netip.Addr)) {
 	found(Fact{kind: anyPod}, netip.Addr{})
-	for i, key := range c.nonPodLabels {
+	for i, key := range c.foreignLabels {
 		if _, has := p.Labels[key]; has {
 			found(Fact{foreignLabel, i}, netip.Addr{})
 		}

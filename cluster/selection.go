@@ -60,7 +60,7 @@ const (
 )
 
 // classKey identifies a class by three indexes: namespace.index, one into annotationNames, and one into matchedRoutes.
-type classKey struct{ namespace, annotation, podMatch int32 }
+type classKey struct{ namespace, annotationIndex, podMatchIndex int32 }
 
 // noAnnotation is the annotationIndex of a pod that has no annotation, so that its namespace's applies.
 const noAnnotation = -1
@@ -131,7 +131,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 			}
 			continue
 		}
-		_, unusable := s.resolve(ns, s.annotation(ns.Annotation))
+		_, unusable := s.resolve(ns, s.annotationIndex(ns.Annotation))
 		for _, w := range unusable {
 			s.report(namespaceObject(name), name, w)
 		}
@@ -192,7 +192,7 @@ func (s *selection) admitted(ns *namespace, route int) bool {
 }
 
 // annotationIndex parses a value of the annotation, once, and returns its index into annotationNames.
-func (s *selection) annotation(value string) int32 {
+func (s *selection) annotationIndex(value string) int32 {
 	i, ok := s.annotations[value]
 	if !ok {
 		var names []string
@@ -209,8 +209,8 @@ func (s *selection) annotation(value string) int32 {
 }
 
 // resolve returns the routes that an annotation names and that admit the namespace, and the names that cannot be used.
-func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, unusable []unusableRoute) {
-	for _, name := range s.annotationNames[annotation] {
+func (s *selection) resolve(ns *namespace, annotationIndex int32) (routes []int, unusable []unusableRoute) {
+	for _, name := range s.annotationNames[annotationIndex] {
 		i, ok := s.byName[name]
 		switch {
 		case !ok:
@@ -242,7 +242,7 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 
 // podMatchIndex finds the routes whose podSelector matches the labels, and returns that list's index in matchedRoutes. The result
 // is cached by the values of the labels that any podSelector looks at.
-func (s *selection) podMatch(labels map[string]string) int32 {
+func (s *selection) podMatchIndex(labels map[string]string) int32 {
 	// Build the cache key: LENGTH:VALUE for each label key that the pod has, and "-" for each that it lacks.
 	s.keyBuffer = s.keyBuffer[:0]
 	for _, key := range s.podLabelKeys {
@@ -279,9 +279,9 @@ func (s *selection) podMatch(labels map[string]string) int32 {
 // class returns the pod's class, and evaluates it on first use.
 func (s *selection) class(p *Pod) *class {
 	ns := s.namespace(p.Namespace)
-	key := classKey{namespace: ns.index, annotation: noAnnotation, podMatch: s.podMatch(p.Labels)}
+	key := classKey{namespace: ns.index, annotationIndex: noAnnotation, podMatchIndex: s.podMatchIndex(p.Labels)}
 	if p.Annotated {
-		key.annotation = s.annotation(p.Annotation)
+		key.annotationIndex = s.annotationIndex(p.Annotation)
 	}
 	c := s.classes[key]
 	if c == nil {
@@ -289,11 +289,11 @@ func (s *selection) class(p *Pod) *class {
 		var routes []int
 		switch {
 		case p.Annotated:
-			routes, c.unusable = s.resolve(ns, key.annotation)
+			routes, c.unusable = s.resolve(ns, key.annotationIndex)
 		case ns.Annotated:
-			routes, _ = s.resolve(ns, s.annotation(ns.Annotation)) // reported with the namespace
+			routes, _ = s.resolve(ns, s.annotationIndex(ns.Annotation)) // reported with the namespace
 		}
-		for _, r := range s.matchedRoutes[key.podMatch] {
+		for _, r := range s.matchedRoutes[key.podMatchIndex] {
 			if s.admitted(ns, r) {
 				routes = append(routes, r)
 			}

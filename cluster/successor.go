@@ -14,15 +14,15 @@ type Connection struct {
 	Protocol Protocol
 	From     netip.Addr
 	To       netip.AddrPort
-	Source   netip.Addr // the source that the partner sees; zero for an inbound connection (callback)
+	EgressIP netip.Addr // the source that the partner sees; zero for an inbound connection (callback)
 }
 
 // Successor returns the ID of the route that would allow the connection now. If exists is false, id has no meaning.
 func (p Plan) Successor(c Connection) (id uint16, exists bool) {
-	if c.Source.IsValid() {
+	if c.EgressIP.IsValid() {
 		pod, route, _ := p.RouteFrom(c.From, Packet{Dst: c.To.Addr(), Protocol: c.Protocol, Port: c.To.Port()})
 		// Disputed means that two different pods report the address. Gateways serve neither.
-		return route.ID, !pod.Disputed && slices.Contains(route.EgressIPs(), c.Source)
+		return route.ID, !pod.Disputed && slices.Contains(route.EgressIPs(), c.EgressIP)
 	}
 	if callback := callbackAt(p.Callbacks, c.Protocol, c.To); callback != nil {
 		// callback.From lists the CIDRs that may connect. callers is the one that contains the client.

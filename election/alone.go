@@ -22,12 +22,12 @@ func (m *Machine) MayRunAlone() error {
 	for _, c := range m.vipStates {
 		// Refuse if any other gateway is known to hold the VIP. That includes a foreign holder, which is configured with a
 		// different set of voters.
-		if c.stage != holding && (c.holder.id != "" || m.last < c.foreignHolderUntil()) {
+		if c.stage != holding && (c.holder.id != "" || m.now < c.foreignHolderUntil()) {
 			return fmt.Errorf("another gateway holds %s", c.vip)
 		}
 	}
 	switch {
-	case m.last-m.started < discoveryTime:
+	case m.now-m.started < discoveryTime:
 		return errors.New("it has only just started, and may yet find the others: try again in a few seconds")
 	case m.whyAbstains != "": // this member must not vote, not even for itself
 		return errors.New(m.whyAbstains)

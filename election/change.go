@@ -65,7 +65,7 @@ func (m *Machine) exchangesVotesWith(id string) bool {
 		return true
 	}
 	p := m.members.known[id]
-	return p != nil && m.Involves(p.change)
+	return p != nil && m.Involves(p.voterChange)
 }
 
 // isOutgoingVoter reports whether a change of the voters is under way, and id is not in the new list.
@@ -76,7 +76,7 @@ func (m *Machine) isOutgoingVoter(id string) bool {
 // noteChange records from a message whether its sender p has left the previous list of voters behind. It sets p.newVotersSince
 // to the time from which p can hold no lease under that list, or to 0 while p still runs with it.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
-	p.change = msg.Change
+	p.voterChange = msg.Change
 	if len(m.cfg.PreviousVoters) == 0 {
 		return
 	}
@@ -89,22 +89,22 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	case msg.Leaving && len(m.cfg.PreviousVoters) == 1:
 		// The only previous voter is stopping, and nobody could get a majority of that list until it is back. It has released its
 		// VIPs, and is expected back with the new list, so it counts as changed now.
-		p.changedAt = now
+		p.newVotersSince = now
 	case list == 0: // only the periodic message lists the voters
 	case list != m.members.voterDigests.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
 		// The sender has neither the new list nor the previous one, whose length differs. So it is configured with only a number
-		// of voters, and no names. That is no rollback, so p.changedAt stays.
+		// of voters, and no names. That is no rollback, so p.newVotersSince stays.
 	case list != m.members.voterDigests.To: // the sender has not changed yet, or was rolled back
-		p.changedAt = 0
-	case p.changedAt == 0: // the first message with the new list
-		p.changedAt = now + max(m.previousRunPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
+		p.newVotersSince = 0
+	case p.newVotersSince == 0: // the first message with the new list
+		p.newVotersSince = now + max(m.previousRunPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
 	}
 }
 
 // mayUseOldVoters reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
 func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
-		return p.changedAt == 0 || m.last < p.changedAt // m.last is the current time
+		return p.newVotersSince == 0 || m.now < p.newVotersSince // m.last is the current time
 	}
 	// This member has not heard from id since it started. Assume that id has not changed, unless this member's previous run has
 	// seen the first rollout end. That run has then saved the change as PreviousRun.Changed.

@@ -152,7 +152,7 @@ func appendValue(b []byte, v reflect.Value) []byte {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			switch f := v.Field(i); f.Type() {
-			case reflect.TypeFor[*Machine](), reflect.TypeFor[Config](), reflect.TypeFor[rules](), reflect.TypeFor[disruptions](), reflect.TypeFor[seniors]():
+			case reflect.TypeFor[*Machine](), reflect.TypeFor[Config](), reflect.TypeFor[rules](), reflect.TypeFor[disruptions](), reflect.TypeFor[otherHolders]():
 			default:
 				b = appendValue(b, f)
 			}

@@ -51,12 +51,12 @@ func (m *Machine) owner(vip string) string {
 
 // occupant returns the member that has reported the address, or the one with the lowest name if several have. reportOf picks the
 // kind of report. A silent member counts too, because its host may still be up.
-func (m *Machine) occupant(addr string, of func(*member) addressReport) (first string) {
+func (m *Machine) occupant(addr string, reportOf func(*member) addressReport) (first string) {
 	if !m.members.anyAddressReport {
 		return ""
 	}
 	for id, p := range m.members.known {
-		if slices.Contains(of(p).addrs, addr) && (first == "" || id < first) {
+		if slices.Contains(reportOf(p).addrs, addr) && (first == "" || id < first) {
 			first = id
 		}
 	}

@@ -17,9 +17,9 @@ func (m *Machine) abstainReason() string {
 	switch {
 	case m.leaving:
 		return "it has resigned"
-	case m.last < m.abstainEnds || m.mayHaveUnknownPromise(): // a restarted member has forgotten its promises
+	case m.now < m.abstainEnds || m.mayHaveUnknownPromise(): // a restarted member has forgotten its promises
 		return "it waits for any votes that it cast before to expire"
-	case ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout(), m.last < m.nameTakenUntil:
+	case ms.duplicate.count >= 3 && m.now-ms.duplicate.heard <= m.memberTimeout(), m.now < m.nameTakenUntil:
 		// Either this member has received at least three messages from another process with its name, the last one recently, or
 		// the gossip layer has reported such a process (NameTaken).
 		return "another member has its name"
@@ -35,7 +35,7 @@ func (m *Machine) abstainReason() string {
 // leases, as in memberTimeout. The longer of the two members' leases counts, because a member with a longer one sends less often.
 func (m *Machine) hasConfigMismatch(p *member) bool {
 	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
-	return p.mismatch != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
+	return p.mismatch != nil && m.now-p.heard <= min(max(m.memberTimeout(), 5*p.timing.Lease), longest)
 }
 
 // outnumbered reports whether more members contradict this member's configuration than share it. That keeps a member
@@ -60,7 +60,7 @@ func (m *Machine) Problems() []string {
 	var surplus []string // live members that have no vote, because there are more than --replicas
 	for _, id := range slices.Sorted(maps.Keys(ms.known)) {
 		p := ms.known[id]
-		if m.hasConfigMismatch(p) && p.change != (Change{}) { // p runs with --previous-members
+		if m.hasConfigMismatch(p) && p.voterChange != (Change{}) { // p runs with --previous-members
 			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag", id, m.cfg.ID)
 		} else if m.hasConfigMismatch(p) && p.mismatch.replicas != m.cfg.Replicas {
 			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
@@ -85,11 +85,11 @@ func (m *Machine) Problems() []string {
 			"or stop the extra gateway; if it replaces a dead voter, that voter is forgotten after %v",
 			strings.Join(surplus, ", "), m.cfg.Replicas, strings.Join(ms.seats, ", "), m.cfg.ForgetAfter)
 	}
-	if ms.duplicate.count >= 3 && m.last-ms.duplicate.heard <= m.memberTimeout() {
+	if ms.duplicate.count >= 3 && m.now-ms.duplicate.heard <= m.memberTimeout() {
 		add("member %s: another member has the same name: both abstain; give every node its own --node-name", m.cfg.ID)
 	}
 	for _, id := range m.UnchangedVoters() { // the previous voters that may still run with the old --members
-		if !m.isLive(id) && m.last-m.started > discoveryTime {
+		if !m.isLive(id) && m.now-m.started > discoveryTime {
 			add("member %s: is in --previous-members and does not answer, so a holder still needs a majority of the previous voters: "+
 				"start it with the new flags; if it can never start again, finish the rollout and then remove --previous-members", id)
 		}
@@ -101,7 +101,7 @@ func (m *Machine) Problems() []string {
 		add("member %s: its --replicas or --timing differs from the majority's, so it abstains; correct its configuration", m.cfg.ID)
 	}
 	for _, c := range m.vipStates {
-		if m.last < c.foreignHolderUntil() { // a member with other voters, c.rival, holds the VIP
+		if m.now < c.foreignHolderUntil() { // a member with other voters, c.rival, holds the VIP
 			add("VIP %s: is held by member %s, which counts other voters than %s: give every member the same --replicas, --members and --join", c.vip, c.rival.id, m.cfg.ID)
 		}
 		if owner := m.owner(c.vip); owner != "" {

@@ -73,7 +73,7 @@ func TestRecordOfALease(t *testing.T) {
 func TestAHandoverSoonAfterAFailureCountsAsUnplanned(t *testing.T) {
 	r := NewRecord(0)
 	r.RecordTransition(Transition{To: "n1"}, 0)
-	if _, got := r.TookOverAt("n1"); !got {
+	if _, got := r.UnplannedTakeover("n1"); !got {
 		t.Error("a first holder prompts no connections")
 	}
 	for _, move := range []struct {
@@ -88,7 +88,7 @@ func TestAHandoverSoonAfterAFailureCountsAsUnplanned(t *testing.T) {
 	} {
 		r.RecordTransition(Transition{From: move.from, Reason: move.reason}, move.at)
 		r.RecordTransition(Transition{To: move.to}, move.at)
-		if _, got := r.TookOverAt(move.to); got != move.want {
+		if _, got := r.UnplannedTakeover(move.to); got != move.want {
 			t.Errorf("after %+v, the new holder prompts connections: %t", move, got)
 		}
 	}

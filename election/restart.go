@@ -42,7 +42,7 @@ func (m *Machine) Memory() (memory Memory) {
 	}
 	if !m.mayHaveUnknownPromise() {
 		memory.Promise = m.rules.abstention // how long a member with this run's timing must abstain
-		if m.last < m.abstainEnds {         // m.now is the current time: the previous run's promise may still last
+		if m.now < m.abstainEnds {          // m.now is the current time: the previous run's promise may still last
 			memory.Promise = max(memory.Promise, m.previousRunPromise)
 		}
 	}
@@ -54,7 +54,7 @@ func (m *Machine) Memory() (memory Memory) {
 //   - Config.LongestPreviousLease has passed since the start.
 //   - The lease lengths of all voters are known. No holder relies on a promise for longer than its own lease.
 func (m *Machine) mayHaveUnknownPromise() bool {
-	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.last >= m.started+m.cfg.LongestPreviousLease {
+	if m.oldPromisesKnown || m.cfg.PreviousRun.Promise != 0 || m.now >= m.started+m.cfg.LongestPreviousLease {
 		return false
 	}
 	// A voter's lease length is unknown if the list of voters (seats) is not full yet, or if that voter has never been heard.
@@ -68,7 +68,7 @@ func (m *Machine) mayHaveUnknownPromise() bool {
 // member's lease is 3 s. Its previous run may have promised that long, so it abstains until 3 s after its start. The call does
 // nothing once the abstention is over and mayHaveUnknownPromise is false.
 func (m *Machine) waitOutPromise(promise time.Duration) {
-	if promise > m.previousRunPromise && (m.last < m.abstainEnds || m.mayHaveUnknownPromise()) {
+	if promise > m.previousRunPromise && (m.now < m.abstainEnds || m.mayHaveUnknownPromise()) {
 		m.previousRunPromise = min(promise, maxLease)
 		m.abstainUntil(m.started + m.previousRunPromise)
 	}

@@ -31,16 +31,16 @@ type rival struct {
 // StepNonVoter processes a message of a gateway that has no vote here, and does what has become due.
 func (m *Machine) StepNonVoter(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
-	m.run(now)
+	m.doDueWork(now)
 	// The sender is not in this member's list of voters, so it must have another list: otherVoters is true.
 	m.watchRivals(now, msg, true)
-	m.run(now)
+	m.doDueWork(now)
 	return m.flush()
 }
 
 // NameTaken makes this member abstain for a lease, starting with the next Tick or Step, because an older member has the same
 // name. The other members ignore this one anyway. But if it is the only voter in its own list, it could still elect itself.
-func (m *Machine) NameTaken() { m.nameTakenUntil = m.last + m.cfg.Timing.Lease }
+func (m *Machine) NameTaken() { m.nameTakenUntil = m.now + m.cfg.Timing.Lease }
 
 // hasOtherVoters reports whether a known member has a different set of voters than this one.
 func (m *Machine) hasOtherVoters(id string) bool {
@@ -48,7 +48,7 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	p := ms.known[id]
 	switch {
 	// If the two lists are the old and the new one of a planned change, they do not count as different (see change.go).
-	case m.Involves(p.change):
+	case m.Involves(p.voterChange):
 		return false
 	// If the member has no vote here, it has other voters. That is certain only once the seats, this member's list of voters,
 	// are settled.

@@ -16,7 +16,7 @@ func (m *Machine) ConntrackSynced(now time.Duration, vip string) Ready {
 	if c := m.vipState(vip); c != nil {
 		c.hasConntrack = true
 	}
-	m.run(now)
+	m.doDueWork(now)
 	return m.flush()
 }
 

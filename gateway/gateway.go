@@ -81,9 +81,9 @@ type Gateway struct {
 	nextHops *nexthop.Watch    // checks that the VIPs' routers answer
 	// assessLoop runs the health checks, and tells the election which faults this host has. assessMu is held during a run, so
 	// that an older result cannot replace a newer one.
-	assess    *reconcile.Loop
-	assessing sync.Mutex
-	stale     staleView // decides when an outage of the API server counts as a fault
+	assessLoop     *reconcile.Loop
+	assessMu       sync.Mutex
+	staleViewFault staleView // decides when an outage of the API server counts as a fault
 	// outageSearch finds the routes whose traffic cannot pass at all. It runs only if there is a Config.Reporter, the component
 	// that writes the status of the Kubernetes objects.
 	outageSearch *reconcile.Loop
@@ -155,7 +155,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	// has left is removed by the next periodic apply.
 	cfg.Gossip.PeerAdded = r.loop.Kick
 	cfg.Gossip.Advert = cfg.blocks().Encode() // tells the other gateways each VIP's CIDR of further egress IPs
-	cfg.Gossip.AdvertChanged = func() { r.assess.Kick() }
+	cfg.Gossip.AdvertChanged = func() { r.assessLoop.Kick() }
 	if r.gossip, err = gossip.New(cfg.Gossip); err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	r.markConflicts = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
 	r.page = statuspage.New(r.pageView)
-	r.assess = reconcile.New("assess", log, r.assessAndReschedule)
+	r.assessLoop = reconcile.New("assess", log, r.assessAndReschedule)
 	r.outageSearch = reconcile.New("outages", log, r.findOutages)
 	r.outageSearch.Resync = time.Second
 	r.view = view.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
@@ -181,13 +181,13 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	r.fence.Own() // keeps other software from changing the fence's nftables tables
 	r.fence.SetBlocks(cfg.blocks(), cfg.SNAT.ReplyMark())
-	// Unplanned is called for a replicated connection whose pod the plan lacks. OwnEnd returns this node's VXLAN endpoint.
+	// Unplanned is called for a replicated connection whose pod the plan lacks. TunnelEndpoint returns this node's VXLAN endpoint.
 	if r.mirror, err = replication.New(replication.Config{
-		Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
+		Name: cfg.Gossip.Name, ListenAddr: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
 		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
-		Election: r, Members: r.gossip.Members, Lag: metrics.ReplicationObserver(), Recorder: cfg.Audit, Unplanned: r.keepPod,
-		Answered: r.partners.Answered, Replicated: r.partners.Replicated,
-		OwnEnd: func(v6 bool) netip.Addr { return r.env.TunnelEndpoint(v6) },
+		Election: r, Members: r.gossip.Members, OnLag: metrics.ReplicationObserver(), Recorder: cfg.Audit, OnUnplannedPod: r.keepPod,
+		OnAnswered: r.partners.Answered, OnReplicated: r.partners.Replicated,
+		TunnelEndpoint: func(v6 bool) netip.Addr { return r.env.TunnelEndpoint(v6) },
 	}, log); err != nil {
 		return nil, err
 	}
@@ -198,12 +198,12 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay, StateDir: cfg.StateDir,
 		PreviousMembers: cfg.PreviousMembers, LongestLease: election.LongestLease(cfg.Timing),
 		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
-		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.recheckHealth, Reassess: r.assess.Kick, Reapply: r.loop.Kick,
+		View: r.planAndLatestView, OnHolderChange: r.page.Changed, RunHealthChecks: r.recheckHealth, Reassess: r.assessLoop.Kick, Reapply: r.loop.Kick,
 	}, log); err != nil {
 		return nil, err
 	}
 	r.nextHops = nexthop.New(nexthop.Config{
-		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.IsOpen, Changed: r.assess.Kick, Log: log,
+		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.IsOpen, Changed: r.assessLoop.Kick, Log: log,
 	})
 	if err := r.addAnnouncers(); err != nil {
 		return nil, err

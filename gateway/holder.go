@@ -103,8 +103,8 @@ func (r *Gateway) MarkSynced(addr netip.Addr) { r.owner.MarkSynced(addr) }
 func (r *Gateway) HandOver(ctx context.Context, addr netip.Addr, to string) (status.Handover, error) {
 	// A VIP may have a block: a CIDR of further egress IPs that moves with it. Reject an address of a block. For any other
 	// address, blocks().VIP returns the address itself.
-	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
-		return status.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
+	if blockVIP := r.cfg.blocks().VIP(addr); blockVIP != addr {
+		return status.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, blockVIP)
 	}
 	return r.owner.HandOver(ctx, addr, to)
 }

@@ -14,10 +14,10 @@ import (
 type blockRules struct {
 	// Partners' replies to a block's addresses need the same fwmark as replies to a VIP. The rules in beforeConntrack set it. The
 	// rules in afterConntrack drop the marked packets that turn out to belong to no connection.
-	outer, unmatched []nf.Rule
-	chains           []nf.Chain
-	maps             []nf.AddrMap
-	sets             []nf.Set
+	beforeConntrack, afterConntrack []nf.Rule
+	chains                          []nf.Chain
+	maps                            []nf.AddrMap
+	sets                            []nf.Set
 }
 
 // egressMap returns the name of the nftables map from a route's ID, in the ct mark, to the route's egress IP.
@@ -25,16 +25,16 @@ func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
 // blockRulesOf builds the blockRules of one address family. vips has each VIP with its fwmark. replyMark is for replies.
 func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, replyMark nf.Masked) (b blockRules) {
-	for _, w := range vips {
-		block, has := plan.Blocks[w.VIP]
+	for _, v := range vips {
+		block, has := plan.Blocks[v.VIP]
 		if !has {
 			continue
 		}
-		sources := nf.AddrMap{Name: egressMap(w.VIP), Mask: RouteMask, To: map[uint32]netip.Addr{}}
+		sources := nf.AddrMap{Name: egressMap(v.VIP), Mask: RouteMask, To: map[uint32]netip.Addr{}}
 		for _, r := range plan.Routes {
-			if slices.Contains(r.VIPs, w.VIP) {
+			if slices.Contains(r.VIPs, v.VIP) {
 				// The key is the route's ID as it is in the ct mark, and the value the route's egress IP.
-				sources.To[WithRoute(0, r.ID)] = r.Sources.Of(w.VIP)
+				sources.To[WithRoute(0, r.ID)] = r.Sources.Of(v.VIP)
 			}
 		}
 		b.maps = append(b.maps, sources)
@@ -44,13 +44,13 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 		//   - It goes to an address that a route uses.
 		//   - It arrives from the link. Any address of the block counts then, because an open connection keeps its address even
 		//     if its route no longer has it.
-		if link := cfg.BlockLinks[w.VIP]; link != "" {
-			b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
-			replies.DstSet = "in-use-" + w.VIP.String()
-			b.sets = append(b.sets, nf.Set{Name: replies.DstSet, Addrs: plan.InBlock(w.VIP)})
+		if link := cfg.BlockLinks[v.VIP]; link != "" {
+			b.beforeConntrack = append(b.beforeConntrack, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
+			replies.DstSet = "in-use-" + v.VIP.String()
+			b.sets = append(b.sets, nf.Set{Name: replies.DstSet, Addrs: plan.InBlock(v.VIP)})
 		}
-		b.outer = append(b.outer, nf.Rule{Match: replies, Action: nf.Goto{Chain: "to-block"}})
-		b.unmatched = append(b.unmatched, nf.Rule{Match: nf.Match{DstNet: block, Mark: &replyMark}, Action: nf.Goto{Chain: "block-unmatched"}})
+		b.beforeConntrack = append(b.beforeConntrack, nf.Rule{Match: replies, Action: nf.Goto{Chain: "to-block"}})
+		b.afterConntrack = append(b.afterConntrack, nf.Rule{Match: nf.Match{DstNet: block, Mark: &replyMark}, Action: nf.Goto{Chain: "block-unmatched"}})
 	}
 	if b.maps == nil {
 		return b
@@ -78,30 +78,30 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 // sourceRules returns all SNAT rules of a VIP. reserve goes first: its rules keep SNAT off the ports at which Services accept
 // inbound connections (see reservePorts). With a block, the rules look each route's address up in a map, so the number of rules
 // does not depend on the addresses in use.
-func sourceRules(cfg Config, plan cluster.Plan, w tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
-	if _, has := plan.Blocks[w.VIP]; !has {
-		return slices.Concat(reserve, lowerRangeRules(cfg, w.Source(), plan.Callbacks), snatRules(cfg, w.Source()))
+func sourceRules(cfg Config, plan cluster.Plan, v tunnel.PolicyRoute, reserve []nf.Rule) []nf.Rule {
+	if _, has := plan.Blocks[v.VIP]; !has {
+		return slices.Concat(reserve, lowerRangeRules(cfg, v.Source(), plan.Callbacks), snatRules(cfg, v.Source()))
 	}
 	// SNAT normally takes source ports from the range above the NodePorts. If one destination uses about half of them or more, it
 	// is "crowded", and some of its connections get ports from the range below. Collect this VIP's egress IPs that have a crowded
 	// destination. c.VIP is such an egress IP, and Blocks.VIP returns the VIP that it moves with.
 	var crowded []netip.Addr
 	for _, c := range cfg.Crowded {
-		if plan.Blocks.VIP(c.VIP) == w.VIP {
+		if plan.Blocks.VIP(c.VIP) == v.VIP {
 			crowded = append(crowded, c.VIP)
 		}
 	}
 	var lowerRange []nf.Rule
 	for _, addr := range cluster.SortedAddrs(crowded) {
 		for _, rule := range lowerRangeRules(cfg, addr, plan.Callbacks) {
-			rule.Match = fromSource(cfg, plan, rule.Match, addr, w.Mark)
+			rule.Match = fromSource(cfg, plan, rule.Match, addr, v.Mark)
 			lowerRange = append(lowerRange, rule)
 		}
 	}
-	rules := slices.Concat(reserve, lowerRange, snatRules(cfg, w.VIP))
+	rules := slices.Concat(reserve, lowerRange, snatRules(cfg, v.VIP))
 	// Keep each rule's port range, but take the address from the map. The last rule drops a packet whose route is not in the map.
 	for i := range rules {
-		rules[i].Action = nf.SNAT{By: egressMap(w.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
+		rules[i].Action = nf.SNAT{By: egressMap(v.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
 	}
 	return append(rules, nf.Rule{Count: RefusedVIP, Action: nf.Drop{}, Why: "the route has just gone"})
 }

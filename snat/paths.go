@@ -40,7 +40,7 @@ func (b *builder) outerPacket() nf.Chain {
 			nf.Rule{Match: nf.Match{Protocol: b.udp, DstPort: b.port}, Action: b.toCheckSender},
 			nf.Rule{Match: nf.Match{DstSet: vipSet, NotIn: b.device}, Action: nf.Goto{Chain: "to-vip"}},
 		),
-		b.blocks.outer, b.callbackRules.toPod,
+		b.blocks.beforeConntrack, b.callbackRules.toPod,
 		[]nf.Rule{{Match: nf.Match{In: b.device, NotMark: &b.noMark}, Action: nf.Goto{Chain: intoZone}}}, // marked by checkSender
 	)}
 }
@@ -65,7 +65,7 @@ func (b *builder) innerPacket() nf.Chain {
 		b.callbackRules.toPod,
 		b.withVIPs(nf.Rule{Match: nf.Match{In: b.device}, Action: nf.GotoByMark{Mask: b.noMark.Mask, To: b.toAdmit}}),
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark, Direction: nf.Reply, NotConnMark: &b.noMark}, Action: countRoute}},
-		b.blocks.unmatched, b.callbackRules.atVIP, b.closedPorts.toUnmatched,
+		b.blocks.afterConntrack, b.callbackRules.atVIP, b.closedPorts.toUnmatched,
 		[]nf.Rule{
 			// What remains is neither a pod's packet to admit nor a reply on a known connection, so clear its fwmark.
 			{Match: nf.Match{Mark: &b.replyMark}, Action: nf.SetMark(b.noMark)},

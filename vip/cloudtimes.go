@@ -50,9 +50,9 @@ type budget struct {
 
 // newBudget returns one VIP's budget. cost is the gateway's CallInterval, which all VIPs share. With 15 s and 3 VIPs, each call
 // costs 45 s. The first call of a burst runs without any debt, hence the -1.
-func newBudget(now, cost time.Duration, vips int) budget {
-	cost *= time.Duration(vips)
-	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vips, minBurst), maxBurst)-1), paidOffAt: now}
+func newBudget(now, cost time.Duration, vipCount int) budget {
+	cost *= time.Duration(vipCount)
+	return budget{cost: cost, burst: cost * time.Duration(min(max(totalBurst/vipCount, minBurst), maxBurst)-1), paidOffAt: now}
 }
 
 // earliestCall returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.

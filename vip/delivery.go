@@ -45,10 +45,10 @@ type Delivery struct {
 	times  CloudTimes
 	budget budget // limits the rate of calls
 
-	next    Verb          // of the next call
-	nextDue time.Duration // the time of the next call, if the budget allows it
-	pause   time.Duration // the wait that will follow the next call; it doubles each time
-	running Verb          // the verb of the running call; "": none
+	nextVerb Verb          // of the next call
+	nextDue  time.Duration // the time of the next call, if the budget allows it
+	pause    time.Duration // the wait that will follow the next call; it doubles each time
+	running  Verb          // the verb of the running call; "": none
 
 	answer   Answer // of the last check; "": none since the start, Hold or Release
 	eligible bool   // a check has answered Yes or Elsewhere, and no call has answered Unsafe since
@@ -105,7 +105,7 @@ func NewDelivery(now time.Duration, times CloudTimes, vips int, eligible bool) *
 	times.StandbyPause = max(times.StandbyPause, times.MaxPauseSettled)
 	return &Delivery{
 		times: times, budget: newBudget(now, times.CallInterval, vips),
-		next: Check, nextDue: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drainedAt: optionalTime{now, true},
+		nextVerb: Check, nextDue: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drainedAt: optionalTime{now, true},
 	}
 }
 
@@ -123,7 +123,7 @@ func (d *Delivery) Release(now time.Duration) {
 }
 
 func (d *Delivery) restart(verb Verb, nextDue time.Duration) {
-	d.next, d.nextDue, d.pause, d.running = verb, nextDue, d.times.FirstPause, ""
+	d.nextVerb, d.nextDue, d.pause, d.running = verb, nextDue, d.times.FirstPause, ""
 	d.answer, d.drainedAt = "", optionalTime{}
 }
 
@@ -163,7 +163,7 @@ func (d *Delivery) Relayed(now time.Duration) {
 
 // Next returns when the next call is due. While a call runs, ok is false.
 func (d *Delivery) Next() (at time.Duration, ok bool) {
-	return max(d.nextDue, d.budget.earliestCall(d.next)), d.running == ""
+	return max(d.nextDue, d.budget.earliestCall(d.nextVerb)), d.running == ""
 }
 
 // Start returns the verb to run now, or "". The caller reports the answer with Done.
@@ -172,14 +172,14 @@ func (d *Delivery) Start(now time.Duration) Verb {
 		return ""
 	}
 	d.budget.spend(now)
-	d.running = d.next
+	d.running = d.nextVerb
 	return d.running
 }
 
 // Done takes the answer of the running call, and the mover's output.
 func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	verb := d.running
-	d.running, d.next = "", Check
+	d.running, d.nextVerb = "", Check
 	if verb == Move && answer == Elsewhere { // only a check may answer that
 		answer = Failed
 	}
@@ -191,7 +191,7 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 	// Unsafe ends eligibility. A check that answers Yes or Elsewhere grants it. Any other result leaves it as it is.
 	d.eligible = answer != Unsafe && (d.eligible || verb == Check && answer != Failed)
 	if verb == Check && d.checked(now, answer) {
-		d.next, d.nextDue = Move, now
+		d.nextVerb, d.nextDue = Move, now
 		return
 	}
 	d.pause = min(d.pause, d.longestPause())

@@ -78,12 +78,12 @@ type hop struct {
 // probe is the state of one Request: one next hop, asked from one source address.
 type probe struct {
 	Request
-	hop            *hop
-	mustBeAnswered bool // if false, a missing answer is no fault
-	checked        int  // the tick at which it was last asked or answered
-	answered       bool // answered since this host added the VIP; for the host's own address, ever
-	missed         bool // unanswered since the next hop's last reply to any address
-	strikes        int  // misses while the next hop answered other addresses
+	hop               *hop
+	mustBeAnswered    bool // if false, a missing answer is no fault
+	askedOrAnsweredAt int  // the tick at which it was last asked or answered
+	answered          bool // answered since this host added the VIP; for the host's own address, ever
+	missed            bool // unanswered since the next hop's last reply to any address
+	strikes           int  // misses while the next hop answered other addresses
 }
 
 // NewNextHopProber returns a NextHopProber without next hops. The function holds reports whether this host may now send from a
@@ -159,7 +159,7 @@ func (h *NextHopProber) Answered(r Request) {
 	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
 		nextHop.lossyUntil = h.now + lossyTicks
 	}
-	*p = probe{Request: r, hop: nextHop, mustBeAnswered: true, checked: h.now, answered: true}
+	*p = probe{Request: r, hop: nextHop, mustBeAnswered: true, askedOrAnsweredAt: h.now, answered: true}
 	nextHop.everAnswered = true
 	delete(h.refusedUntil, r)
 	if h.pending == p {
@@ -212,7 +212,7 @@ func (h *NextHopProber) Tick() (r Request, due bool) {
 	if h.pending == nil {
 		return r, false
 	}
-	h.pending.checked = h.now
+	h.pending.askedOrAnsweredAt = h.now
 	h.pending.hop.askedAt = h.now
 	return h.pending.Request, true
 }
@@ -233,12 +233,12 @@ func (h *NextHopProber) next() *probe {
 		func(p *probe) bool { return inDoubt(p) && !p.missed },
 		inDoubt,
 		func(p *probe) bool { return p.strikes > 0 && p.strikes < refusalStrikes && h.now >= p.hop.lossyUntil },
-		func(p *probe) bool { return h.now-p.checked >= steadyTicks },
+		func(p *probe) bool { return h.now-p.askedOrAnsweredAt >= steadyTicks },
 	} {
 		var best *probe
 		for _, nextHop := range h.hops {
 			for _, p := range nextHop.probes {
-				if wanted(p) && h.canSend(p) && (best == nil || nextHop.askedAt < best.hop.askedAt || (nextHop == best.hop && p.checked < best.checked)) {
+				if wanted(p) && h.canSend(p) && (best == nil || nextHop.askedAt < best.hop.askedAt || (nextHop == best.hop && p.askedOrAnsweredAt < best.askedOrAnsweredAt)) {
 					best = p
 				}
 			}

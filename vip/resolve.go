@@ -138,21 +138,21 @@ func interfaceFor(addr netip.Addr, name string, ifaces []Interface) (string, err
 
 // CheckGateway returns an error if the VIP's router is an address that the kernel refuses as a next hop. That router is
 // v.Gateway, from the option gateway= of --vip, and is no Sallyport gateway. vipAddrs are the addresses of all VIPs.
-func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
+func (v VIP) CheckGateway(ifaces []Interface, vipAddrs []netip.Addr) error {
 	wrong := func(what string) error {
 		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
 	}
-	if slices.Contains(floating, v.Gateway) {
+	if slices.Contains(vipAddrs, v.Gateway) {
 		return wrong("an address of a VIP")
 	}
-	var links []string // the interfaces whose subnets contain the router's address
-	var ownOn string   // the interface that has the router's address as its own, if any
+	var routerIfaces []string // the interfaces whose subnets contain the router's address
+	var ownOn string          // the interface that has the router's address as its own, if any
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
 			if !p.Contains(v.Gateway) {
 				continue
 			}
-			links = append(links, i.Name)
+			routerIfaces = append(routerIfaces, i.Name)
 			if p.Addr() == v.Gateway && !v.Gateway.IsLinkLocalUnicast() {
 				ownOn = i.Name
 			}
@@ -163,12 +163,12 @@ func (v VIP) CheckGateway(ifaces []Interface, floating []netip.Addr) error {
 			}
 		}
 	}
-	if ownOn != "" && !slices.Contains(links, v.Outside()) {
+	if ownOn != "" && !slices.Contains(routerIfaces, v.Outside()) {
 		return wrong("this host's own address on " + ownOn)
 	}
 	// The kernel refuses a global IPv6 router that is on the link of other interfaces only.
-	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(links) > 0 && !slices.Contains(links, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
-		return wrong("in the subnet of " + links[0])
+	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(routerIfaces) > 0 && !slices.Contains(routerIfaces, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
+		return wrong("in the subnet of " + routerIfaces[0])
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func TestTheGateStaysBesideAnExclusiveCilium(t *testing.T) {
 		if problems := g.Problems(); len(problems) > 0 {
 			t.Errorf("problems: %v", problems)
 		}
-		if err := g.mark.clear(); err != nil { // as a boot does
+		if err := g.marker.clear(); err != nil { // as a boot does
 			t.Fatal(err)
 		}
 	})

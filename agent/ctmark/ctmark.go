@@ -81,7 +81,7 @@ func (c *Marks) KnownMark(e *conntrack.Entry) uint32 {
 func (c *Marks) Forget(ended func(netip.Addr) bool, owners cluster.Owners, plan cluster.Plan) {
 	m := c.Get()
 	m.Senders = slices.DeleteFunc(slices.Clone(m.Senders), ended)
-	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return owners.Ended(nil, addr) })
+	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return owners.OwnershipEnded(nil, addr) })
 	m = m.With(c.Layout, plan, nil) // adds the plan's selected pods back
 	c.marked.Store(&m)
 }

@@ -46,8 +46,8 @@ type Plane struct {
 
 	// An apply is one pass in which the agent updates the kernel: it calls Begin, Adapt and Apply. Only that pass uses these
 	// fields.
-	caught           *steer.Caught // the packets that the BPF programs must return to netfilter
-	loaded           bool          // the BPF programs are loaded
+	toCatch          *steer.Caught // the packets that the BPF programs must return to netfilter
+	bpfLoaded        bool          // the BPF programs are loaded
 	noBlockingRoutes bool          // the kernel is known to have no blocking routes
 
 	mu        sync.Mutex
@@ -101,7 +101,7 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 // Begin starts an apply. It normally returns policyRoutes, the VIPs' policy routing, unchanged. If Cilium's fwmarks could match
 // their ip rules, it returns none.
 func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
-	d.caught, d.loaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // Apply reports the error
+	d.toCatch, d.bpfLoaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // Apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
@@ -125,9 +125,9 @@ func (d *Plane) marksClash() bool {
 //   - r: the DNS responses that the agent inspects
 //   - routeless: from the pods whose annotation names a route that they cannot use
 func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
-	if d.loaded {
-		d.caught.Add(t.IPv6, plan, h, hairpin, r)
-		d.caught.AddRouteless(routeless)
+	if d.bpfLoaded {
+		d.toCatch.Add(t.IPv6, plan, h, hairpin, r)
+		d.toCatch.AddRouteless(routeless)
 		steer.AddInlets(t, d.cfg.Tunnel) // accept the devices by which the BPF programs return packets
 	}
 	if d.marksClash() { // the steering rules would drop all pods' packets, so use a table that only fails closed
@@ -141,7 +141,7 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 // that turns conntrack on for IPv6. Without them, conntrack would not know the pods' open connections. The first IPv6 EgressRoute
 // would then steer those as new ones, and so break them.
 func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
-	if !d.loaded {
+	if !d.bpfLoaded {
 		return false
 	}
 	unknownPodRanges := cluster.NewUnknownPodRanges(snap, d.cfg.Node, true, pods, d.cfg.PodRanges)
@@ -153,7 +153,7 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var bpfErr error
 	if d.Catcher != nil {
-		bpfErr = d.Catcher.Apply(d.caught, cluster.OwnersOf(pods))
+		bpfErr = d.Catcher.Apply(d.toCatch, cluster.OwnersOf(pods))
 	}
 	blocking := d.hasCilium && (d.Catcher == nil || bpfErr != nil)
 	if !blocking {

@@ -54,7 +54,7 @@ const reportEvery = time.Second
 // ReportNewPod reports a new pod's addresses to the holders of its VIPs, which have no other source for them yet. It repeats that
 // while unconfirmed returns true, which is until the API server shows the addresses. It calls ready after each round of reports,
 // whether or not the holders have answered.
-func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
+func (r *Reporter) ReportNewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)
 		r.each(vipsOf(plan(), pod), func(vip netip.Addr, holder *holderapi.Client) {

@@ -85,9 +85,9 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 			c.next = time.Now().Add(roundInterval)
 			// The round has covered all VIPs of that holder, so its result applies to each of them.
 			for _, held := range append(welcome.Held, vip) {
-				switch other := pending[held]; {
+				switch heldComparison := pending[held]; {
 				// If that VIP has failed over after this comparison began, it keeps its own comparison.
-				case other != nil && other.giveUpAt.After(c.giveUpAt):
+				case heldComparison != nil && heldComparison.giveUpAt.After(c.giveUpAt):
 				case c.suspects == nil: // if no further round is needed
 					completed[held] = true
 					delete(pending, held)
@@ -113,8 +113,8 @@ func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, p
 		if err := holder.Forget(ctx, lost); err != nil {
 			return err
 		}
-		_, reused, err := lookUpLocally(lost) // a pod may just have opened a connection with the same ports
-		return errors.Join(err, prompt(ctx, reused))
+		_, reopened, err := lookUpLocally(lost) // a pod may just have opened a connection with the same ports
+		return errors.Join(err, prompt(ctx, reopened))
 	})
 }
 
@@ -147,16 +147,16 @@ func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connect
 	if len(connections) == 0 {
 		return nil, nil, nil
 	}
-	lacking := setOf(connections)
+	notOpen := setOf(connections)
 	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { // the zero Mark matches all entries
 		c := connectionOf(e)
-		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !lacking[c] {
+		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !notOpen[c] {
 			return false
 		}
-		delete(lacking, c)
+		delete(notOpen, c)
 		return e.Promptable()
 	})
-	return slices.Collect(maps.Keys(lacking)), open, err
+	return slices.Collect(maps.Keys(notOpen)), open, err
 }
 
 // connectionOf returns the connection as it appears in the tunnel. It reads the reply tuple, which has the addresses after the

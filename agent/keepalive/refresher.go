@@ -55,8 +55,8 @@ func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 		close(t.firstSweepDone)
 	}
 	t.marks = make([]uint32, len(policyRoutes))
-	for i, w := range policyRoutes {
-		t.marks[i] = w.Mark
+	for i, policyRoute := range policyRoutes {
+		t.marks[i] = policyRoute.Mark
 	}
 }
 

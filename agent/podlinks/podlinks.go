@@ -94,7 +94,7 @@ func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.NodeN
 		}
 	}
 	clear(w.newLinks)
-	return cluster.NodeNetwork{LinkOf: links, Interfaces: maps.Clone(w.tables.live)}
+	return cluster.NodeNetwork{LinkOf: links, Interfaces: maps.Clone(w.tables.interfaces)}
 }
 
 // probe has the kernel send ARP or NDP requests for the addresses, except for those in w.sparse.

@@ -12,7 +12,7 @@ import (
 // tables is a copy of the kernel's tables that lead from a pod's address to its host-side interface. A routing CNI gives each
 // pod a host route. With a bridge, the neighbour table gives the pod's MAC, and the forwarding database gives the bridge port.
 type tables struct {
-	live       map[int]bool // the indexes of all interfaces
+	interfaces map[int]bool // the indexes of all interfaces
 	bridges    map[int]bool
 	hasCarrier map[int]bool            // bridges and bridge ports that have a carrier
 	routes     map[netip.Addr]int      // the interface of each host route
@@ -32,14 +32,14 @@ type fdbKey struct {
 
 func newTables() *tables {
 	return &tables{
-		live: map[int]bool{}, bridges: map[int]bool{}, hasCarrier: map[int]bool{}, routes: map[netip.Addr]int{},
+		interfaces: map[int]bool{}, bridges: map[int]bool{}, hasCarrier: map[int]bool{}, routes: map[netip.Addr]int{},
 		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{},
 	}
 }
 
 // linkOf returns the interface that an address is behind, or false if the tables show none.
 func (t *tables) linkOf(a netip.Addr) (cluster.PodLink, bool) {
-	if link, routed := t.routes[a]; routed && t.live[link] {
+	if link, routed := t.routes[a]; routed && t.interfaces[link] {
 		return cluster.PodLink{Interface: link, Routed: true}, true
 	}
 	for bridge := range t.bridges {
@@ -47,7 +47,7 @@ func (t *tables) linkOf(a netip.Addr) (cluster.PodLink, bool) {
 		if !resolved {
 			continue
 		}
-		if port, known := t.ports[fdbKey{bridge, mac}]; known && t.live[port] {
+		if port, known := t.ports[fdbKey{bridge, mac}]; known && t.interfaces[port] {
 			return cluster.PodLink{Interface: port}, true
 		}
 	}
@@ -61,12 +61,12 @@ func (t *tables) link(u netlink.LinkUpdate) bool {
 		if u.Family == unix.AF_BRIDGE {
 			return false // it only left its bridge; a deletion comes as a separate event
 		}
-		delete(t.live, index)
+		delete(t.interfaces, index)
 		delete(t.bridges, index)
 		delete(t.hasCarrier, index)
 		return true
 	}
-	t.add(index, u.Type())
+	t.addInterface(index, u.Type())
 	return false
 }
 
@@ -81,15 +81,15 @@ func (t *tables) gainsCarrier(l *netlink.LinkAttrs) bool {
 	return t.hasCarrier[l.Index] && !before
 }
 
-func (t *tables) add(index int, kind string) {
-	t.live[index] = true
+func (t *tables) addInterface(index int, kind string) {
+	t.interfaces[index] = true
 	if kind == "bridge" {
 		t.bridges[index] = true
 	}
 }
 
 // route applies a route event. Only host routes without a gateway in the main table count.
-func (t *tables) route(change uint16, r netlink.Route) {
+func (t *tables) route(messageType uint16, r netlink.Route) {
 	if r.Dst == nil || r.Table != unix.RT_TABLE_MAIN || r.Type != unix.RTN_UNICAST || r.LinkIndex == 0 || len(r.Gw) > 0 {
 		return
 	}
@@ -99,7 +99,7 @@ func (t *tables) route(change uint16, r netlink.Route) {
 		return
 	}
 	switch {
-	case change == unix.RTM_NEWROUTE:
+	case messageType == unix.RTM_NEWROUTE:
 		t.routes[addr] = r.LinkIndex
 	case t.routes[addr] == r.LinkIndex:
 		delete(t.routes, addr)
@@ -107,9 +107,9 @@ func (t *tables) route(change uint16, r netlink.Route) {
 }
 
 // neighbour applies an event of the neighbour table, or of a bridge's forwarding database.
-func (t *tables) neighbour(change uint16, n netlink.Neigh) {
+func (t *tables) neighbour(messageType uint16, n netlink.Neigh) {
 	const unresolved = netlink.NUD_INCOMPLETE | netlink.NUD_FAILED
-	exists := change == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
+	exists := messageType == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
 	if n.Family == unix.AF_BRIDGE {
 		at := fdbKey{n.MasterIndex, string(n.HardwareAddr)}
 		switch {

@@ -12,11 +12,11 @@ import (
 func TestAPortThatLeavesItsBridgeIsNotGone(t *testing.T) {
 	for family, gone := range map[uint8]bool{unix.AF_BRIDGE: false, unix.AF_UNSPEC: true} {
 		tables := newTables()
-		tables.add(5, "veth")
+		tables.addInterface(5, "veth")
 		u := netlink.LinkUpdate{Link: &netlink.Veth{}}
 		u.Header.Type, u.Family, u.Index = unix.RTM_DELLINK, family, 5
-		if told := tables.link(u); told != gone || tables.live[5] == gone {
-			t.Errorf("family %d: told %t, live %t", family, told, tables.live[5])
+		if told := tables.link(u); told != gone || tables.interfaces[5] == gone {
+			t.Errorf("family %d: told %t, live %t", family, told, tables.interfaces[5])
 		}
 	}
 }

@@ -102,7 +102,7 @@ const answerWithin = 500 * time.Millisecond
 // New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
 func New(cfg Config, saved cluster.Plan) *Sweeper {
 	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.KnownMark, ResetMark: steer.ResetMark(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
-	s.change.Routes.Follow(saved, time.Now())
+	s.change.Routes.RecordPlan(saved, time.Now())
 	return s
 }
 
@@ -156,7 +156,7 @@ func (s *Sweeper) Sweep(v View) error {
 	s.postpone(&s.toRecover, toRecover, holderLag)
 	c.Routes.ForgetExpired()
 	if c.FormerOwners == nil || len(endedAddrs) > 0 {
-		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.FormerOwners, addr) }, c.Owners, v.Plan)
+		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.OwnershipEnded(c.FormerOwners, addr) }, c.Owners, v.Plan)
 	}
 	c.Before = v.Plan
 	c.FormerOwners = cluster.Owners{}
@@ -177,7 +177,7 @@ func (s *Sweeper) recordView(v View) {
 	if c.Owners == nil {
 		c.Owners = cluster.OwnersOf(v.Pods)
 	} else {
-		former := c.Owners.Follow(s.pods, v.Pods)
+		former := c.Owners.Update(s.pods, v.Pods)
 		c.FormerOwners.AddMissing(former)
 		for addr := range former {
 			c.Routes.ForgetPod(addr)
@@ -191,7 +191,7 @@ func (s *Sweeper) recordView(v View) {
 	for _, w := range v.PolicyRoutes {
 		c.PolicyRoutes[w.Mark] = w
 	}
-	if c.Routes.Follow(v.Plan, time.Now()) { // a route was deleted or has returned
+	if c.Routes.RecordPlan(v.Plan, time.Now()) { // a route was deleted or has returned
 		time.AfterFunc(verdict.DeletionGrace, s.cfg.Reapply)
 	}
 }

@@ -163,7 +163,7 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 	must(t, s.Sweep(before))
 	adopted := open(t, 1, mark, established)
 	orphan := open(t, 2, mark, established, to("203.0.113.200"))
-	s.change.Routes.Follow(after.Plan, time.Now().Add(-verdict.DeletionGrace))
+	s.change.Routes.RecordPlan(after.Plan, time.Now().Add(-verdict.DeletionGrace))
 	s.change.Before = after.Plan // as after the sweep at the start of the grace
 	must(t, s.Sweep(after))
 	if got := stateOf(t, orphan); got != "a reset" {
@@ -223,7 +223,7 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 	}
 	before, after := view("a"), view("b")
 	must(t, s.Sweep(before))
-	s.change.Routes.Follow(after.Plan, time.Now().Add(-verdict.DeletionGrace))
+	s.change.Routes.RecordPlan(after.Plan, time.Now().Add(-verdict.DeletionGrace))
 	must(t, s.Sweep(after))
 	if len(s.toRecover) != 1 {
 		t.Fatalf("%d batches wait for the holder, want one", len(s.toRecover))

@@ -57,13 +57,13 @@ func (p *VIPProbe) MarkGone(policyRoutes []tunnel.PolicyRoute, vips []netip.Addr
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.former, p.current = nil, nil
-	for i, w := range policyRoutes {
-		if slices.Contains(vips, w.VIP) {
-			p.current = append(p.current, w.Inside)
+	for i, policyRoute := range policyRoutes {
+		if slices.Contains(vips, policyRoute.VIP) {
+			p.current = append(p.current, policyRoute.Inside)
 			continue
 		}
-		p.former = append(p.former, w.Inside)
-		policyRoutes[i].Gone = p.misses[w.Inside] >= goneAfterMisses
+		p.former = append(p.former, policyRoute.Inside)
+		policyRoutes[i].Gone = p.misses[policyRoute.Inside] >= goneAfterMisses
 	}
 	maps.DeleteFunc(p.misses, func(a netip.Addr, _ int) bool { return !slices.Contains(p.former, a) })
 }
@@ -95,16 +95,16 @@ func (p *VIPProbe) probe(ctx context.Context) {
 	probes.Wait()
 	// A former VIP's failure counts only if the same test works for some current VIP. Otherwise a firewall may be dropping pings,
 	// or rejecting the port.
-	pingsWork := slices.ContainsFunc(results[len(former):], func(f probeResult) bool { return f.pings })
-	portWorks := slices.ContainsFunc(results[len(former):], func(f probeResult) bool { return f.dial == nil })
+	pingsWork := slices.ContainsFunc(results[len(former):], func(result probeResult) bool { return result.pings })
+	portWorks := slices.ContainsFunc(results[len(former):], func(result probeResult) bool { return result.dial == nil })
 	changed := false
 	for i, addr := range former {
 		p.mu.Lock()
 		before := p.misses[addr]
-		switch f := results[i]; {
-		case portWorks && errors.Is(f.dial, syscall.ECONNREFUSED):
+		switch result := results[i]; {
+		case portWorks && errors.Is(result.dial, syscall.ECONNREFUSED):
 			p.misses[addr]++
-		case f.pings || f.dial == nil:
+		case result.pings || result.dial == nil:
 			p.misses[addr] = 0
 		case pingsWork:
 			p.misses[addr]++

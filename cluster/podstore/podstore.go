@@ -15,9 +15,9 @@ import (
 type Store struct {
 	node string // the gateway's node
 
-	mu     sync.Mutex
-	all    map[string]*Entry // by Key
-	owners addrIndex         // the pods at each address
+	mu         sync.Mutex
+	all        map[string]*Entry // by Key
+	podsByAddr addrIndex         // the pods at each address
 
 	// inView has the pods of the view. A pod keeps its index if it can, so that two views are cheap to compare.
 	inView    []cluster.Pod
@@ -33,13 +33,13 @@ type Store struct {
 	putCallbacks []*putCallback // the subscriptions of OnPut
 
 	// These two sets have addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
-	connected sync.Map // an address stays here until its pod has been added to the view
-	unchecked sync.Map // those of pendingKeeps that came after the last UpdateView
+	pendingKeeps sync.Map // an address stays here until its pod has been added to the view
+	newKeeps     sync.Map // those of pendingKeeps that came after the last UpdateView
 }
 
 // New returns an empty Store for the gateway on a node.
 func New(node string) *Store {
-	return &Store{node: node, all: map[string]*Entry{}, viewIndex: map[string]int{}, owners: addrIndex{map[address]*Entry{}, map[address][]*Entry{}}}
+	return &Store{node: node, all: map[string]*Entry{}, viewIndex: map[string]int{}, podsByAddr: addrIndex{map[address]*Entry{}, map[address][]*Entry{}}}
 }
 
 // Put adds a pod, or replaces the pod with its name.
@@ -88,9 +88,9 @@ func (r *Store) ReplacePods(pods []cluster.Pod) bool {
 // gateway, because the filter alone may miss that pod. For example, its route may have stopped selecting it before this process
 // started.
 func (r *Store) Keep(addr netip.Addr) bool {
-	_, known := r.connected.LoadOrStore(addr.As16(), true)
+	_, known := r.pendingKeeps.LoadOrStore(addr.As16(), true)
 	if !known {
-		r.unchecked.Store(addr.As16(), true)
+		r.newKeeps.Store(addr.As16(), true)
 	}
 	return !known
 }
@@ -131,9 +131,9 @@ func (r *Store) put(e *Entry) (changed bool) {
 	}
 	r.all[e.Key()] = e
 	r.notify(e) // calls the subscribers of OnPut
-	r.owners.add(e)
+	r.podsByAddr.add(e)
 	// Add the pod to the view if Keep has asked for it, if an older version is in the view, or if one of its addresses is wanted.
-	if r.takeConnected(e) || r.isInView(e) || r.atWantedAddress(e) {
+	if r.takePendingKeeps(e) || r.isInView(e) || r.atWantedAddress(e) {
 		r.addToView(e)
 	}
 	if r.filter == nil {
@@ -162,7 +162,7 @@ func (r *Store) remove(key string) bool {
 // forget removes a version of a pod from everything but the view.
 func (r *Store) forget(e *Entry) {
 	delete(r.all, e.Key())
-	r.owners.remove(e)
+	r.podsByAddr.remove(e)
 	// If the pod was the example of a fact, the next UpdateView must filter all pods again to find another.
 	for _, w := range r.examples {
 		if w.pod == e {

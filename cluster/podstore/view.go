@@ -25,10 +25,10 @@ func (r *Store) UpdateView(s cluster.Snapshot, extraAddrs []netip.Addr) []cluste
 	}
 	// Add the pods that Store.Keep has asked for since the last call. If no pod has such an address yet, the address stays in
 	// r.pendingKeeps, and Store.put adds the pod when it appears.
-	for key := range r.unchecked.Range {
-		r.unchecked.Delete(key)
+	for key := range r.newKeeps.Range {
+		r.newKeeps.Delete(key)
 		if r.addToViewAt(key.(address)) {
-			r.connected.Delete(key)
+			r.pendingKeeps.Delete(key)
 		}
 	}
 	input := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
@@ -119,7 +119,7 @@ func (r *Store) addToView(e *Entry) {
 
 // addToViewAt adds the pods with the address to the view, and reports whether there are any.
 func (r *Store) addToViewAt(addr address) bool {
-	pods := r.owners.of(addr)
+	pods := r.podsByAddr.of(addr)
 	for _, e := range pods {
 		if !r.isInView(e) {
 			r.addToView(e)
@@ -129,9 +129,9 @@ func (r *Store) addToViewAt(addr address) bool {
 }
 
 // takePendingKeeps removes e's addresses from r.pendingKeeps, and reports whether one of them was there.
-func (r *Store) takeConnected(e *Entry) (awaited bool) {
+func (r *Store) takePendingKeeps(e *Entry) (awaited bool) {
 	for addr := range e.owned {
-		_, found := r.connected.LoadAndDelete(addr)
+		_, found := r.pendingKeeps.LoadAndDelete(addr)
 		awaited = awaited || found
 	}
 	return awaited
@@ -140,7 +140,7 @@ func (r *Store) takeConnected(e *Entry) (awaited bool) {
 // atWantedAddress reports whether the last UpdateView asked for one of e's addresses, or a pod in the view has one of them.
 func (r *Store) atWantedAddress(e *Entry) bool {
 	for addr := range e.owned {
-		if r.wantedAddrs[addr] || slices.ContainsFunc(r.owners.of(addr), r.isInView) {
+		if r.wantedAddrs[addr] || slices.ContainsFunc(r.podsByAddr.of(addr), r.isInView) {
 			return true
 		}
 	}

@@ -84,7 +84,7 @@ may be incomplete, whatever was found. The answer then ends with the gaps.`,
 			default:
 				err = s.readFiles(logs)
 			}
-			if err != nil && len(s.reading.Looked) == 0 && out.count == 0 { // no file was read at all
+			if err != nil && len(s.reading.FileStats) == 0 && out.count == 0 { // no file was read at all
 				return incompleteError{err}
 			}
 			a := s.coverage()
@@ -120,7 +120,7 @@ func (s *auditSearch) readFiles(logs []string) error {
 	slices.SortStableFunc(logs, func(a, b string) int { return cmp.Compare(len(a), len(b)) }) // a log before its rotated files
 	for _, log := range logs {
 		file, _ := os.Stat(log) // ReadJournal reports the error
-		if !slices.ContainsFunc(s.reading.Looked, func(l journal.Looked) bool {
+		if !slices.ContainsFunc(s.reading.FileStats, func(l journal.FileStats) bool {
 			readBefore, err := os.Stat(l.File)
 			return file != nil && err == nil && os.SameFile(file, readBefore)
 		}) {

@@ -32,10 +32,10 @@ type auditSearch struct {
 
 // auditCoverage describes how complete a search was. It is printed after the connections.
 type auditCoverage struct {
-	Holders []audit.Record   `json:"holders"` // who held the VIPs at the end of the searched time range
-	Lost    []audit.Record   `json:"lost"`    // reports of lost records, from the start of the range on
-	Looked  []journal.Looked `json:"looked"`  // the files that were read
-	Gaps    []audit.Gap      `json:"gaps"`    // within the range
+	Holders []audit.Record      `json:"holders"` // who held the VIPs at the end of the searched time range
+	Lost    []audit.Record      `json:"lost"`    // reports of lost records, from the start of the range on
+	Looked  []journal.FileStats `json:"looked"`  // the files that were read
+	Gaps    []audit.Gap         `json:"gaps"`    // within the range
 	// LaterGaps are gaps in the logs after the searched time range. A connection is recorded when it ends, so one that was
 	// open in the range is missing if it ended in such a gap.
 	LaterGaps []audit.Gap `json:"laterGaps"`
@@ -57,7 +57,7 @@ func (s *auditSearch) coverage() auditCoverage {
 		q.To = s.now
 	}
 	a := auditCoverage{
-		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...), Lost: []audit.Record{}, Looked: append([]journal.Looked{}, s.reading.Looked...),
+		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...), Lost: []audit.Record{}, Looked: append([]journal.FileStats{}, s.reading.FileStats...),
 		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{},
 	}
 	if s.now.After(q.To) {
@@ -69,7 +69,7 @@ func (s *auditSearch) coverage() auditCoverage {
 		}
 	}
 	slices.SortStableFunc(a.Lost, func(x, y audit.Record) int { return x.Time.Compare(y.Time) })
-	slices.SortStableFunc(a.Looked, func(x, y journal.Looked) int { return strings.Compare(x.Host, y.Host) })
+	slices.SortStableFunc(a.Looked, func(x, y journal.FileStats) int { return strings.Compare(x.Host, y.Host) })
 	return a
 }
 
@@ -112,7 +112,7 @@ func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs [
 			return nil // no holder's log is missing, so hosts that failed do not matter
 		}
 	}
-	if err := errors.Join(errs...); err != nil || len(s.reading.Looked) > 0 {
+	if err := errors.Join(errs...); err != nil || len(s.reading.FileStats) > 0 {
 		return err
 	}
 	return errors.New("no node has an audit log: set audit: true on a route, and gateway.audit.output to file or both")
@@ -187,9 +187,9 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 		return err
 	}
 	s.reading.History.Merge(reading.History)
-	for _, l := range reading.Looked {
+	for _, l := range reading.FileStats {
 		l.Host = shell.Host
-		s.reading.Looked = append(s.reading.Looked, l)
+		s.reading.FileStats = append(s.reading.FileStats, l)
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ func printCoverage(w io.Writer, a auditCoverage, found int) {
 
 // mergeRotated merges the summaries of each log's files into one. In files, a log's rotated files (NAME.*) come just before its
 // current file (NAME).
-func mergeRotated(files []journal.Looked) (logs []journal.Looked) {
+func mergeRotated(files []journal.FileStats) (logs []journal.FileStats) {
 	for _, f := range slices.Backward(files) {
 		if n := len(logs) - 1; n >= 0 && logs[n].Host == f.Host && strings.HasPrefix(f.File, logs[n].File+".") {
 			l := &logs[n]

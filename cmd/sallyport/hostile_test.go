@@ -71,7 +71,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 			out := newAuditOutput(&text, &text, "text", summary)
 			r := audit.Record{Time: time.Now(), Event: audit.EndEvent, Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Protocol: s, Destination: netip.IPv6Loopback()}
 			out.add(&r, string(r.Append(nil)))
-			if err := out.end(auditCoverage{Looked: []journal.Looked{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
+			if err := out.end(auditCoverage{Looked: []journal.FileStats{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
 				return err
 			}
 		}

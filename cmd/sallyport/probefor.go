@@ -63,7 +63,7 @@ func (w *continuousFlags) validate(cmd *cobra.Command, to cluster.Packet) error 
 	return nil
 }
 
-func (w *continuousFlags) run(cmd *cobra.Command, host string, to cluster.Packet, expected []netip.Addr, report string) error {
+func (w *continuousFlags) run(cmd *cobra.Command, host string, to cluster.Packet, expected []netip.Addr, reportFile string) error {
 	if err := w.validate(cmd, to); err != nil {
 		return err
 	}
@@ -87,8 +87,8 @@ func (w *continuousFlags) run(cmd *cobra.Command, host string, to cluster.Packet
 	} else {
 		printContinuousResult(cmd.OutOrStdout(), r)
 	}
-	if report != "" {
-		if err := os.WriteFile(report, text, 0o644); err != nil {
+	if reportFile != "" {
+		if err := os.WriteFile(reportFile, text, 0o644); err != nil {
 			return fmt.Errorf("--report: %w", err)
 		}
 	}

@@ -73,6 +73,6 @@ func (x *Index) confirm() {
 	}))
 	if errors.Join(err, deleteAll(deletable)) != nil || missed {
 		x.drop()
-		x.restUntil = time.Now().Add(distrustFor)
+		x.noBuildUntil = time.Now().Add(distrustFor)
 	}
 }

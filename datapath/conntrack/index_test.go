@@ -88,7 +88,7 @@ func TestAnIndexFindsAPodsEntriesWithoutAWalk(t *testing.T) {
 func TestASmallTableIsIndexedOnlyUnderChurn(t *testing.T) {
 	x := newIndexed(t)
 	x.finds("the other pod", bystander, true, largeTable, false)
-	x.wantedUntil, x.restUntil = time.Time{}, time.Time{}
+	x.wantedUntil, x.noBuildUntil = time.Time{}, time.Time{}
 	x.confirm()
 	x.refresh()
 	for range frequentCalls {
@@ -131,7 +131,7 @@ func TestAnIndexFindsCallbacksOfABusyCaller(t *testing.T) {
 	call()
 	x.ExpectCallbacks()
 	x.finds("a call from a muted source", indexedPod, true, 3, true)
-	x.restUntil = time.Time{}
+	x.noBuildUntil = time.Time{}
 	x.refresh()
 	call()
 	x.finds("a later call", indexedPod, true, 1, false)
@@ -168,7 +168,7 @@ func TestOldPodsMakeRoomInAnIndex(t *testing.T) {
 	x.open(indexedPod.Next(), 1)
 	x.finds("a new pod", indexedPod.Next(), true, 1, false)
 	x.finds("an old pod", indexedPod, true, 2, true)
-	x.restUntil = time.Time{}
+	x.noBuildUntil = time.Time{}
 	x.confirm()
 	x.refresh()
 	x.finds("the next old pod", bystander, false, largeTable, false)
@@ -196,7 +196,7 @@ func TestAnIndexIsConfirmedBeforeItGoes(t *testing.T) {
 	for why, end := range map[string]func(*indexed){
 		"the suppressing rule is noticed": func(x *indexed) { x.deaf = true },
 		"it is no longer wanted":          func(x *indexed) { x.Idle, x.wantedUntil = func() bool { return true }, time.Time{} },
-		"it is built again":               func(x *indexed) { x.wantsRebuild, x.restUntil = true, time.Time{} },
+		"it is built again":               func(x *indexed) { x.wantsRebuild, x.noBuildUntil = true, time.Time{} },
 	} {
 		t.Run(why, func(t *testing.T) {
 			x := newIndexed(t)

@@ -46,8 +46,8 @@ const (
 
 // tableUsage describes how full the host's conntrack table is.
 type tableUsage struct {
-	own, free int // entries of this network namespace, and how many more nf_conntrack_max allows
-	all       int // entries of all namespaces
+	ownEntries, free int // entries of this network namespace, and how many more nf_conntrack_max allows
+	all              int // entries of all namespaces
 	// realTime means that the process runs at real-time priority. Even the walk through an empty table, which takes up to 9 ms,
 	// must then be split.
 	realTime bool
@@ -56,27 +56,27 @@ type tableUsage struct {
 // readTableUsage reads the table's size from /proc and /sys. An unreadable number counts as zero, which leads to a walk without
 // filter and milestones.
 func readTableUsage() tableUsage {
-	own, _ := sysctl.Int("net/netfilter/nf_conntrack_count")
+	ownEntries, _ := sysctl.Int("net/netfilter/nf_conntrack_count")
 	most, _ := sysctl.Int("net/netfilter/nf_conntrack_max")
 	var allocated int // only the allocator counts across namespaces
 	if text, err := os.ReadFile("/sys/kernel/slab/nf_conntrack/objects"); err == nil {
 		_, _ = fmt.Sscan(string(text), &allocated)
 	}
-	return tableUsage{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
+	return tableUsage{ownEntries: ownEntries, free: most - ownEntries, all: max(ownEntries, allocated), realTime: priority.InRealTime()}
 }
 
 // walks plans how to read the entries that f selects. f.Sources must be sorted. The result is one walk or several, and no entry
 // is in two of them. Without room in the table for milestones, it is one plain walk.
 func (c tableUsage) walks(f Filter) []walk {
-	needed := min(128+c.all/512, 4096) // enough to fill a buffer about every 3 ms
-	plain := []walk{{dense: c.own >= denseFactor*needed}}
-	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: needed}
+	milestoneCount := min(128+c.all/512, 4096) // enough to fill a buffer about every 3 ms
+	plain := []walk{{dense: c.ownEntries >= denseFactor*milestoneCount}}
+	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: milestoneCount}
 	switch {
-	case c.free < spareFactor*needed:
+	case c.free < spareFactor*milestoneCount:
 		return plain
-	case c.own < 2*needed && (c.all >= manyEntries || c.realTime): // too few own entries to split a long walk
+	case c.ownEntries < 2*milestoneCount && (c.all >= manyEntries || c.realTime): // too few own entries to split a long walk
 		return []walk{filtered}
-	case c.own < manyEntries: // few enough to read them all
+	case c.ownEntries < manyEntries: // few enough to read them all
 		return plain
 	}
 	// There are many own entries, so let the kernel filter. It can do that for one IPv4 source in a walk. All IPv6 sources share
@@ -93,7 +93,7 @@ func (c tableUsage) walks(f Filter) []walk {
 	switch {
 	// Each walk after the first skips through the whole table again. Use several only if that is cheaper than one plain walk,
 	// which returns all own entries.
-	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.own:
+	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.ownEntries:
 		return bySource
 	// Otherwise filter by the mark or the zone alone, if f has one.
 	case f.Mark.Mask != 0 || f.Zone != 0:

@@ -18,9 +18,9 @@ var (
 	somePods = []netip.Addr{
 		netip.MustParseAddr("10.244.1.1"), netip.MustParseAddr("10.244.1.2"), netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"),
 	}
-	quietHost    = tableUsage{own: 50, all: 500, free: 260_000}
-	busyHost     = tableUsage{own: 250_000, all: 250_000, free: 12_000}
-	busySidecars = tableUsage{own: 50, all: 250_000, free: 260_000}
+	quietHost    = tableUsage{ownEntries: 50, all: 500, free: 260_000}
+	busyHost     = tableUsage{ownEntries: 250_000, all: 250_000, free: 12_000}
+	busySidecars = tableUsage{ownEntries: 50, all: 250_000, free: 260_000}
 )
 
 func (c tableUsage) get() tableUsage { return c }
@@ -54,12 +54,12 @@ func TestWalksGetMilestonesOnlyWhereNeeded(t *testing.T) {
 	}{
 		"a quiet host":            {quietHost, Filter{Zone: 51}, 0},
 		"an unknown size":         {tableUsage{}, Filter{Zone: 51}, 0},
-		"a full table":            {tableUsage{own: 262_000, all: 262_000, free: 144}, Filter{Zone: 51}, 0},
-		"enough own entries":      {tableUsage{own: 2000, all: 250_000, free: 260_000}, Filter{Zone: 51}, 0},
+		"a full table":            {tableUsage{ownEntries: 262_000, all: 262_000, free: 144}, Filter{Zone: 51}, 0},
+		"enough own entries":      {tableUsage{ownEntries: 2000, all: 250_000, free: 260_000}, Filter{Zone: 51}, 0},
 		"no filter":               {busyHost, Filter{}, 0},
 		"a zone":                  {busyHost, Filter{Zone: 51}, 1},
 		"two dual-stack pods":     {busyHost, Filter{Sources: somePods}, 3},
-		"walks that save nothing": {tableUsage{own: 20_000, all: 250_000, free: 240_000}, Filter{Sources: somePods}, 0},
+		"walks that save nothing": {tableUsage{ownEntries: 20_000, all: 250_000, free: 240_000}, Filter{Sources: somePods}, 0},
 		"sidecars":                {busySidecars, Filter{}, 1},
 		"real time":               {tableUsage{free: 260_000, realTime: true}, Filter{}, 1},
 	} {
@@ -170,7 +170,7 @@ func TestWalksEvictNothingFromAFullTable(t *testing.T) {
 		}
 	}
 	netns.Test(t)
-	if c := readTableUsage(); c.own != 0 || c.all < manyEntries {
+	if c := readTableUsage(); c.ownEntries != 0 || c.all < manyEntries {
 		t.Errorf("another namespace sees the table as %+v", c)
 	}
 }

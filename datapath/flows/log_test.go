@@ -85,7 +85,7 @@ func TestLagRunsFromTheChangeToItsAcknowledgement(t *testing.T) {
 	if c.CaughtUp() {
 		t.Error("caught up before the snapshot has arrived")
 	}
-	c.SnapshotApplied(c.End(0).Seq)
+	c.SnapshotApplied(c.EndSnapshot(0).Seq)
 	if !c.CaughtUp() || c.Lag(time.Hour) != 0 {
 		t.Errorf("with nothing to tell: caught up %t, lag %v", c.CaughtUp(), c.Lag(time.Hour))
 	}
@@ -146,7 +146,7 @@ func TestATableThatIsAheadIsNotExact(t *testing.T) {
 	step(c.BeginSnapshot())
 	step(flows.Message{Kind: flows.Snapshot, Term: 1, Changes: []flows.Change{put(1)}})
 	l.Add(0, put(1)) // heard only now
-	step(c.End(0))
+	step(c.EndSnapshot(0))
 	if s.Exact() {
 		t.Errorf("at %v it has what is told in a later batch, and is called exact", s.Position())
 	}
@@ -187,7 +187,7 @@ func TestWhatWasShortIsNotTold(t *testing.T) {
 		cursor.BeginSnapshot()
 		const read = time.Hour
 		if c.after >= 0 {
-			cursor.End(read)
+			cursor.EndSnapshot(read)
 		}
 		for _, change := range c.changes {
 			l.Add(read+c.after, change)
@@ -206,7 +206,7 @@ func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
 	c := l.AddStandby()
 	c.BeginSnapshot()
-	end := c.End(0)
+	end := c.EndSnapshot(0)
 	expect := func(want bool, maxBytes int, when string) flows.Batch {
 		t.Helper()
 		b, alone := c.NextIfAlone(maxBytes)

@@ -186,7 +186,7 @@ func (s *sim) send(p *pipe) {
 			}
 		}
 		from.hear(s.now, len(from.unheard))
-		p.snapshot = append(p.snapshot, flows.Message{Kind: flows.Snapshot, Term: p.snapshot[0].Term, Changes: part}, p.cursor.End(s.now))
+		p.snapshot = append(p.snapshot, flows.Message{Kind: flows.Snapshot, Term: p.snapshot[0].Term, Changes: part}, p.cursor.EndSnapshot(s.now))
 	}
 	if len(p.snapshot) > 0 {
 		p.down = append(p.down, flows.Encode(p.snapshot[0]))

@@ -16,7 +16,7 @@ import (
 
 const (
 	resolveEvery = 10 * time.Second
-	wakePause    = 250 * time.Millisecond // limits how often g.rejoinNow can start a round
+	minRejoinGap = 250 * time.Millisecond // limits how often g.rejoinNow can start a round
 )
 
 // rejoin looks for missing peers until ctx ends. memberlist does not search for members that it has declared dead, so
@@ -33,7 +33,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 			return
 		case <-timer.C:
 		case <-g.rejoinNow: // a peer that counts as dead has sent a message, or SetPeers was called
-			if time.Since(last) < wakePause {
+			if time.Since(last) < minRejoinGap {
 				continue // the peer's next message wakes this loop again
 			}
 		}

@@ -44,7 +44,7 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		// gets none, and is only marked as written. If the kernel counts traffic (b.KernelCounts), the record waits for the
 		// entry's deletion, which brings the counters.
 		if s.Over {
-			e.closed, e.reset, e.written, e.skipped = at.UnixNano(), s.Reset, first, first
+			e.closed, e.reset, e.written, e.closedInFirstDump = at.UnixNano(), s.Reset, first, first
 			if !b.KernelCounts && !e.written {
 				e.written = true
 				out = b.appendEnd(out, s, &e, at, d, "")

@@ -74,7 +74,7 @@ func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 			}
 		}
 		got := "nothing"
-		if w.blockTests.last(theVIP).impairs {
+		if w.blockTests.last(theVIP).isGatewayFault {
 			got = "harm"
 		} else if len(w.deliveryNotes()) > 0 {
 			got = "note"

@@ -101,7 +101,7 @@ func (w *Watch) watchVIPs(ctx context.Context) {
 			// The VIP is unused, or not held here. Forget its last result, unless that is a fault of this gateway
 			// (isGatewayFault). A fault is kept for vip.RefusalLasts after the VIP has left: only a holder can repeat the test,
 			// and a gateway that forgot at once would get the VIP back.
-			if last := w.vipTests.last(v.Addr); !used || !last.impairs || time.Since(last.at) > vip.RefusalLasts {
+			if last := w.vipTests.last(v.Addr); !used || !last.isGatewayFault || time.Since(last.at) > vip.RefusalLasts {
 				w.recordVIPTest(v.Addr, deliveryTest{})
 			}
 		}
@@ -153,7 +153,7 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 		// This router has not answered the VIP. undelivered pings it again, from the VIP and from the host's own address
 		// (router.Own). If only the VIP's ping is lost, try UDP. If that fails too, set allLost. The remaining routers then get
 		// just the ping above.
-		if !t.allLost && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
+		if !t.allLost && len(w.unansweredSources(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
 			if w.env.Host.ElicitsICMPError(router.Hop, addr, routerTimeout) {
 				return deliveryTest{passed: true}
 			}
@@ -189,7 +189,7 @@ func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 	if t.inDoubt() != last.inDoubt() {
 		w.env.Reapply()
 	}
-	if t.impairs != last.impairs {
+	if t.isGatewayFault != last.isGatewayFault {
 		w.env.Reassess()
 	}
 }
@@ -228,7 +228,7 @@ func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
 func (w *Watch) vipProblems() (problems []cluster.Problem) {
 	for _, v := range w.env.VIPs {
 		t := w.vipTests.last(v.Addr)
-		if !t.impairs {
+		if !t.isGatewayFault {
 			continue
 		}
 		message := fmt.Sprintf("the router %s answers a ping from this host, but not from %s, whose connections get no replies either: "+

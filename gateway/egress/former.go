@@ -187,6 +187,6 @@ func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 		}
 	}
 	if found > 0 {
-		o.Moved() // asks for an apply, which calls update
+		o.NoteHostChange() // asks for an apply, which calls update
 	}
 }

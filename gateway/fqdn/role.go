@@ -32,7 +32,7 @@ type resolverRole struct {
 func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
 	defer s.resolverOf.Delete(addr) // resolverOf tells relay, below, who resolves each VIP's hostnames
 	var vacantSince time.Time       // since when the VIP has had no holder
-	duty := func() resolverRole {
+	currentRole := func() resolverRole {
 		if s.hasHolder(addr) {
 			vacantSince = time.Time{}
 		} else if vacantSince.IsZero() {
@@ -42,12 +42,12 @@ func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
 	}
 	for ctx.Err() == nil {
 		// Work in the present role until it changes. The channel changed is closed when any VIP's holder or term changes.
-		changed, role := s.env.Owner.Changed(), duty()
+		changed, role := s.env.Owner.Changed(), currentRole()
 		s.resolverOf.Store(addr, role.resolver)
-		turn, end := context.WithCancel(ctx)
+		roleCtx, endRole := context.WithCancel(ctx)
 		var work sync.WaitGroup
-		work.Go(func() { s.resolveOrCopy(turn, addr, role) })
-		for ctx.Err() == nil && duty() == role {
+		work.Go(func() { s.resolveOrCopy(roleCtx, addr, role) })
+		for ctx.Err() == nil && currentRole() == role {
 			var recheck <-chan time.Time
 			// No event announces that standInAfter has passed, or that the routes have other VIPs now. So poll while the VIP is
 			// vacant.
@@ -61,7 +61,7 @@ func (s *service) keepResolved(ctx context.Context, addr netip.Addr) {
 			case <-ctx.Done():
 			}
 		}
-		end()
+		endRole()
 		work.Wait()
 	}
 }
@@ -83,18 +83,18 @@ func (s *service) resolverRole(addr netip.Addr, longVacant bool) resolverRole {
 }
 
 // resolveOrCopy resolves the hostnames of the VIP addr, or copies them from the responsible holder, until the context ends.
-func (s *service) resolveOrCopy(ctx context.Context, addr netip.Addr, duty resolverRole) {
-	if duty.resolvesHere {
+func (s *service) resolveOrCopy(ctx context.Context, addr netip.Addr, currentRole resolverRole) {
+	if currentRole.resolvesHere {
 		s.names.Refresh(ctx, addr, s.resolver) // queries DNS, and keeps the answers current
 		return
 	}
-	holder := s.holderOf(duty.resolver)
+	holder := s.holderOf(currentRole.resolver)
 	if holder == nil {
 		return
 	}
 	defer holder.Close()
 	holder.Standby = s.env.Name // tells the holder which gateway is asking
-	if duty.resolver != addr {
+	if currentRole.resolver != addr {
 		holder.ForVIP(addr) // ask the stand-in for the cache of addr, and not for that of its own VIP
 	}
 	s.names.Follow(ctx, addr, holder) // keeps copying the holder's answers

@@ -62,9 +62,9 @@ type Config struct {
 	// View returns the current plan (the routes with their pods), and the cluster state that it was made of.
 	View func() (cluster.Plan, cluster.Snapshot)
 	// OnHolderChange is called when the holder or the term of a VIP has changed.
-	Changed func()
+	OnHolderChange func()
 	// RunHealthChecks is called when a VIP's holder has reported a fault that this host may have too. It must not block.
-	Examine func()
+	RunHealthChecks func()
 	// Reassess asks the gateway to pass its current faults to Owner.SetFaults. It must not block.
 	Reassess func()
 	// Reapply asks for the gateway's rules to be written again. It is called when the "occupied" VIPs change: those whose address
@@ -122,20 +122,20 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 		names = append(names, v.Addr.String())
 	}
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
-	rules := election.Config{
+	electionConfig := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names,
 		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), ReplicatesConntrack: true, PreviousRun: cfg.loadElectionState(log), LongestPreviousLease: cfg.SlowestLease,
 		PreviousVoters: electors.previous, LongestLease: cfg.LongestLease, Tick: boottime.Tick(),
 	}
-	o.spreadSlot = rules.SpreadTurn()
-	machine, err := election.New(rules, boottime.Now())
+	o.spreadSlot = electionConfig.SpreadTurn()
+	machine, err := election.New(electionConfig, boottime.Now())
 	if err != nil {
 		return nil, err
 	}
 	o.electionLoop = &electionLoop{
 		messenger: cfg.Gossip, leaseApplier: o.leaseApplier, now: boottime.Now, log: log, vips: o.watch.vips(),
 		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
-		id: cfg.Name, electors: electors, runHealthChecks: cfg.Examine, nonVoters: map[string]time.Time{},
+		id: cfg.Name, electors: electors, runHealthChecks: cfg.RunHealthChecks, nonVoters: map[string]time.Time{},
 		history: election.NewHistory(names, periodsKept, o.started),
 		records: map[string]*election.Record{}, metrics: cfg.Metrics,
 	}
@@ -247,7 +247,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			o.electionLoop.follow(ctx, func() {
 				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
 				o.updateExclusions(nil)
-				o.cfg.Changed()
+				o.cfg.OnHolderChange()
 			})
 		})},
 	}
@@ -304,7 +304,7 @@ func (o *Owner) fenceInterface(ctx context.Context, iface string) (err error) {
 
 // Learn passes on the cluster state that concerns the VIPs: this Node's labels, and the Nodes that list a VIP as their address.
 // routeVIPs has the VIPs that routes use.
-func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
+func (o *Owner) Learn(nodes []cluster.Node, routeVIPs []netip.Addr) {
 	o.updateExclusions(nodes) // a VIP's option node= may exclude this gateway by its Node's labels
 	for _, addr := range o.Occupied() {
 		// Another host has this address. If no route uses the VIP (it is spare), mark it as never announced. Otherwise the next
@@ -313,14 +313,14 @@ func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
 			o.setAnnounced(addr, false)
 		}
 	}
-	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs), used)
+	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs), routeVIPs)
 	o.watch.occupied.update()
 	o.watch.changed()
 }
 
 // OnInterfaceChange registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not
 // block. Register it before Run.
-func (o *Owner) OnMove(tell func()) {
+func (o *Owner) OnInterfaceChange(tell func()) {
 	o.watch.onInterfaceChange = append(o.watch.onInterfaceChange, tell)
 }
 

@@ -219,7 +219,7 @@ type Outdated struct {
 
 // CheckOwnAddrs reports whether a VIP has become this host's own primary address since the start, or has ceased to be one. The
 // fence and the election must leave the host's own address alone, but read it only at the start. So a change needs a restart.
-func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
+func (o *Owner) CheckOwnAddrs(h *layer2.Host) (Outdated, error) {
 	own, err := h.PrimaryAddrs(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
 		return Outdated{}, err
@@ -228,7 +228,7 @@ func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 }
 
 // CheckRouters is like CheckOwnAddrs, for the addresses of the host's routers. It lists all routes, which may take long.
-func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
+func (o *Owner) CheckRouters(h *layer2.Host) (Outdated, error) {
 	routers, err := h.Routers()
 	if err != nil {
 		return Outdated{}, err

@@ -77,7 +77,7 @@ func (o *Owner) TakenOver() map[string]time.Duration {
 	defer o.electionLoop.mu.Unlock()
 	taken := map[string]time.Duration{}
 	for name, record := range o.electionLoop.records {
-		if at, is := record.TookOverAt(o.cfg.Name); is {
+		if at, is := record.UnplannedTakeover(o.cfg.Name); is {
 			taken[name] = at
 		}
 	}

@@ -25,13 +25,13 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 	holdable := func(a netip.Addr) bool {
 		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })
 	}
-	asked := map[string]bool{}
+	sampledNodes := map[string]bool{}
 	var unrouted []cluster.PlannedPod
 	for _, pod := range plan.Pods {
-		if pod.Addr.Is6() || len(asked) == rpFilterSamples {
+		if pod.Addr.Is6() || len(sampledNodes) == rpFilterSamples {
 			break // enough samples, or only IPv6 is left: the pods are sorted by address
 		}
-		if asked[pod.Node] || pod.Node == env.Node {
+		if sampledNodes[pod.Node] || pod.Node == env.Node {
 			continue
 		}
 		// Make up a packet of the pod for the kernel to judge. That takes one of the pod's EgressRoutes, with a VIP that this
@@ -43,7 +43,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 			if v < 0 || d < 0 {
 				continue
 			}
-			asked[pod.Node] = true
+			sampledNodes[pod.Node] = true
 			if env.Tunnel.LacksRouteBack(pod.Addr, cluster.SampleAddr(r.Destinations[d].CIDR), egressMark(r.VIPs[v])) {
 				unrouted = append(unrouted, pod)
 			}
@@ -58,7 +58,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 		Message: fmt.Sprintf("its host has no route to selected pods, such as those of Node %s, so rp_filter on %s drops their packets: "+
 			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
 	}
-	if len(unrouted) == len(asked) {
+	if len(unrouted) == len(sampledNodes) {
 		// The Harm says that the reverse-path filter drops all traffic (AsTotal) of the IPv4 VIPs (OfFamily(false)). The subject
 		// "pods" distinguishes this fault from other faults of that filter.
 		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()

@@ -32,16 +32,16 @@ type flow struct {
 
 // finder looks up the paths of all VIPs once.
 type finder struct {
-	host     *layer2.Host
-	plan     cluster.Plan
-	floating []netip.Addr                // the addresses of all VIPs
-	tunnel   int                         // the index of the tunnel device
-	marks    map[netip.Addr]uint32       // the fwmarks of the VIPs that have their own routing table
-	subnets  map[string][]netip.Prefix   // the host's addresses, by interface
-	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
+	host       *layer2.Host
+	plan       cluster.Plan
+	vipAddrs   []netip.Addr                // the addresses of all VIPs
+	tunnel     int                         // the index of the tunnel device
+	marks      map[netip.Addr]uint32       // the fwmarks of the VIPs that have their own routing table
+	subnets    map[string][]netip.Prefix   // the host's addresses, by interface
+	samplePods map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
 
-	hops   map[lookup][]uplink.Hop
-	static map[int]map[netip.Addr]net.HardwareAddr // the MACs of static neighbour entries, by interface
+	hops       map[lookup][]uplink.Hop
+	staticMACs map[int]map[netip.Addr]net.HardwareAddr // the MACs of static neighbour entries, by interface
 }
 
 // lookup is one query of the kernel's routes, like "ip route get". If from is set, it is for a packet that is forwarded from the
@@ -63,15 +63,15 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		return nil, err
 	}
 	f := &finder{
-		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
-		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int]map[netip.Addr]net.HardwareAddr{},
+		host: h, plan: plan, vipAddrs: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
+		samplePods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, staticMACs: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
 	for _, i := range interfaces {
 		f.subnets[i.Name] = i.Prefixes
 	}
 	for _, pod := range plan.Pods {
 		for _, route := range pod.Routes {
-			f.pods[pod.Addr.Is6()][route] = pod.Addr
+			f.samplePods[pod.Addr.Is6()][route] = pod.Addr
 		}
 	}
 	for _, v := range vips {
@@ -90,7 +90,7 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		// Record in the paths which EgressRoutes depend on them, so that an outage can name those routes.
 		paths = append(paths, attachRouteHops(f.hopsByRoute(v), toPartners)...)
 		if v.Via.IsValid() { // the option via=: nodes tunnel to a second address, on another network
-			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
+			paths = append(paths, f.paths(v, v.Via, f.routersToNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
 	}
 	return paths, nil
@@ -126,7 +126,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 		}
 		for _, d := range route.Destinations {
 			if d.CIDR.Addr().Is6() == addr.Is6() {
-				flows = append(flows, flow{f.pods[addr.Is6()][i], d})
+				flows = append(flows, flow{f.samplePods[addr.Is6()][i], d})
 			}
 		}
 	}
@@ -169,7 +169,7 @@ func (f *finder) hopsOf(v vip.VIP, flow flow, ifindex int) []uplink.Hop {
 
 // routersToNodes returns the routers between this host and the nodes in other subnets. Those nodes send their tunnel packets to
 // the VIP's via= address, which is on the interface ifindex.
-func (f *finder) toNodes(v vip.VIP, ifindex int) []uplink.Hop {
+func (f *finder) routersToNodes(v vip.VIP, ifindex int) []uplink.Hop {
 	routers := map[uplink.Hop]bool{}
 	var sameRouter netip.Prefix
 	for _, node := range f.plan.Peers {

@@ -32,7 +32,7 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 				continue
 			}
 			// Ask the kernel for the next hops of a sample packet, from one of the route's pods to the destination.
-			for _, hop := range f.hopsOf(v, flow{f.pods[v.Addr.Is6()][i], d}, index) {
+			for _, hop := range f.hopsOf(v, flow{f.samplePods[v.Addr.Is6()][i], d}, index) {
 				if !hop.Router.IsValid() && d.CIDR.IsSingleIP() {
 					hop.Router = d.CIDR.Addr()
 				}

@@ -58,7 +58,7 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 	}
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
-		if !resolves || slices.Contains(f.floating, hop.Router) {
+		if !resolves || slices.Contains(f.vipAddrs, hop.Router) {
 			continue
 		}
 		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, proofSources: proofSources, subnets: f.subnets[iface]}
@@ -86,7 +86,7 @@ func (f *finder) chooseSource(p *path) {
 	p.surelyAnswersVIP = p.v6
 	for _, subnet := range f.subnets[p.iface] {
 		switch ownAddr := subnet.Addr(); {
-		case ownAddr.Is6() != p.v6 || slices.Contains(f.floating, ownAddr): // of the other family, or a VIP
+		case ownAddr.Is6() != p.v6 || slices.Contains(f.vipAddrs, ownAddr): // of the other family, or a VIP
 		case p.v6:
 			p.surelyAnswersOwn = p.surelyAnswersOwn || ownAddr.IsGlobalUnicast()
 			if ownAddr.IsGlobalUnicast() && !p.ownAddr6.IsValid() {
@@ -110,8 +110,8 @@ func (f *finder) chooseSource(p *path) {
 }
 
 func (f *finder) staticMAC(hop uplink.Hop) string {
-	if _, known := f.static[hop.Index]; !known {
-		f.static[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // the next search tries again
+	if _, known := f.staticMACs[hop.Index]; !known {
+		f.staticMACs[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // the next search tries again
 	}
-	return f.static[hop.Index][hop.Router].String()
+	return f.staticMACs[hop.Index][hop.Router].String()
 }

@@ -41,7 +41,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	defer w.mu.Unlock()
 	var failures []failure
 	// For how many ticks each VIP has had a problem. The map starts empty, and replaces w.problemTicks at the end.
-	unheardFor := map[netip.Addr]int{}
+	newProblemTicks := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		// The verdict also depends on whether this gateway holds the VIP (Leased).
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
@@ -64,10 +64,10 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		fault := cluster.NextHop
 		if verdict == vip.Refused {
 			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
-		} else if unheardFor[p.vip] > secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
+		} else if newProblemTicks[p.vip] > secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
 			fault |= cluster.SecondNextHop
 		}
-		unheardFor[p.vip] = w.problemTicks[p.vip] + 1
+		newProblemTicks[p.vip] = w.problemTicks[p.vip] + 1
 		// The Harm tells the election that this fault harms this VIP.
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
@@ -76,7 +76,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		}
 	}
 	w.failures.Store(&failures)
-	w.problemTicks = unheardFor
+	w.problemTicks = newProblemTicks
 	return problems, notes
 }
 

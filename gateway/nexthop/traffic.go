@@ -42,7 +42,7 @@ type vipLink struct {
 func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, t := range w.trafficProofs {
 		if unansweredPaths[l] == nil {
-			w.closing.Go(t.sample.Close)
+			w.closingSamplers.Go(t.sample.Close)
 			delete(w.trafficProofs, l)
 		}
 	}

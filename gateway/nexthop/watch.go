@@ -48,8 +48,8 @@ type Watch struct {
 
 	// If no next hop of a VIP answers, the Watch samples the VIP's TCP packets. A connection that makes progress proves that the
 	// link works anyway.
-	trafficProofs map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
-	closing       sync.WaitGroup            // waits for the samplers that are being closed
+	trafficProofs   map[vipLink]*trafficProof // only the goroutine of RunProbes uses it
+	closingSamplers sync.WaitGroup            // waits for the samplers that are being closed
 
 	mu             sync.Mutex
 	claimed        map[netip.Addr]bool            // the VIPs' addresses between Claim and Release
@@ -113,7 +113,7 @@ func (w *Watch) RunProbes(ctx context.Context) error {
 		return err
 	}
 	defer answers.Close()
-	defer w.closing.Wait()
+	defer w.closingSamplers.Wait()
 	defer w.watchTraffic(nil) // stops all sampling
 	reconcile.Every(ctx, vip.ProbeTick, func(context.Context) {
 		w.publish(w.tick(answers))

@@ -62,7 +62,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 	b.answers, err = h.ListenAnswers()
 	ethernet.Must(t, err)
 	t.Cleanup(b.answers.Close)
-	t.Cleanup(b.closing.Wait)
+	t.Cleanup(b.closingSamplers.Wait)
 	t.Cleanup(func() { b.watchTraffic(nil) })
 	ctx, cancel := context.WithCancel(t.Context())
 	var searching sync.WaitGroup

@@ -48,13 +48,13 @@ func (p *replicator) noteDeletion(f flows.Flow) {
 	// The tombstones know what has been removed from the cluster state, and have the current plan.
 	t := &p.mirror.tombstones
 	t.mu.RLock()
-	gone := t.has(f)                     // its pod, route or callback no longer exists
-	node, _ := t.current.NodeOf(f.Pod()) // the tunnel endpoint of the pod's node
+	gone := t.has(f)                         // its pod, route or callback no longer exists
+	node, _ := t.currentPlan.NodeOf(f.Pod()) // the tunnel endpoint of the pod's node
 	t.mu.RUnlock()
 	switch {
 	case gone: // the entry is not needed any more
 	// It is routine if the flow's pod is on this node, or if the flow is an inbound one (a callback) to a UDP Service.
-	case node == p.mirror.OwnEnd(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
+	case node == p.mirror.TunnelEndpoint(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
 		p.planRoutineResync()
 	default:
 		p.noteDamage()

@@ -42,7 +42,7 @@ type Election interface {
 // Config of a Mirror.
 type Config struct {
 	Name         string               // this gateway's
-	At           netip.AddrPort       // where it listens for standbys; all gateways use the same port
+	ListenAddr   netip.AddrPort       // where it listens for standbys; all gateways use the same port
 	Keys         [][]byte             // the gossip keys
 	Zone         uint16               // the conntrack zone of the connections
 	PolicyRoutes []tunnel.PolicyRoute // the fwmark and routing table of each VIP
@@ -50,18 +50,18 @@ type Config struct {
 	Mask         uint32               // the mask of the marks in PolicyRoutes
 
 	// TunnelEndpoint returns this node's VXLAN endpoint address in an address family.
-	OwnEnd func(v6 bool) netip.Addr
+	TunnelEndpoint func(v6 bool) netip.Addr
 
 	Election Election
 	Members  func() []gossip.Member
 	// OnLag is called with the time that each batch of changes took to reach a standby's kernel.
-	Lag func(time.Duration)
+	OnLag func(time.Duration)
 	// OnUnplannedPod is called when a replicated connection belongs to a pod that this gateway's plan (its routes with their
 	// pods) lacks, so that the gateway can add the pod. It must not block.
-	Unplanned func(pod netip.Addr)
+	OnUnplannedPod func(pod netip.Addr)
 	// OnAnswered is called when a destination accepts a connection through this gateway. OnReplicated is called with each
 	// connection that this gateway receives as a standby. They must not block.
-	Answered, Replicated func(vip netip.Addr, f flows.Flow)
+	OnAnswered, OnReplicated func(vip netip.Addr, f flows.Flow)
 	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
 	Recorder *recorder.Config
 }
@@ -106,7 +106,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), becameHolder: make(chan struct{}, 1),
 	}
 	m.timeouts.Store(&timeouts)
-	m.server.Lag = cfg.Lag
+	m.server.Lag = cfg.OnLag
 	// The server compares these hashes with a standby's, to learn whether both have the same block for a VIP.
 	m.server.Blocks = map[string]uint16{}
 	for vip := range cfg.Blocks {
@@ -176,7 +176,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		priority.Ordinary(func() { m.confirmPickups(ctx) })
 		return nil
 	})
-	g.Go(func() error { return m.server.Run(ctx, m.At) })
+	g.Go(func() error { return m.server.Run(ctx, m.ListenAddr) })
 	for _, p := range m.replicators {
 		g.Go(func() error { return p.run(ctx) })
 	}
@@ -206,7 +206,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 				// Report the connection if its destination has accepted it: the entry has just become established, or was reset
 				// right after the SYN-ACK.
 				if (c.Opened || ev.ResetAfterSYNACK()) && !ev.ByOtherProcess {
-					m.Answered(p.scope.VIP, c.Flow)
+					m.OnAnswered(p.scope.VIP, c.Flow)
 				}
 				// If other software has deleted an entry on a standby, which has no feed, the entry must be fetched again.
 				if ev.Kind == conntrack.Destroyed && ev.ByOtherProcess && p.publisher.feed.Load() == nil {
@@ -225,7 +225,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 func (m *Mirror) address(name string) (netip.AddrPort, error) {
 	for _, member := range m.Members() {
 		if member.Name == name && !member.Self {
-			return netip.AddrPortFrom(member.Addr.Addr(), m.At.Port()), nil
+			return netip.AddrPortFrom(member.Addr.Addr(), m.ListenAddr.Port()), nil
 		}
 	}
 	return netip.AddrPort{}, fmt.Errorf("the address of gateway %s is not known yet", name)

@@ -42,7 +42,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 		if changes[i].Op != flows.Delete {
-			m.Replicated(t.replicator.scope.VIP, changes[i].Flow) // Config.OnReplicated
+			m.OnReplicated(t.replicator.scope.VIP, changes[i].Flow) // Config.OnReplicated
 		}
 	}
 	m.reportUnplanned(changes)
@@ -88,8 +88,8 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 func (m *Mirror) reportUnplanned(changes []flows.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Op != flows.Delete {
-			if _, planned := m.tombstones.current.NodeOf(c.Flow.Pod()); !planned {
-				m.Unplanned(c.Flow.Pod())
+			if _, planned := m.tombstones.currentPlan.NodeOf(c.Flow.Pod()); !planned {
+				m.OnUnplannedPod(c.Flow.Pod())
 			}
 		}
 	}

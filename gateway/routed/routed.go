@@ -141,7 +141,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
 
 // SetNodes records the cluster's nodes, and wakes the loop if their names or addresses have changed.
-func (a *Announcer) Learn(nodes []cluster.Node) {
+func (a *Announcer) SetNodes(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.nodesKnown = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {

@@ -75,8 +75,8 @@ func (a *Announcer) Describe(s *status.Status) {
 	counts, _ := a.relay.Counts() // syncSegment reports a failure
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	problem := func(of cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {
-		s.Problems = append(s.Problems, cluster.Problem{Object: of, Reason: reason, Effect: effect, Message: fmt.Sprintf(format, args...)})
+	problem := func(object cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {
+		s.Problems = append(s.Problems, cluster.Problem{Object: object, Reason: reason, Effect: effect, Message: fmt.Sprintf(format, args...)})
 	}
 	device := cluster.KindInterface.Named(vip.SegmentOf(a.cfg.VIPs))
 	if a.failure != "" {

@@ -35,7 +35,7 @@ import (
 const remappedKeptFor = 8 * time.Second
 
 // remappedEntry is a deleted conntrack entry whose source port SNAT had changed.
-type remapped struct {
+type remappedEntry struct {
 	entry   conntrack.Entry
 	pod     cluster.Owner
 	deleted time.Time
@@ -45,8 +45,8 @@ type remapped struct {
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort // a callback is an inbound connection
 	// Ended is true if the connection's pod has gone or been replaced since the last sweep. The entry is then not worth saving.
-	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.Ended(s.change.Former, e.Pod()) {
-		s.remapped = append(s.remapped, remapped{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
+	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.OwnershipEnded(s.change.Former, e.Pod()) {
+		s.remapped = append(s.remapped, remappedEntry{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
 }
 
@@ -54,7 +54,7 @@ func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 // in held. It forgets the entries that are too old, or whose address has passed to another pod.
 func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var restored []conntrack.Entry
-	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
+	s.remapped = slices.DeleteFunc(s.remapped, func(r remappedEntry) bool {
 		if time.Since(r.deleted) > remappedKeptFor || s.change.Owners[r.entry.Pod()] != r.pod {
 			return true
 		}

@@ -77,7 +77,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return restart, route
 		case !hasRoute:
 			return orphan, route
-		case c.Owners.Ended(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route): // Ended: the pod is gone
+		case c.Owners.OwnershipEnded(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route): // Ended: the pod is gone
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
@@ -114,7 +114,7 @@ func connectionOf(e *conntrack.Entry) cluster.Connection {
 	o := e.Original
 	c := cluster.Connection{Protocol: cluster.Protocol(o.Protocol), From: o.Src, To: netip.AddrPortFrom(o.Dst, o.DstPort)}
 	if !e.Callback() {
-		c.Source = e.VIP()
+		c.EgressIP = e.VIP()
 	}
 	return c
 }

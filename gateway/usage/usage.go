@@ -44,9 +44,9 @@ type Config struct {
 	// These two are called after each regular count (see Census). OnPartnersInUse gets the partners' addresses that have
 	// connections. OnEgressIPsInUse gets the egress IPs that have connections. It is called only if some VIP has a block, a CIDR
 	// of further egress IPs that moves with it.
-	Used      func(map[netip.Addr]bool)
-	Connected func([]netip.Addr)
-	Tell      func([]conditions.Event) // records Kubernetes Events; may be nil
+	OnPartnersInUse  func(map[netip.Addr]bool)
+	OnEgressIPsInUse func([]netip.Addr)
+	Tell             func([]conditions.Event) // records Kubernetes Events; may be nil
 }
 
 // Census periodically dumps conntrack, and counts the connections and source ports of each VIP. It does so on standbys too, from
@@ -138,7 +138,7 @@ func (c *Census) run(ctx context.Context) {
 	runtime.LockOSThread() // for priority.ThreadTime
 	defer runtime.UnlockOSThread()
 	defer c.refreshAtExit()
-	for ctx.Err() == nil && reconcile.Pause(ctx, c.delay(boottime.Now())) {
+	for ctx.Err() == nil && reconcile.Pause(ctx, c.holderChangeLeft(boottime.Now())) {
 		entries, _ := conntrackCount() // count reports the error
 		before := priority.ThreadTime()
 		if err := c.count(boottime.Now()); err != nil {
@@ -159,9 +159,9 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 	// A regular count is put off only if it is expensive and the gateway is quiet: fewer than maxQuietConnections have begun.
 	// maxNewConnections returns an upper bound for that number, from the routes' packet counters. If counting is cheap, it skips
 	// the counters and always reports a busy gateway.
-	packets := func() int { return maxQuietConnections }
+	maxNewConnections := func() int { return maxQuietConnections }
 	if quietCPUFactor*cost > countEvery {
-		packets = c.packetsFromNow(ctx)
+		maxNewConnections = c.packetsFromNow(ctx)
 	}
 	nextReviewAt := c.nextRegularAt // when to decide whether the regular count can wait
 	// Poll the size of the conntrack table, faster while it is growing.
@@ -181,7 +181,7 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		now := boottime.Now()
 		if now >= nextReviewAt {
 			// countDelay is how long the count may be put off. It is 0 if the gateway is busy or a limit is near.
-			nextReviewAt = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(entriesAdded, packets())))
+			nextReviewAt = min(now+countEvery, began+c.tenants.countResult().countDelay(cost, max(entriesAdded, maxNewConnections())))
 		}
 		// Count now in any of these cases:
 		//   - The regular count can wait no longer, or the entries' timeouts must be refreshed.
@@ -196,7 +196,7 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 
 // holderChangeLeft returns how long to wait until no change of holder is in progress. A dump of conntrack delays packets, and
 // must not slow down a failover.
-func (c *Census) delay(now time.Duration) (wait time.Duration) {
+func (c *Census) holderChangeLeft(now time.Duration) (wait time.Duration) {
 	for _, s := range c.env.States() {
 		wait = max(wait, s.Since+holderChangeDuration-now)
 	}
@@ -241,8 +241,8 @@ func (c *Census) count(now time.Duration) error {
 	}
 	// The restrictions are updated before the crowded destinations. A crowded destination gets further source ports, and a
 	// namespace that hogs ports must be rate-limited before it can take those too.
-	restricted := c.tenants.evaluate(c.env.SNAT, usage, table)
-	if crowded := c.setCrowded(ports.Crowded()); crowded || restricted {
+	restrictionsChanged := c.tenants.evaluate(c.env.SNAT, usage, table)
+	if crowded := c.setCrowded(ports.Crowded()); crowded || restrictionsChanged {
 		c.env.Reapply()
 	}
 	c.reportRestrictions()
@@ -275,9 +275,9 @@ func (c *Census) count(now time.Duration) error {
 		}
 		routes[f.route] = r
 	}
-	c.cfg.Used(used)
+	c.cfg.OnPartnersInUse(used)
 	if len(c.env.Blocks) > 0 {
-		c.cfg.Connected(usage.Sources())
+		c.cfg.OnEgressIPsInUse(usage.Sources())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

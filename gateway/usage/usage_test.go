@@ -66,7 +66,7 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 	insert(zone+1, 7, first, 5008, bank) // the host's own
 
 	c := New(part.Env{SNAT: snat.Config{Zone: zone, NodePorts: nf.Ports{First: 30000, Last: 32767}}, Reapply: func() {}, Log: slog.New(slog.DiscardHandler)},
-		Config{Used: func(map[netip.Addr]bool) {}})
+		Config{OnPartnersInUse: func(map[netip.Addr]bool) {}})
 	count := func(minute time.Duration) {
 		t.Helper()
 		if err := c.count(minute * time.Minute); err != nil {
@@ -143,7 +143,7 @@ func TestCensusWaitsWhileAVIPMoves(t *testing.T) {
 		census *Census
 		want   time.Duration
 	}{{at(), 0}, {at(0, now-time.Minute), 0}, {at(now-300*time.Millisecond, 0), 700 * time.Millisecond}} {
-		if got := c.census.delay(now); got != c.want {
+		if got := c.census.holderChangeLeft(now); got != c.want {
 			t.Errorf("it waits for %v, want %v", got, c.want)
 		}
 	}
@@ -176,7 +176,7 @@ func TestCensusNotesPartnersThatDoNotAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	c := New(part.Env{Host: h, SNAT: snat.Config{Zone: zone}, Reapply: func() {}, Log: slog.New(slog.DiscardHandler)}, Config{Used: func(map[netip.Addr]bool) {}})
+	c := New(part.Env{Host: h, SNAT: snat.Config{Zone: zone}, Reapply: func() {}, Log: slog.New(slog.DiscardHandler)}, Config{OnPartnersInUse: func(map[netip.Addr]bool) {}})
 	planned := []cluster.PlannedRoute{{ID: 7, Name: "payments"}}
 	for count, want := range []string{"[]", "[EgressRoute payments: no reply from 203.0.113.5:443/tcp on any of 2 connections: " +
 		"the partner is down, or its firewall does not allow 192.0.2.10]"} {

@@ -50,7 +50,7 @@ type firewall struct {
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
 type losses struct {
-	of [len(lossHooks)]loss // indexed by the kind of packet: see the constants below
+	kind [len(lossHooks)]loss // indexed by the kind of packet: see the constants below
 	// counts are the present counters of this process's own table. countsAtLastPass is their last reading at which the firewall
 	// still passed the gateway's forwarded packets. The difference shows which routes have had traffic since.
 	counts, countsAtLastPass map[string]netfilter.Counts
@@ -190,12 +190,12 @@ func (w *firewall) problems() []cluster.Problem {
 	if w.needsAccepts[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
-	for _, d := range w.describeDrops(func(l *losses, of int) bool {
+	for _, d := range w.describeDrops(func(l *losses, kind int) bool {
 		// Report each kind of packet that is dropped completely, with three exceptions:
 		//   - forwarded is reported by the method notes instead.
 		//   - fromPods is left out if inZone, which includes it, is reported.
 		//   - received is reported only if the drops include packets from nodes.
-		return of != forwarded && l.of[of].dropsAll() && (of != fromPods || !l.of[inZone].dropsAll()) && (of != received || w.fromNodes(l))
+		return kind != forwarded && l.kind[kind].dropsAll() && (kind != fromPods || !l.kind[inZone].dropsAll()) && (kind != received || w.fromNodes(l))
 	}) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.affectedTraffic()})
 	}
@@ -213,8 +213,8 @@ func (w *firewall) fromNodes(l *losses) bool {
 // family. A family works if a tunnel packet has lately come in, and none of its VIP or tunnel traffic is blocked.
 func (w *firewall) affectedTraffic() cluster.Harm {
 	for ipv6, l := range w.losses {
-		passes := l.of[received].passCount > 0 && time.Since(l.of[received].lastPassAt) < lossGrace
-		if passes && !l.of[inZone].blocked() && !l.of[fromPods].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
+		passes := l.kind[received].passCount > 0 && time.Since(l.kind[received].lastPassAt) < lossGrace
+		if passes && !l.kind[inZone].blocked() && !l.kind[fromPods].blocked() && !l.kind[received].blocked() && !l.kind[sent].blocked() {
 			return cluster.Firewall.OfFamily(!ipv6)
 		}
 	}
@@ -230,12 +230,12 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 	for ipv6, l := range w.losses {
 		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
 		switch {
-		case (l.of[received].isOutage() && w.fromNodes(l)) || l.of[sent].isOutage():
-			o.Stale = min(time.Since(l.of[received].lastDropAt), time.Since(l.of[sent].lastDropAt)) > outageStaleAfter
+		case (l.kind[received].isOutage() && w.fromNodes(l)) || l.kind[sent].isOutage():
+			o.Stale = min(time.Since(l.kind[received].lastDropAt), time.Since(l.kind[sent].lastDropAt)) > outageStaleAfter
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
 		// fromPods is checked on its own, because a partner's keepalives may still pass, and count in inZone.
-		case l.of[inZone].isSteady(time.Now()) || l.of[fromPods].isSteady(time.Now()):
+		case l.kind[inZone].isSteady(time.Now()) || l.kind[fromPods].isSteady(time.Now()):
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
 				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.countsAtLastPass[counter] {
@@ -253,7 +253,7 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, d := range w.describeDrops(func(l *losses, of int) bool { return of == forwarded && l.of[of].dropsAll() }) {
+	for _, d := range w.describeDrops(func(l *losses, kind int) bool { return kind == forwarded && l.kind[kind].dropsAll() }) {
 		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
 	}
 	return notes
@@ -288,30 +288,30 @@ func (w *firewall) count(ctx context.Context) {
 			continue // the status reports it
 		}
 		now := time.Now()
-		for of, hook := range lossHooks {
+		for kind, hook := range lossHooks {
 			// The shared table counts the tunnel's outer packets. Forwarded packets are counted in this process's own table.
 			lost, passed := hostfirewall.Dropped(counts, hook)
-			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
+			if kind == forwarded || (kind == inZone && w.accepts.Table == snat.TableName) {
 				lost, passed = hostfirewall.Dropped(l.counts, hook)
 			}
-			if of == fromPods {
+			if kind == fromPods {
 				lost, passed = hostfirewall.DroppedFromPods(l.counts)
 			}
-			one := &l.of[of]
-			one.record(lost, passed, now)
+			kindLoss := &l.kind[kind]
+			kindLoss.record(lost, passed, now)
 			// If the drops have ended and the host's rules have changed, the firewall was repaired, so forget the drops. A digest
 			// shows the change, but has to list all rules. That is too costly for forwarded, which a NetworkPolicy can drop for
 			// ever.
-			if of != forwarded && one.needsRulesDigest(now) {
+			if kind != forwarded && kindLoss.needsRulesDigest(now) {
 				if rules, err := nft.Digest(hook, ipv6); err == nil {
-					one.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
+					kindLoss.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
 				}
 			}
 		}
-		if !l.of[received].blocked() {
+		if !l.kind[received].blocked() {
 			l.arrivedAtLastPass = l.counts[snat.Arrived]
 		}
-		if !l.of[inZone].blocked() && !l.of[fromPods].blocked() {
+		if !l.kind[inZone].blocked() && !l.kind[fromPods].blocked() {
 			l.countsAtLastPass = l.counts
 		}
 	}
@@ -319,9 +319,9 @@ func (w *firewall) count(ctx context.Context) {
 
 // forwardKind returns the kind of forwarded packets that describes their drops best.
 func (l *losses) forwardKind() int {
-	for _, of := range []int{inZone, fromPods} {
-		if l.of[of].dropsAll() {
-			return of
+	for _, kind := range []int{inZone, fromPods} {
+		if l.kind[kind].dropsAll() {
+			return kind
 		}
 	}
 	return forwarded
@@ -333,9 +333,9 @@ func (w *firewall) dropped(ctx context.Context, onlyIfAllDropped bool) (found []
 	w.count(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.describeDrops(func(all *losses, of int) bool {
-		l := &all.of[of]
-		if of <= fromPods && of != all.forwardKind() {
+	return w.describeDrops(func(all *losses, kind int) bool {
+		l := &all.kind[kind]
+		if kind <= fromPods && kind != all.forwardKind() {
 			return false // forwarded, inZone and fromPods count the same drops
 		}
 		return l.dropCount != l.ignoredDrops && (!onlyIfAllDropped || l.dropsAll()) // ignoredDrops are too old to report
@@ -344,12 +344,12 @@ func (w *firewall) dropped(ctx context.Context, onlyIfAllDropped bool) (found []
 
 // describeDrops returns the drops of the packet kinds for which include is true, with the chains that may have caused them. The
 // caller holds w.mu.
-func (w *firewall) describeDrops(include func(l *losses, of int) bool) (found []doctor.Dropped) {
-	for of, hook := range lossHooks {
+func (w *firewall) describeDrops(include func(l *losses, kind int) bool) (found []doctor.Dropped) {
+	for kind, hook := range lossHooks {
 		var packets uint64
 		for _, l := range w.losses {
-			if include(l, of) {
-				packets += l.of[of].dropCount - l.of[of].ignoredDrops
+			if include(l, kind) {
+				packets += l.kind[kind].dropCount - l.kind[kind].ignoredDrops
 			}
 		}
 		if packets == 0 {
@@ -363,7 +363,7 @@ func (w *firewall) describeDrops(include func(l *losses, of int) bool) (found []
 			continue // the rules that dropped them are gone
 		}
 		d := doctor.Dropped{
-			Packets: packets, Tunnelled: of == received || of == sent, MayBePolicy: of == forwarded,
+			Packets: packets, Tunnelled: kind == received || kind == sent, MayBePolicy: kind == forwarded,
 			Device: w.accepts.Tunnel.Device, Port: w.accepts.Tunnel.Port, Chains: chains,
 		}
 		found = append(found, d)

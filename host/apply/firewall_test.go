@@ -111,7 +111,7 @@ func TestOnlyDropsOfAGatewaysOwnTrafficImpairIt(t *testing.T) {
 	w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
 	dropAll := func(of int) {
 		for i := range 4 {
-			w.losses[false].of[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
+			w.losses[false].kind[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
 		}
 	}
 	dropAll(forwarded)
@@ -143,7 +143,7 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 			after := func(script string, want int) {
 				t.Helper()
 				hosttest.Sh(t, script)
-				l := &w.losses[v6].of[received]
+				l := &w.losses[v6].kind[received]
 				for _, at := range []*time.Time{&l.firstDropAt, &l.lastDropAt, &l.lastPassAt, &l.blockedSince} {
 					*at = at.Add(-lossGrace)
 				}
@@ -182,7 +182,7 @@ func TestIntendedDropsAreNoOutage(t *testing.T) {
 		l := w.losses[false]
 		l.counts = map[string]netfilter.Counts{c.counter: {Packets: 1}}
 		for i := range c.drops {
-			l.of[c.of].record(uint64(strings.Count(c.drops[:i+1], "x")), 0, time.Now().Add(time.Duration(i+1-len(c.drops))*time.Second))
+			l.kind[c.of].record(uint64(strings.Count(c.drops[:i+1], "x")), 0, time.Now().Add(time.Duration(i+1-len(c.drops))*time.Second))
 		}
 		if got := w.outages([]cluster.PlannedRoute{{ID: 1}}); (len(got) > 0 && !got[0].Stale) != c.outage {
 			t.Errorf("%s: the outages are %+v", name, got)

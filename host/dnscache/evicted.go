@@ -30,9 +30,9 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 	var newlyEvicted Evicted
 	for vip, cache := range before {
 		for name, n := range cache.Names {
-			routed := func(host string) bool { return cluster.HostMatches(host, name) }
+			matchesName := func(host string) bool { return cluster.HostMatches(host, name) }
 			for _, a := range n.Addresses {
-				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
+				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, matchesName) {
 					// The address has left the cache, although a route still has its name. Work out when it would have
 					// expired: keptFor (a day) after the earlier of these two times.
 					//   - a.Last is when DNS last returned it. It is zero while DNS still does.

@@ -15,7 +15,7 @@ import (
 type LocalRedirect struct {
 	device string
 	mask   uint32
-	vips   map[netip.Addr]tcx.End // each VIP's tunnel address and fwmark
+	vips   map[netip.Addr]tcx.VIPEndpoint // each VIP's tunnel address and fwmark
 	log    *slog.Logger
 
 	program  *tcx.LocalRedirect // nil: not possible here
@@ -26,7 +26,7 @@ type LocalRedirect struct {
 
 // NewLocalRedirect returns a LocalRedirect, and starts nothing. device names the tunnel's VXLAN device, and mask selects
 // Sallyport's bits of the fwmark.
-func NewLocalRedirect(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.Logger) *LocalRedirect {
+func NewLocalRedirect(device string, mask uint32, vips map[netip.Addr]tcx.VIPEndpoint, log *slog.Logger) *LocalRedirect {
 	return &LocalRedirect{device: device, mask: mask, vips: vips, log: log}
 }
 

@@ -113,7 +113,7 @@ func (g guard) checkToken(r *http.Request) error {
 }
 
 // errLocalProgramOnly is the reply to a request that localProgramOnly refuses.
-var errPage = errors.New("a change must be requested from the gateway's own host, by IP address, and not from a browser: run sallyport handover or sallyport alone there")
+var errLocalProgramOnly = errors.New("a change must be requested from the gateway's own host, by IP address, and not from a browser: run sallyport handover or sallyport alone there")
 
 // localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request must
 // come from a program on this host, and not from a web page in a browser here. So the request must have:
@@ -123,7 +123,7 @@ var errPage = errors.New("a change must be requested from the gateway's own host
 func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !fromThisHost(r) || !isSafeHostHeader(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
-			http.Error(w, errPage.Error(), http.StatusForbidden)
+			http.Error(w, errLocalProgramOnly.Error(), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

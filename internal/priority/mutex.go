@@ -14,26 +14,26 @@ import (
 type Mutex struct {
 	mu      sync.Mutex
 	waiting atomic.Int32
-	lifted  bool       // Lock has raised the priority of the thread that holds m
+	raised  bool       // Lock has raised the priority of the thread that holds m
 	before  schedClass // that thread's scheduling class before Lock
 }
 
 // Lock locks m.
 func (m *Mutex) Lock() {
-	before, lifted := raiseToCeiling()
+	before, raised := raiseToCeiling()
 	m.waiting.Add(1)
 	m.mu.Lock()
 	m.waiting.Add(-1)
-	m.lifted = lifted
+	m.raised = raised
 	m.before = before
 }
 
 // Unlock unlocks m.
 func (m *Mutex) Unlock() {
-	lifted := m.lifted
+	raised := m.raised
 	before := m.before
 	m.mu.Unlock()
-	if !lifted {
+	if !raised {
 		return
 	}
 	if m.waiting.Load() > 0 {
@@ -49,7 +49,7 @@ func (m *Mutex) Unlock() {
 }
 
 // raiseToCeiling raises the calling thread if its class is below the election's. The goroutine then stays locked to that thread.
-func raiseToCeiling() (before schedClass, lifted bool) {
+func raiseToCeiling() (before schedClass, raised bool) {
 	if !isRaised.Load() || allInOneClass.Load() { // the election has no raised priority, or all threads have the same
 		return before, false
 	}

@@ -24,15 +24,15 @@ const (
 
 // schedClass is a thread's scheduling policy and priority (sched(7)).
 type schedClass struct {
-	policy uint32
-	rank   uint32 // real-time priority, 1 to 99
-	nice   int32  // for the other policies
+	policy     uint32
+	rtPriority uint32 // real-time priority, 1 to 99
+	nice       int32  // for the other policies
 }
 
 func (c schedClass) String() string {
 	switch {
 	case c.policy == unix.SCHED_RR:
-		return fmt.Sprintf("real time %d", c.rank)
+		return fmt.Sprintf("real time %d", c.rtPriority)
 	case c.nice == 0:
 		return "normal"
 	}
@@ -41,7 +41,7 @@ func (c schedClass) String() string {
 
 var (
 	// The lowest real-time priority, so that programs that ask for more go first.
-	realtime = schedClass{policy: unix.SCHED_RR, rank: 1}
+	realtime = schedClass{policy: unix.SCHED_RR, rtPriority: 1}
 	niced    = schedClass{nice: -20}
 	ordinary = schedClass{} // SCHED_OTHER at nice 0
 )
@@ -55,14 +55,14 @@ var isRaised atomic.Bool
 // Raise raises the priority of every thread of the process. inEffect describes the result for the log and the status: "real
 // time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a gateway still works at
 // normal priority. Call Raise once, before anything else in this package.
-func Raise(w Policy) (inEffect string, raised bool) {
+func Raise(policy Policy) (inEffect string, raised bool) {
 	// A thread of normal priority keeps its Go processor (P) while it waits for a CPU. Add Ps, so that one is always free for
 	// the election's heartbeats.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
 	// RelaxSysmon sets the timer slack of the runtime's sysmon thread. It runs last, because a change of scheduling class resets
 	// the slack.
 	defer RelaxSysmon()
-	if w != RealTime {
+	if policy != RealTime {
 		return raise(niced)
 	}
 	// The garbage collector waits for other threads by spinning, which can starve them in real time. So turn off the runtime's
@@ -151,7 +151,7 @@ func setResetOnFork(tid int, to schedClass) error {
 
 func change(tid int, to schedClass, flags uint64) error {
 	return unix.SchedSetAttr(tid, &unix.SchedAttr{
-		Size: unix.SizeofSchedAttr, Flags: flags, Policy: to.policy, Priority: to.rank, Nice: to.nice,
+		Size: unix.SizeofSchedAttr, Flags: flags, Policy: to.policy, Priority: to.rtPriority, Nice: to.nice,
 	}, 0)
 }
 
@@ -161,15 +161,15 @@ func classOf(tid int) (schedClass, error) {
 		return schedClass{}, err
 	}
 	if attr.Policy == unix.SCHED_RR {
-		return schedClass{policy: attr.Policy, rank: attr.Priority}, nil
+		return schedClass{policy: attr.Policy, rtPriority: attr.Priority}, nil
 	}
 	return schedClass{policy: attr.Policy, nice: attr.Nice}, nil
 }
 
 // outranks reports whether class c has a higher priority than class d.
 func (c schedClass) outranks(d schedClass) bool {
-	if c.rank != d.rank {
-		return c.rank > d.rank
+	if c.rtPriority != d.rtPriority {
+		return c.rtPriority > d.rtPriority
 	}
 	return c.nice < d.nice
 }

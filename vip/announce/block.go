@@ -38,7 +38,7 @@ type Block struct {
 
 	mu            sync.Mutex
 	use           vip.BlockUse          // which addresses routes or connections use
-	onLink        bool                  // whether neighbours look for the block's addresses by ARP or NDP
+	neighboursAsk bool                  // whether neighbours look for the block's addresses by ARP or NDP
 	interfaceAddr *layer2.InterfaceAddr // the VIP on its interface; nil unless this host holds the VIP
 	claimedAt     time.Time             // when this host last got or lost the VIP
 	conflicts     map[netip.Addr]conflict
@@ -96,13 +96,13 @@ func (b *Block) RecordConnected(sources []netip.Addr) {
 }
 
 // NeighboursAsk reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
-func (b *Block) OnLink() bool {
+func (b *Block) NeighboursAsk() bool {
 	if b == nil {
 		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.onLink
+	return b.neighboursAsk
 }
 
 // Probe sends ARP or NDP probes, so that other hosts that use the block's addresses reveal themselves. Only one goroutine may
@@ -111,7 +111,7 @@ func (b *Block) OnLink() bool {
 //   - the lowest address with a known conflict, to see whether the conflict lasts
 //   - suspect, if it is valid: an address from which the caller's test pings got no reply
 func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Addr) {
-	if !b.OnLink() {
+	if !b.NeighboursAsk() {
 		return
 	}
 	b.mu.Lock()
@@ -136,7 +136,7 @@ func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Ad
 func (b *Block) inUse() []netip.Addr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.onLink {
+	if !b.neighboursAsk {
 		return nil
 	}
 	return b.use.ByUrgency()
@@ -152,11 +152,11 @@ func (b *Block) listen(context.Context) error {
 	}
 	// Resolve fills in the VIP's interface. If there is none, that is reported elsewhere.
 	v, _ := vip.Resolve(b.vip, seen)
-	onLink := v.BlockIsOnLink(seen)
+	neighboursAsk := v.BlockIsOnLink(seen)
 	b.mu.Lock()
-	b.onLink = onLink
+	b.neighboursAsk = neighboursAsk
 	b.mu.Unlock()
-	if !onLink {
+	if !neighboursAsk {
 		b.stopListening()
 		return nil
 	}
@@ -200,7 +200,7 @@ func (b *Block) answer(l *layer2.BlockListener) {
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
 			_ = b.announcer.host.Answer(*interfaceAddr, q) // if it fails, the neighbour asks again
-			// b.vip.OnLink is the option onlink of --vip: this host has no address in the asker's subnet. The kernel then sends
+			// b.vip.NeighboursAsk is the option onlink of --vip: this host has no address in the asker's subnet. The kernel then sends
 			// the answer through a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well,
 			// which reaches the asker directly.
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {

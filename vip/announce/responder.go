@@ -74,12 +74,12 @@ func (a *Announcer) respond(r *responder) {
 		r.mu.Lock()
 		e := r.interfaceAddr
 		// Answer only if the kernel will not (NeedsAnswer), and only while this host's lease for the VIP lasts (fence.IsOpen).
-		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
-		if answers {
+		mustAnswer := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
+		if mustAnswer {
 			_ = a.host.Answer(*e, q) // after a failure, the neighbour asks again
 		}
 		r.mu.Unlock()
-		if answers {
+		if mustAnswer {
 			// Update the asker's neighbour entry, as the kernel would if it answered. That fails harmlessly if there is no
 			// entry.
 			_ = a.host.Learn(*e, q)

@@ -71,9 +71,9 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.EtherTypeIs(v.ip()), v.Anchor.IsValid()
 	// The chain fromPartner tags a partner's packet, and passes it to the chain v.name(sent), which forwards it to the holder.
 	// v.name gives the VIP's chain or counter of a kind, such as "sent-192.0.2.10".
-	partners := r.chain(v.name("of-partner"), wire.Hook{})
+	fromPartner := r.chain(v.name("of-partner"), wire.Hook{})
 	if anchored {
-		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
+		r.add(fromPartner, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
 		// Leave DHCP replies alone: the anchor may be its interface's only address, and its lease must be renewed.
 		r.add(network, toPort(unix.IPPROTO_UDP, dhcpClientPort), wire.Return)
 		r.add(network, ip, wire.RewriteDst(v.Addr))
@@ -82,13 +82,13 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 		// is forged.
 		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), setOf("node-addresses", v.ip()).Has(v.ip().Src()), wire.Drop)
 	}
-	r.add(partners, tag, wire.Goto(v.name(sent)))
+	r.add(fromPartner, tag, wire.Goto(v.name(sent)))
 	l.dropStandbyHealthChecks(r, network)
-	unlessHolder(network, wire.Goto(partners))
+	unlessHolder(network, wire.Goto(fromPartner))
 
 	// Now the packets from the segment. If this host is not the holder, it passes them on, and a relayed one is tagged again.
 	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
-	unlessHolder(segment, wire.All(relayed, wire.Goto(partners)))
+	unlessHolder(segment, wire.All(relayed, wire.Goto(fromPartner)))
 	unlessHolder(segment, wire.Goto(v.name(sent)))
 	// Packets reach the remaining rules only on the holder. It counts the relayed ones. If it has an anchor, it addresses them to
 	// that anchor, and also undoes the rewrite above for the packets from the network.
@@ -118,12 +118,12 @@ func (v Routed) cameByTheCloud() wire.Statement {
 // relayOutbound adds the rules for the packets from cloud VIPs. The rules need not check the lease, because the fence (package
 // fence) has already dropped such packets on a host without it. segmentIn is the base chain at the segment's ingress.
 func (l Layout) relayOutbound(r rules, segmentIn string) {
-	egress, own := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
+	egress, ownMAC := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
 	segmentOut := r.chain("segment-out", egress.On(l.Device))
 	// A relayed packet leaves for the segment: replace its tag by the source MAC that says the same.
 	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
 	// A copy of an outgoing packet still has the uplink's Ethernet header. Address it to all gateways.
-	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(own), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
+	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(ownMAC), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
 
 	for i, iface := range l.Underlays { // the host's interfaces to the cloud's network
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
@@ -160,7 +160,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
 					r.add(segmentOut, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode)
 				} else {
-					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.SegmentIndex))
+					r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(ownMAC), wire.Send(l.SegmentIndex))
 				}
 			}
 			// Copy to the other gateways, if there are any, until the VIP is "settled": the cloud delivers it to this holder.

@@ -63,7 +63,7 @@ type Stray struct {
 // decides. If the host's own routes already use the right interfaces, Plan returns none.
 func Plan(plan cluster.Plan, h Host) ([]Route, []Stray) {
 	t, strays := planDestinations(plan, h)
-	if !slices.ContainsFunc(t.routes, func(w Route) bool { return w.Interface != "" }) {
+	if !slices.ContainsFunc(t.routes, func(kernelRoute Route) bool { return kernelRoute.Interface != "" }) {
 		return nil, strays
 	}
 	// Leave the destinations' exceptions, and the cluster's own CIDRs (plan.Excluded), to the host's own routes.
@@ -81,10 +81,10 @@ type table struct {
 }
 
 // add adds a route unless its destination has one. outIface is the interface that its packets use.
-func (t *table) add(w Route, outIface string) {
-	if _, alreadyPlanned := t.outIfaces[w.Dst]; !alreadyPlanned {
-		t.outIfaces[w.Dst] = outIface
-		t.routes = append(t.routes, w)
+func (t *table) add(kernelRoute Route, outIface string) {
+	if _, alreadyPlanned := t.outIfaces[kernelRoute.Dst]; !alreadyPlanned {
+		t.outIfaces[kernelRoute.Dst] = outIface
+		t.routes = append(t.routes, kernelRoute)
 	}
 }
 
@@ -188,9 +188,9 @@ func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 // To returns the interface by which the routes send to an address, or "" if the host's own routes decide.
 func To(routes []Route, dst netip.Addr) string {
 	longest, iface := -1, ""
-	for _, w := range routes {
-		if w.Dst.Contains(dst) && w.Dst.Bits() > longest {
-			longest, iface = w.Dst.Bits(), w.Interface
+	for _, kernelRoute := range routes {
+		if kernelRoute.Dst.Contains(dst) && kernelRoute.Dst.Bits() > longest {
+			longest, iface = kernelRoute.Dst.Bits(), kernelRoute.Interface
 		}
 	}
 	return iface
@@ -199,8 +199,8 @@ func To(routes []Route, dst netip.Addr) string {
 // Lost returns the earlier routes with an interface whose destination has no route now.
 func Lost(earlier, now []Route) []Route {
 	has := make(map[netip.Prefix]bool, len(now))
-	for _, w := range now {
-		has[w.Dst] = true
+	for _, kernelRoute := range now {
+		has[kernelRoute.Dst] = true
 	}
-	return slices.DeleteFunc(slices.Clone(earlier), func(w Route) bool { return w.Interface == "" || has[w.Dst] })
+	return slices.DeleteFunc(slices.Clone(earlier), func(kernelRoute Route) bool { return kernelRoute.Interface == "" || has[kernelRoute.Dst] })
 }

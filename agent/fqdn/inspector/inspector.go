@@ -39,7 +39,7 @@ type Names interface {
 // VIP's holder has confirmed the addresses by its own lookup, and the node steers them.
 type Inspector struct {
 	names        Names
-	view         atomic.Pointer[podDestinations] // each pod's FQDN destinations, as of the last SetRoutes
+	destinations atomic.Pointer[podDestinations] // each pod's FQDN destinations, as of the last SetRoutes
 	waitingSlots *semaphore.Semaphore            // limits the responses that wait for a holder
 	Aliases      *Aliases                        // the DNS names that no route lists, but whose CNAME chain leads to a route's hostname
 	Findings     *Findings                       // the misconfigurations that responses have revealed
@@ -48,13 +48,13 @@ type Inspector struct {
 // New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
 func New(names Names, newAlias func()) *Inspector {
 	in := &Inspector{names: names, waitingSlots: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
-	in.view.Store(&podDestinations{})
+	in.destinations.Store(&podDestinations{})
 	return in
 }
 
 // SetRoutes sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
 func (in *Inspector) SetRoutes(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
-	in.view.Store(newPodDestinations(routes, plan, known))
+	in.destinations.Store(newPodDestinations(routes, plan, known))
 }
 
 // Verdict is what becomes of a response. The zero value passes it unchanged.
@@ -71,7 +71,7 @@ type Verdict struct {
 
 // Inspect judges a response from a server to a pod. It may wait for holdTimeout.
 func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, message []byte) Verdict {
-	hosts, known := in.view.Load().hostsOf(pod) // see the fields of inspection
+	hosts, known := in.destinations.Load().hostsOf(pod) // see the fields of inspection
 	r := parse(message)
 	if len(hosts) == 0 || r == nil {
 		return Verdict{}

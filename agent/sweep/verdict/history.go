@@ -41,7 +41,7 @@ type routeHistory struct {
 }
 
 // mayHaveAllowed reports whether any version of the route has the connection's VIP and destination.
-func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
+func (h *routeHistory) mayHaveAllowed(e *conntrack.Entry, vip netip.Addr) bool {
 	return slices.ContainsFunc(h.versions, func(v routeVersion) bool {
 		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
 	})
@@ -49,7 +49,7 @@ func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
 
 // RecordPlan records the next plan, which has the current routes and the pods that they select. It reports whether a
 // DeletionGrace has begun, because a route was deleted or has returned.
-func (d *History) Follow(plan cluster.Plan, now time.Time) (graceBegun bool) {
+func (d *History) RecordPlan(plan cluster.Plan, now time.Time) (graceBegun bool) {
 	if d.routesOfPod == nil {
 		d.routesOfPod = map[netip.Addr][]string{}
 		d.routes = map[string]*routeHistory{}
@@ -132,7 +132,7 @@ func (d *History) candidatesFor(e *conntrack.Entry, vip netip.Addr) (o routeCand
 	for _, name := range names {
 		o.anyRouteDeleted = o.anyRouteDeleted || d.graceIsOver(name)
 		switch h := d.routes[name]; {
-		case !h.admitted(e, vip):
+		case !h.mayHaveAllowed(e, vip):
 		case d.graceIsOver(name):
 			o.deleted = true
 		case h.missing:

@@ -139,7 +139,7 @@ func IfLost(c *Change, e *conntrack.Entry) Verdict {
 // candidate routes, and all of them now exclude the namespace.
 func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (excluded bool) {
 	for _, name := range c.Routes.routesOfPod[e.Original.Src] {
-		if c.Routes.routes[name].admitted(e, vip) {
+		if c.Routes.routes[name].mayHaveAllowed(e, vip) {
 			if excluded = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !excluded {
 				return false
 			}
@@ -176,8 +176,8 @@ func answered(e *conntrack.Entry) bool { return e.Status&conntrack.SeenReply != 
 // PodGone reports whether a connection's pod is gone. The pod is the source or, for a callback (an inbound connection), the end
 // that replies. The other end is never a pod.
 func (c *Change) PodGone(e *conntrack.Entry) bool {
-	from := c.Owners.Ended(c.FormerOwners, e.Original.Src)
-	to := c.Owners.Ended(c.FormerOwners, e.Reply.Src)
+	from := c.Owners.OwnershipEnded(c.FormerOwners, e.Original.Src)
+	to := c.Owners.OwnershipEnded(c.FormerOwners, e.Reply.Src)
 	if c.FormerOwners == nil { // first sweep: the pod is gone if neither end is a current pod
 		return from && to
 	}

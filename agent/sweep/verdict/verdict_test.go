@@ -91,7 +91,7 @@ func changeOf(views string) *Change {
 			c.After = planOf(view)
 		}
 		c.Routes.ForgetExpired()
-		c.Routes.Follow(c.After, now)
+		c.Routes.RecordPlan(c.After, now)
 	}
 	return c
 }

@@ -25,9 +25,9 @@ const (
 
 // revision is one revision of a Helm release, read from the labels of its Secret.
 type revision struct {
-	release string
-	number  int
-	status  string
+	releaseName string
+	number      int
+	status      string
 }
 
 // lastRevision returns the release's newest revision. It returns the zero revision if Helm has no record, or if this account
@@ -46,7 +46,7 @@ func (r release) lastRevision() (last revision) {
 	}
 	for _, secret := range r.Revisions {
 		if number, _ := strconv.Atoi(secret.Labels["version"]); secret.Labels["name"] == name && number > last.number {
-			last = revision{release: name, number: number, status: secret.Labels["status"]}
+			last = revision{releaseName: name, number: number, status: secret.Labels["status"]}
 		}
 	}
 	return last
@@ -57,7 +57,7 @@ func (r release) lastWorkingRevision() (working int) {
 	last := r.lastRevision()
 	for _, secret := range r.Revisions {
 		number, _ := strconv.Atoi(secret.Labels["version"])
-		if secret.Labels["name"] == last.release && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {
+		if secret.Labels["name"] == last.releaseName && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {
 			working = max(working, number)
 		}
 	}
@@ -67,7 +67,7 @@ func (r release) lastWorkingRevision() (working int) {
 // rollback returns the helm command that rolls back to the last revision, which unlocks the release.
 func (r release) rollback() string {
 	last := r.lastRevision()
-	return fmt.Sprintf("helm -n %s rollback %s %d", r.namespace, last.release, last.number)
+	return fmt.Sprintf("helm -n %s rollback %s %d", r.namespace, last.releaseName, last.number)
 }
 
 // unfinishedUpgrade reports a Helm release in a pending state. That is only a note, because a running helm looks the same as
@@ -90,7 +90,7 @@ func (r release) cleanupDaemonSet() *metav1.ObjectMeta {
 // pods occupy the ports of new agents.
 func (r release) unfinishedUninstall() []doctor.Finding {
 	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
-		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
+		r.namespace, instanceLabel, r.lastRevision().releaseName, componentLabel)
 	switch _, cleanupPods := r.workload("cleanup"); { // the second result is how many pods the DaemonSet should have
 	case r.lastRevision().status == uninstalling:
 		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
@@ -132,7 +132,7 @@ func (r release) whyNoPods(searched string) string {
 	// removed means that the workloads are certainly gone. r.Complete says that all lists could be read from the API server.
 	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
 	// helm uninstall would have deleted the agents' ClusterRole too.
-	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
+	roleIsLeft := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
 	case searched != r.namespace && !removed:
 		return "according to the CRD, the Helm release is in namespace " + r.namespace + ": leave out --namespace"
@@ -140,7 +140,7 @@ func (r release) whyNoPods(searched string) string {
 		return strings.Join(causes, "\n")
 	case !removed:
 		return "if helm list -A has the release, kubectl -n " + r.namespace + " events shows what rejects its pods, such as Pod Security; or give --namespace and --selector"
-	case orphaned:
+	case roleIsLeft:
 		return "namespace " + r.namespace + " or its workloads were deleted without helm uninstall, so the nodes may still drop the routes' traffic, and block pods: " +
 			"install again in that namespace, with the same release name and values. After that, helm uninstall removes everything"
 	case searched == r.namespace:

@@ -64,7 +64,7 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	case working > 0 && working < votersSince:
 		return ". Do not roll back: earlier revisions have other voters, so a VIP could get two holders"
 	case working > 0:
-		return fmt.Sprintf(", or go back with: helm -n %s rollback %s %d", r.namespace, r.lastRevision().release, working)
+		return fmt.Sprintf(", or go back with: helm -n %s rollback %s %d", r.namespace, r.lastRevision().releaseName, working)
 	}
 	return ""
 }

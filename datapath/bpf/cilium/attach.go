@@ -17,7 +17,7 @@ import (
 // filters attaches the programs as tc filters, before Linux 6.6. Cilium's filters have the first priority, 1, so ours need it
 // too: within one priority the filter added last runs first. ReservedHandle keeps a placeholder at Cilium's handle, 1, so that a
 // filter that Cilium adds later replaces it and stays after ours.
-var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
+var filters = tc.Filters{Prefix: "sally_", Priority: 1, ReservedHandle: 1}
 
 // hooksOf returns how to attach the programs: by tcx if the kernel has it, and otherwise as tc filters. With tcx ours run first
 // in either case: Cilium attaches at the tail of tcx, or as tc filters, which run after tcx. dir is the agent's directory in the

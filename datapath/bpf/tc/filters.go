@@ -23,7 +23,7 @@ type Filters struct {
 	// ReservedHandle is the handle under which other software, such as Cilium, will add its filter, or 0. If that filter were
 	// added after ours, it would run first. So Put first adds a placeholder with this handle, and then our filter. The other
 	// filter replaces the placeholder, and so runs after ours, even if it arrives while this process is down.
-	Reserved uint32
+	ReservedHandle uint32
 }
 
 // BuildOptions names the kernel options that Filters needs.
@@ -99,7 +99,7 @@ func (h Filters) Put(s Site, p Program, _ func() bool) error {
 	taken := func(handle uint32) bool {
 		return slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Handle == handle })
 	}
-	if h.Reserved != 0 && !taken(h.Reserved) {
+	if h.ReservedHandle != 0 && !taken(h.ReservedHandle) {
 		if err := h.addPlaceholder(s); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
@@ -141,7 +141,7 @@ func (h Filters) addPlaceholder(s Site) error {
 		return err
 	}
 	defer nothing.Close()
-	return h.add(s, h.Reserved, Program{h.placeholder(), nothing})
+	return h.add(s, h.ReservedHandle, Program{h.placeholder(), nothing})
 }
 
 // Prune implements Hooks. It deletes our filters that want does not list. A placeholder stays while its site has a wanted

@@ -28,7 +28,7 @@ import (
 func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var previousFitErr error   // set if the previous round had too few slots
+	var previousPlanErr error  // set if the previous round had too few slots
 	for range 10 * maxRounds { // more rounds are needed only if agent and gateway reserve at the same moment
 		list, err := a.conn.rules(unix.AF_UNSPEC)
 		if err != nil {
@@ -53,10 +53,10 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(
 		}
 		// Stop if there is nothing to write. Too few slots get one more round first: marks.Given may still have slots that no
 		// rule reserves any longer, so it is cleared below, which frees them.
-		if len(reqs) == 0 && (err == nil || previousFitErr != nil) {
+		if len(reqs) == 0 && (err == nil || previousPlanErr != nil) {
 			return marks, err
 		}
-		if previousFitErr = err; previousFitErr != nil {
+		if previousPlanErr = err; previousPlanErr != nil {
 			marks.Given = nil
 		}
 		if err := a.conn.change(ctx, reqs); err != nil {

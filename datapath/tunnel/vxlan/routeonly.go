@@ -46,9 +46,9 @@ func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
 }
 
 func (a *Applier) applyRouteOnly(ctx context.Context, p *routeOnlyPlan) error {
-	plan, at, err := a.resolve(p.Plan)
+	plan, ourEnd, err := a.resolveDevices(p.Plan)
 	if err == nil {
-		err = a.applyTables(ctx, plan, at, a.lister(plan, at))
+		err = a.applyTables(ctx, plan, ourEnd, a.lister(plan, ourEnd))
 	}
 	p.needsRepair = err != nil
 	return err
@@ -56,33 +56,33 @@ func (a *Applier) applyRouteOnly(ctx context.Context, p *routeOnlyPlan) error {
 
 // resolveDevices looks up the interfaces of a plan. It returns the plan without the routes whose interface is missing or down,
 // and a localEnd that has only the interfaces' indexes.
-func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
-	at := localEnd{devices: map[string]int{}}
+func (a *Applier) resolveDevices(plan tunnel.Plan) (tunnel.Plan, localEnd, error) {
+	ourEnd := localEnd{devices: map[string]int{}}
 	names := []string{plan.SharedTableDevice}
 	for _, r := range plan.Routes {
 		names = append(names, r.Device)
 	}
 	for _, name := range names {
-		if _, known := at.devices[name]; known || name == "" {
+		if _, known := ourEnd.devices[name]; known || name == "" {
 			continue
 		}
 		l, err := a.conn.link(name, 0)
 		if err != nil && !errors.Is(err, unix.ENODEV) {
-			return plan, at, fmt.Errorf("read interface %s: %w", name, err)
+			return plan, ourEnd, fmt.Errorf("read interface %s: %w", name, err)
 		}
 		if !l.up {
 			l.index = 0
 		}
-		at.devices[name] = l.index
+		ourEnd.devices[name] = l.index
 	}
-	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool { return r.Device != "" && at.devices[r.Device] == 0 })
-	return plan, at, nil
+	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool { return r.Device != "" && ourEnd.devices[r.Device] == 0 })
+	return plan, ourEnd, nil
 }
 
 // lister returns the function that asks the kernel for the routes that a plan is compared with. In a table that belongs to
 // other software (SharedTableDevice), those are only the routes with Sallyport's protocol number through that device. In
 // Sallyport's own tables they are all routes.
-func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
+func (a *Applier) lister(plan tunnel.Plan, ourEnd localEnd) routeLister {
 	protocol := uint8(0) // any protocol
 	if plan.SharedTableDevice != "" {
 		protocol = tunnel.Protocol
@@ -90,24 +90,24 @@ func (a *Applier) lister(plan tunnel.Plan, at localEnd) routeLister {
 	return func(first, last, sizeHint int) ([]*kernelRoute, error) {
 		all, err := a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, protocol, sizeHint)
 		return slices.DeleteFunc(all, func(e *kernelRoute) bool {
-			return plan.SharedTableDevice != "" && e.oif != at.devices[plan.SharedTableDevice]
+			return plan.SharedTableDevice != "" && e.oif != ourEnd.devices[plan.SharedTableDevice]
 		}), err
 	}
 }
 
 // missingRequests returns the requests that would add the plan's missing ip rules and routes.
-func (a *Applier) missingRequests(plan tunnel.Plan, at localEnd) (rules, routes []request, err error) {
+func (a *Applier) missingRequests(plan tunnel.Plan, ourEnd localEnd) (rules, routes []request, err error) {
 	plan.Shortcut = nil // the ip rules that let unmarked packets skip ours only save time, so their absence is no fault
 	rules, _, errRules := a.diffRules(plan)
-	routes, _, err = diffRoutes(plan, at, a.lister(plan, at))
+	routes, _, err = diffRoutes(plan, ourEnd, a.lister(plan, ourEnd))
 	return rules, routes, errors.Join(errRules, err)
 }
 
 // markForRepair marks the plans for which isAffected returns true as needing Repair, and reports whether there are any. The
 // caller holds mu.
-func (a *Applier) markForRepair(hit func(tunnel.Plan) bool) (found bool) {
+func (a *Applier) markForRepair(isAffected func(tunnel.Plan) bool) (found bool) {
 	for _, p := range a.routeOnly {
-		if hit(p.Plan) {
+		if isAffected(p.Plan) {
 			p.needsRepair = true
 			found = true
 		}
@@ -118,13 +118,13 @@ func (a *Applier) markForRepair(hit func(tunnel.Plan) bool) (found bool) {
 // markIfRoutesLost marks for Repair the plans that have routes through the interface and lack a route in the kernel. It reports
 // whether there are any. The kernel removes routes without an event when their interface goes down or loses its last address.
 // The caller holds mu.
-func (a *Applier) lostRoutesThrough(name string) bool {
+func (a *Applier) markIfRoutesLost(name string) bool {
 	return a.markForRepair(func(plan tunnel.Plan) bool {
 		if !slices.ContainsFunc(plan.Routes, func(r tunnel.Route) bool { return r.Device == name }) {
 			return false
 		}
-		plan, at, err := a.resolve(plan)
-		routes, _, _ := diffRoutes(plan, at, a.lister(plan, at))
+		plan, ourEnd, err := a.resolveDevices(plan)
+		routes, _, _ := diffRoutes(plan, ourEnd, a.lister(plan, ourEnd))
 		return err != nil || len(routes) > 0
 	})
 }

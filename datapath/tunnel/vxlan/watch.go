@@ -107,7 +107,7 @@ func (w *watch) onLink(l link, gone bool) {
 		w.reapply()
 	}
 	w.applier.mu.Lock()
-	routesAreMissing := l.up && w.applier.lostRoutesThrough(l.name)
+	routesAreMissing := l.up && w.applier.markIfRoutesLost(l.name)
 	w.applier.mu.Unlock()
 	if routesAreMissing {
 		w.reapply()
@@ -167,7 +167,7 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 		dev, err := a.conn.link("", int(asU32(m.Data[4:]))) // by ifaddrmsg.ifa_index
 		switch {
 		case err != nil:
-		case a.lostRoutesThrough(dev.name):
+		case a.markIfRoutesLost(dev.name):
 			return "the routes through interface " + dev.name
 		case dev.name == a.cfg.Device && routeCopy.last != 0:
 			return "the address of interface " + dev.name

@@ -40,7 +40,7 @@ func touched(t *testing.T, path string, at time.Time) {
 type answer struct{ Found, Lost []audit.Record }
 
 // asked is who is found of a port, and what was looked at.
-func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []Looked) {
+func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []FileStats) {
 	t.Helper()
 	s := audit.Search{Question: audit.Question{From: at, To: at, Port: uint16(port)}, Found: func(_ *audit.Record, line string) {
 		r, _ := audit.Parse([]byte(line))
@@ -54,7 +54,7 @@ func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []Loo
 	for _, l := range reading.History.Losses {
 		a.Lost = append(a.Lost, l.Record)
 	}
-	return a, reading.Looked
+	return a, reading.FileStats
 }
 
 func TestRecordsAreFoundOverRotatedFiles(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 )
 
 // FileStats summarizes one file that was read.
-type Looked struct {
+type FileStats struct {
 	Host    string    `json:"host,omitempty"` // "": the host that asks
 	File    string    `json:"file"`
 	Gateway string    `json:"gateway"` // the writer, according to the first record
@@ -31,8 +31,8 @@ type Looked struct {
 // Reading collects what ReadJournal learns about the journals (audit logs) themselves: which files were read, and which times
 // they cover. The connections are not in it: they go to the caller's function.
 type Reading struct {
-	History audit.History `json:"history"`
-	Looked  []Looked      `json:"looked"`
+	History   audit.History `json:"history"`
+	FileStats []FileStats   `json:"looked"`
 }
 
 // ReadJournal reads a journal: the file at path, and the rotated files beside it. It calls each for every start and end record,
@@ -41,7 +41,7 @@ type Reading struct {
 func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) error {
 	// The checkpoint file says up to when the journal is complete. Read it first: the files only grow, so they then have at
 	// least the records that it promises.
-	complete, _ := checkpointOf(path).read()
+	completeUntil, _ := checkpointOf(path).read()
 	// Open the current file before listing the rotated ones. If it is rotated in between, it is then seen twice, and not missed.
 	// The current file may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
@@ -56,12 +56,12 @@ func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) err
 	errs := []error{listErr}
 	read := func(f *os.File, name string) {
 		defer f.Close()
-		looked, err := s.scan(f)
-		looked.File = name
+		stats, err := s.scan(f)
+		stats.File = name
 		if err != nil {
 			errs = append(errs, fmt.Errorf("read %s: %w", name, err))
 		}
-		g.Looked = append(g.Looked, looked)
+		g.FileStats = append(g.FileStats, stats)
 	}
 	for _, name := range names {
 		f, err := safefile.Open(name)
@@ -78,7 +78,7 @@ func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) err
 	if current != nil {
 		read(current, path)
 	}
-	g.History.EndLog(s.gateway, complete)
+	g.History.EndLog(s.gateway, completeUntil)
 	return errors.Join(errs...)
 }
 
@@ -99,14 +99,14 @@ type scanner struct {
 	damaged bool   // a damaged record has followed the last valid one
 }
 
-func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
+func (s *scanner) scan(f io.Reader) (l FileStats, _ error) {
 	lines := bufio.NewReaderSize(f, maxLineBytes)
 	var r audit.Record
 	for {
 		text, err := lines.ReadSlice('\n')
 		if err != nil && len(text) > 0 { // if the line is too long, is being written, or was cut short by a crash
 			l.Damaged++
-			s.damaged = s.damaged || wasRecord(text)
+			s.damaged = s.damaged || isDamagedRecord(text)
 		}
 		for errors.Is(err, bufio.ErrBufferFull) {
 			text = nil
@@ -124,7 +124,7 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 		line := unsafe.String(&text[0], len(text)) // a copy of each line would cost a third of the CPU time
 		if r.Parse(line) != nil {
 			l.Damaged++
-			s.damaged = s.damaged || wasRecord(text)
+			s.damaged = s.damaged || isDamagedRecord(text)
 			continue
 		}
 		if l.To = r.Time; l.From.IsZero() {
@@ -136,7 +136,7 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 
 // isDamagedRecord reports whether an invalid line was once a record. It may instead be a line of the gateway's ordinary log,
 // which a log collector has mixed in. A record shows itself by the text between its time and its event, or by a zero byte.
-func wasRecord(text []byte) bool {
+func isDamagedRecord(text []byte) bool {
 	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
 }
 

@@ -20,7 +20,7 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	if a == nil {
 		return
 	}
-	d, t, queued := a.directory.Load(), item{at: time.Now()}, false
+	directory, queueItem, queued := a.directory.Load(), item{at: time.Now()}, false
 	a.queue.mu.Lock()
 	for i := range batch {
 		ev := &batch[i]
@@ -29,12 +29,12 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 			a.queue.gaps.dropped, a.queue.gaps.overrun, queued = true, true, true
 			continue
 		}
-		if !d.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) { // the ct mark contains the route's ID
+		if !directory.AuditsRoute(snat.RouteOf(ev.Entry.Mark)) { // the ct mark contains the route's ID
 			continue
 		}
 		var ok bool
-		if t.seen, ok = a.observation(ev); ok {
-			a.queue.put(&t)
+		if queueItem.seen, ok = a.observation(ev); ok {
+			a.queue.put(&queueItem)
 			queued = true
 		}
 	}
@@ -50,35 +50,35 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	fromPod, fromPartner := &e.Original, &e.Reply // what each side sends
 	sent, received := e.Sent, e.Received
 	// In a cloud, the entry has a private address (an anchor) in place of the VIP. Anchors.VIP maps it back.
-	s := audit.Observation{
+	obs := audit.Observation{
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
 		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
-	if s.Callback { // if the partner has opened the connection, the two directions are swapped
+	if obs.Callback { // if the partner has opened the connection, the two directions are swapped
 		fromPod, fromPartner = fromPartner, fromPod
 		sent, received = received, sent
-		s.CallerPort = fromPartner.SrcPort
+		obs.CallerPort = fromPartner.SrcPort
 	}
 	// Key is the connection as the pod sees it, and Port is the VIP's port after SNAT. ICMP has no ports, so its ID stands in for
 	// the source port, and its type and code for the destination port.
 	switch fromPod.Protocol {
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
-		s.Key, s.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, uint16(fromPod.ICMPType)<<8|uint16(fromPod.ICMPCode), fromPod.Protocol), fromPartner.ICMPID
+		obs.Key, obs.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, uint16(fromPod.ICMPType)<<8|uint16(fromPod.ICMPCode), fromPod.Protocol), fromPartner.ICMPID
 	default:
-		s.Key, s.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.SrcPort, fromPod.DstPort, fromPod.Protocol), fromPartner.DstPort
+		obs.Key, obs.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.SrcPort, fromPod.DstPort, fromPod.Protocol), fromPartner.DstPort
 	}
 	switch {
 	case ev.Kind == conntrack.New:
-		s.Kind = audit.Began
+		obs.Kind = audit.Began
 	case ev.Kind == conntrack.Destroyed:
-		s.Kind, s.Expired, s.TrafficKnown = audit.Gone, e.Timeout == 0, e.Counted
-		s.Sent, s.Received = audit.Traffic(sent), audit.Traffic(received)
-	case s.Over: // TCP has closed the connection, but its entry still exists
-		s.Kind = audit.Closed
+		obs.Kind, obs.Expired, obs.TrafficKnown = audit.Gone, e.Timeout == 0, e.Counted
+		obs.Sent, obs.Received = audit.Traffic(sent), audit.Traffic(received)
+	case obs.Over: // TCP has closed the connection, but its entry still exists
+		obs.Kind = audit.Closed
 	default:
-		return s, false
+		return obs, false
 	}
-	return s, true
+	return obs, true
 }
 
 // SetHolder records who holds a VIP.
@@ -110,10 +110,10 @@ func (a *Recorder) Synced(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
 	}
-	settle := a.queue.prepareSynced(vip) // the function does nothing if Unsynced is called first
+	addSynced := a.queue.prepareSynced(vip) // the function does nothing if Unsynced is called first
 	go func() {
 		if a.listener().Flush(ctx) == nil {
-			settle()
+			addSynced()
 		}
 	}()
 }

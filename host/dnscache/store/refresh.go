@@ -37,8 +37,8 @@ type silence struct {
 func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
 	s.noteAnswer(vip, nil) // this gateway is the holder now, so forget the silence of an earlier one
 	answered, slots := make(chan struct{}, 1), make(chan struct{}, mostLookups)
-	var all sync.WaitGroup
-	defer all.Wait()
+	var lookups sync.WaitGroup
+	defer lookups.Wait()
 	for {
 		s.mu.Lock()
 		hostsChanged := s.hostsChanged
@@ -49,20 +49,20 @@ func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Res
 		}
 		s.mu.Unlock()
 		for _, name := range due {
-			all.Go(func() {
+			lookups.Go(func() {
 				slots <- struct{}{}
 				defer func() { <-slots }()
 				answer, err := resolver.Resolve(ctx, name, dnscache.BothFamilies)
 				if ctx.Err() != nil {
 					return
 				}
-				s.Change(vip, func(b *dnscache.Cache) bool {
+				s.Change(vip, func(cache *dnscache.Cache) bool {
 					if err != nil {
 						// Even a failed lookup may have found CNAME targets, by which the agents recognize DNS responses.
-						changed := b.RecordTargets(name, answer.Targets, time.Now())
-						return b.RecordFailure(name, err.Error(), time.Now()) || changed
+						changed := cache.RecordTargets(name, answer.Targets, time.Now())
+						return cache.RecordFailure(name, err.Error(), time.Now()) || changed
 					}
-					return b.RecordAnswer(name, answer, time.Now())
+					return cache.RecordAnswer(name, answer, time.Now())
 				})
 				select {
 				case answered <- struct{}{}:
@@ -88,7 +88,7 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 		delete(s.holderCaches, vip)
 	}()
 	for pause := time.Duration(0); ctx.Err() == nil; {
-		ofHolder, err := holder.Next(ctx)
+		holderCache, err := holder.Next(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -102,15 +102,15 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Cl
 			pause = retryAfter
 			continue
 		}
-		if pause = 0; ofHolder != nil { // nil: the long poll has ended without a change
-			s.Change(vip, func(b *dnscache.Cache) bool {
-				s.holderCaches[vip] = *ofHolder
+		if pause = 0; holderCache != nil { // nil: the long poll has ended without a change
+			s.Change(vip, func(cache *dnscache.Cache) bool {
+				s.holderCaches[vip] = *holderCache
 				// A pod's DNS response may be waiting for the holder to confirm an address. If that address is already in
 				// nftables, no further change would wake the waiter.
 				s.wakeWaiters()
-				changed := b.Merge(*ofHolder, time.Now())
-				changed = s.endWaits(vip, *ofHolder) || changed // unmarks the hostnames that awaited their first result
-				return b.SetHosts(s.hosts[vip]) || changed      // drops the names that no route here has
+				changed := cache.Merge(*holderCache, time.Now())
+				changed = s.endWaits(vip, *holderCache) || changed // unmarks the hostnames that awaited their first result
+				return cache.SetHosts(s.hosts[vip]) || changed     // drops the names that no route here has
 			})
 		}
 	}
@@ -124,12 +124,12 @@ func (s *Store) noteAnswer(vip netip.Addr, err error) {
 		delete(s.silent, vip)
 		return
 	}
-	d, was := s.silent[vip]
+	record, was := s.silent[vip]
 	if !was {
-		d.since = time.Now()
+		record.since = time.Now()
 	}
-	d.why = err.Error()
-	s.silent[vip] = d
+	record.why = err.Error()
+	s.silent[vip] = record
 }
 
 // Problems returns a problem for each VIP whose holder has not answered for silenceGrace.
@@ -137,12 +137,12 @@ func (s *Store) Problems() (problems []cluster.Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, vip := range slices.SortedFunc(maps.Keys(s.silent), netip.Addr.Compare) {
-		if d := s.silent[vip]; s.hosts[vip] != nil && time.Since(d.since) > silenceGrace {
+		if record := s.silent[vip]; s.hosts[vip] != nil && time.Since(record.since) > silenceGrace {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(vip.String()), Field: "--names-port", Reason: cluster.Unreadable,
 				Message: fmt.Sprintf("its holder has not sent this node the addresses of FQDN destinations since %s, so the last addresses stay in effect: %s; "+
 					"allow TCP to that port of the VIP",
-					d.since.Format(time.TimeOnly), d.why),
+					record.since.Format(time.TimeOnly), record.why),
 			})
 		}
 	}

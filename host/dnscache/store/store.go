@@ -397,7 +397,7 @@ func (s *Store) Entries() []dnscache.Entry {
 }
 
 // RecordUsed records which addresses have connections now.
-func (s *Store) Used(used map[netip.Addr]bool) {
+func (s *Store) RecordUsed(used map[netip.Addr]bool) {
 	s.mu.Lock()
 	vips := slices.Collect(maps.Keys(s.caches))
 	s.mu.Unlock()

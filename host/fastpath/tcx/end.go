@@ -26,25 +26,25 @@ const (
 
 // PodRoute identifies all fast-path connections of one pod on one route. They share a list of keys, and End removes them
 // together.
-type OffloadedFlow struct {
+type PodRoute struct {
 	Pod, Node netip.Addr
 	Counter   int // the index of the route's traffic counter, which identifies the route
 }
 
 // podRoute returns the pod and route of h, which must be a half for replies. Such a half DNATs to the pod (Addr), and tunnels to
 // the pod's node (Far). The route with index i has the counters 2i and 2i+1, one for each direction.
-func (h half) describe() OffloadedFlow {
-	return OffloadedFlow{Pod: addrOf(h.Addr), Node: addrOf(h.Far), Counter: int(h.Counter / 2)}
+func (h half) podRoute() PodRoute {
+	return PodRoute{Pod: addrOf(h.Addr), Node: addrOf(h.RemoteEnd), Counter: int(h.Counter / 2)}
 }
 
 // End immediately removes the connections for which isOver returns true. It may miss a connection that is added meanwhile. That
 // is harmless: a connection may use the fast path only after netfilter has passed one of its packets, and netfilter already
 // drops the packets of an ended connection.
-func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
+func (p *Gateway) End(isOver func(PodRoute) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
 	collectIfOver := func(outside key, h half) {
-		if h.Open != 0 && isOver(h.describe()) { // Offloaded is 0 for a connection that is not on the fast path yet
+		if h.Offloaded != 0 && isOver(h.podRoute()) { // Offloaded is 0 for a connection that is not on the fast path yet
 			gone = append(gone, pair{h.other(outside), outside})
 		}
 	}
@@ -75,57 +75,57 @@ func (p *Gateway) End(isOver func(OffloadedFlow) bool) error {
 // another pod.
 type addedFlows struct {
 	mu    sync.Mutex
-	lists map[OffloadedFlow][]key // a nil list was dropped (see dropList), and only a walk finds its keys
-	size  int                     // the number of keys in all lists
+	lists map[PodRoute][]key // a nil list was dropped (see dropList), and only a walk finds its keys
+	size  int                // the number of keys in all lists
 }
 
-func (a *addedFlows) add(to OffloadedFlow, outside key) {
+func (a *addedFlows) add(owner PodRoute, outside key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.lists == nil {
-		a.lists = map[OffloadedFlow][]key{}
+		a.lists = map[PodRoute][]key{}
 	}
 	if a.size == maxListedKeys { // drop all lists, to make room for those of new pods
-		for pod := range a.lists {
-			a.dropList(pod)
+		for id := range a.lists {
+			a.dropList(id)
 		}
 	}
 	// A list that was dropped stays dropped, because it would be incomplete. A full one is dropped now.
-	if list, has := a.lists[to]; has && list == nil || len(list) == maxKeysPerPod {
-		a.dropList(to)
+	if list, has := a.lists[owner]; has && list == nil || len(list) == maxKeysPerPod {
+		a.dropList(owner)
 	} else {
-		a.lists[to] = append(list, outside)
+		a.lists[owner] = append(list, outside)
 		a.size++
 	}
 }
 
 // dropList drops a pod's keys, and leaves a nil list, so that End walks the map for that pod.
-func (a *addedFlows) dropList(pod OffloadedFlow) {
-	a.size -= len(a.lists[pod])
-	a.lists[pod] = nil
+func (a *addedFlows) dropList(id PodRoute) {
+	a.size -= len(a.lists[id])
+	a.lists[id] = nil
 }
 
 // takeEnded removes the lists for which isOver returns true, and returns their owners and their keys. complete is false if one of
 // them had been dropped, so that keys may lack some connections.
-func (a *addedFlows) takeEnded(isOver func(OffloadedFlow) bool) (ended []OffloadedFlow, keys []key, complete bool) {
+func (a *addedFlows) takeEnded(isOver func(PodRoute) bool) (ended []PodRoute, keys []key, complete bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	complete = true
-	for pod, list := range a.lists {
-		if isOver(pod) {
-			ended, keys, complete = append(ended, pod), append(keys, list...), complete && list != nil
+	for id, list := range a.lists {
+		if isOver(id) {
+			ended, keys, complete = append(ended, id), append(keys, list...), complete && list != nil
 			a.size -= len(list)
-			delete(a.lists, pod)
+			delete(a.lists, id)
 		}
 	}
 	return ended, keys, complete
 }
 
 // needWalk leaves a nil list for each pod in ended. After End has failed, its next call then walks the map for their connections.
-func (a *addedFlows) needWalk(ended []OffloadedFlow) {
+func (a *addedFlows) needWalk(ended []PodRoute) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, pod := range ended {
-		a.dropList(pod)
+	for _, id := range ended {
+		a.dropList(id)
 	}
 }

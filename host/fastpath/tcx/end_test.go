@@ -20,7 +20,7 @@ func TestEndingAPodCostsOnlyItsOwnConnections(t *testing.T) {
 	ends := func(what string, pod netip.Addr, wantLeft int, wantWalk bool) {
 		t.Helper()
 		asked, left := 0, 0
-		if err := p.End(func(k OffloadedFlow) bool { asked++; return k.Pod == pod }); err != nil {
+		if err := p.End(func(k PodRoute) bool { asked++; return k.Pod == pod }); err != nil {
 			t.Fatal(err)
 		}
 		if err := each(p.kernel.SallyHome, func(key, half) { left++ }); err != nil {
@@ -39,8 +39,8 @@ func TestEndingAPodCostsOnlyItsOwnConnections(t *testing.T) {
 	ends("a pod without connections", other.Next(), many+3, false)
 	ends("a small pod", small, many+1, false)
 
-	for pod := netip.MustParseAddr("10.1.0.0"); p.added.lists[OffloadedFlow{other, c.Node, c.Counter}] != nil; pod = pod.Next() {
-		p.added.add(OffloadedFlow{Pod: pod}, key{})
+	for pod := netip.MustParseAddr("10.1.0.0"); p.added.lists[PodRoute{other, c.Node, c.Counter}] != nil; pod = pod.Next() {
+		p.added.add(PodRoute{Pod: pod}, key{})
 	}
 	for known := range p.added.lists { // they only had to fill the lists
 		if !known.Node.IsValid() {

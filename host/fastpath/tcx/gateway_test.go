@@ -261,16 +261,16 @@ func TestWhatAGatewayTranslatesBesideNetfilter(t *testing.T) {
 		{what: "ICMP", in: change{ip: func(ip []byte) { ip[9] = 1 }}},
 		{what: "no lease", out: func(o *half) { o.LeaseUntil = now }, home: func(h *half) { h.LeaseUntil = now }},
 		{what: "larger than the lease", out: func(o *half) { o.MaxSize = 27 }, home: func(h *half) { h.MaxSize = 27 }},
-		{what: "only counted", out: func(o *half) { o.Open = 0 }, home: func(h *half) { h.Open = 0 }},
+		{what: "only counted", out: func(o *half) { o.Offloaded = 0 }, home: func(h *half) { h.Offloaded = 0 }},
 		{what: "a closed fence", fence: -1},
 		{what: "a fence that was open", fence: time.Duration(now)},
-		{what: "another VIP's fence", out: func(o *half) { o.VIP++ }, home: func(h *half) { h.VIP++ }},
+		{what: "another VIP's fence", out: func(o *half) { o.VIPIndex++ }, home: func(h *half) { h.VIPIndex++ }},
 		{what: "congestion", outer: func(b []byte) { b[15] = 3 }},
 		{what: "another node", outer: func(b []byte) { b[29]++ }},
 		{what: "another end of the tunnel", outer: func(b []byte) { b[33]++ }},
 		{what: "another port of the tunnel", outer: func(b []byte) { b[37]++ }},
 		{what: "another network in the tunnel", outer: func(b []byte) { b[48]++ }},
-		{what: "another interface", out: func(o *half) { o.Interface++ }, home: func(h *half) { h.Far = [16]byte{1} }},
+		{what: "another interface", out: func(o *half) { o.Interface++ }, home: func(h *half) { h.RemoteEnd = [16]byte{1} }},
 	} {
 		if c2.outer == nil {
 			c2.outer = func([]byte) {}
@@ -378,12 +378,12 @@ func TestWhatAGatewayIsToEndIsGoneAtOnce(t *testing.T) {
 		}
 		return there == taken
 	}
-	seen := func(k OffloadedFlow) bool { return k == OffloadedFlow{Pod: podAddr, Node: podsNode, Counter: 5} }
+	seen := func(k PodRoute) bool { return k == PodRoute{Pod: podAddr, Node: podsNode, Counter: 5} }
 	for _, s := range []struct {
 		what  string
-		over  func(OffloadedFlow) bool
+		over  func(PodRoute) bool
 		stays bool
-	}{{"others", func(k OffloadedFlow) bool { return !seen(k) }, true}, {"the connection", seen, false}} {
+	}{{"others", func(k PodRoute) bool { return !seen(k) }, true}, {"the connection", seen, false}} {
 		p.lend(t, c, same[*half], same[*half])
 		if n, err := p.Flows(); n != 1 || err != nil || !goes() {
 			t.Errorf("%d flows, %v", n, err)

@@ -28,8 +28,8 @@ func (p *NodePath) Offload(f Flow) error {
 	k := keyOf(tcpProtocol, f.Src, f.Dst)
 	var v flow
 	err := p.kernel.SallyFlows.Lookup(k, &v)
-	if err == nil && v.Open == 0 {
-		v.Open = 1 // tells the programs that conntrack tolerates missing packets
+	if err == nil && v.Offloaded == 0 {
+		v.Offloaded = 1 // tells the programs that conntrack tolerates missing packets
 		err = p.kernel.SallyFlows.Update(k, v, ebpf.UpdateExist)
 	}
 	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {

@@ -47,43 +47,43 @@ func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 // A seal is a checksum over some fields and the entry's key. The kernel may reuse a map element for another key while a BPF
 // program still reads it. The seal shows that the fields were written for the key that the program has looked up.
 type flow struct {
-	LeaseUntil       uint64   // end of the lease for the pod's packets (until)
-	Far, Near        [16]byte // the tunnel's endpoints (ends)
-	EndsSeal         uint64   // seal of RemoteEnd and LocalEnd (ends_seal)
-	SlowPackets      uint32   // packets that netfilter saw before Offloaded was set (slow)
-	Open             uint32   // 1: the connection is on the fast path (open)
-	Interface        uint32   // the pod's host-side interface; 0 until its first packet
-	Ethernet         [14]byte // header for packets to the pod
-	_                [6]byte
-	PodSeal          uint64    // seal of Interface and Ethernet (home_seal)
-	ReplyLeaseUntil  uint64    // end of the lease for replies (home_until)
-	TunnelLeaseUntil uint64    // end of the lease for the encapsulated packets (wire_until)
-	Acked            [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
-	Out, In          hop       // TOS, TTL and priority of the pod's packets, and of the replies
-	MaxSize          uint32    // the largest packet that the lease for the pod's packets allows (largest)
-	TunnelMaxSize    uint32    // the same for the encapsulated packets (wire_largest)
+	LeaseUntil          uint64   // end of the lease for the pod's packets (until)
+	RemoteEnd, LocalEnd [16]byte // the tunnel's endpoints (ends)
+	EndsSeal            uint64   // seal of RemoteEnd and LocalEnd (ends_seal)
+	SlowPackets         uint32   // packets that netfilter saw before Offloaded was set (slow)
+	Offloaded           uint32   // 1: the connection is on the fast path (open)
+	Interface           uint32   // the pod's host-side interface; 0 until its first packet
+	Ethernet            [14]byte // header for packets to the pod
+	_                   [6]byte
+	PodSeal             uint64    // seal of Interface and Ethernet (home_seal)
+	ReplyLeaseUntil     uint64    // end of the lease for replies (home_until)
+	TunnelLeaseUntil    uint64    // end of the lease for the encapsulated packets (wire_until)
+	Acked               [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
+	Out, In             hop       // TOS, TTL and priority of the pod's packets, and of the replies
+	MaxSize             uint32    // the largest packet that the lease for the pod's packets allows (largest)
+	TunnelMaxSize       uint32    // the same for the encapsulated packets (wire_largest)
 }
 
 // half is the state of one direction of a connection on a gateway. It mirrors struct half of gateway.c.
 type half struct {
-	LeaseUntil      uint64   // end of the lease (until)
-	Far, Near, Addr [16]byte // the tunnel's endpoints (ends), and the address that NAT writes
-	Port            [2]byte  // the port that NAT writes
-	ChecksumDelta   uint16   // what writing Addr adds to a checksum
-	VIP             uint32   // into the LeaseMap, which says until when this gateway holds each VIP (vip)
-	Counter         uint32   // index of the traffic counter
-	Interface       uint32   // egress interface towards the partner
-	SlowPackets     uint32   // packets that netfilter saw (slow)
-	Open            uint32   // 1: the connection is on the fast path (open)
-	Seal            uint64   // see ofHalf
-	Acked           uint32   // TCP acknowledgement number
-	MaxSize         uint32   // the largest packet that the lease allows (largest)
-	Hop             hop
+	LeaseUntil                uint64   // end of the lease (until)
+	RemoteEnd, LocalEnd, Addr [16]byte // the tunnel's endpoints (ends), and the address that NAT writes
+	Port                      [2]byte  // the port that NAT writes
+	ChecksumDelta             uint16   // what writing Addr adds to a checksum
+	VIPIndex                  uint32   // into the LeaseMap, which says until when this gateway holds each VIP (vip)
+	Counter                   uint32   // index of the traffic counter
+	Interface                 uint32   // egress interface towards the partner
+	SlowPackets               uint32   // packets that netfilter saw (slow)
+	Offloaded                 uint32   // 1: the connection is on the fast path (open)
+	Seal                      uint64   // see ofHalf
+	Acked                     uint32   // TCP acknowledgement number
+	MaxSize                   uint32   // the largest packet that the lease allows (largest)
+	Hop                       hop
 }
 
 // vipAtEndpoint is the map's value for a local tunnel endpoint: the VIP that it belongs to, and the interface on which nodes
 // reach it (0: any underlay interface). It mirrors struct inside of gateway.c.
-type inside struct{ VIP, Interface uint32 }
+type vipAtEndpoint struct{ VIPIndex, Interface uint32 }
 
 // hop records the TOS, TTL and priority that the slow path saw for one direction of a flow. It mirrors struct hop of hop.h.
 type hop struct {

@@ -155,7 +155,7 @@ ip rule add blackhole iif sally0`
 	far.put(packet(change{}), 0)
 	home.next()
 	var learned flow
-	if err := p.kernel.SallyFlows.Lookup(aFlow, &learned); err != nil || learned.Far != theVIP.As16() || learned.LeaseUntil == 0 {
+	if err := p.kernel.SallyFlows.Lookup(aFlow, &learned); err != nil || learned.RemoteEnd != theVIP.As16() || learned.LeaseUntil == 0 {
 		t.Fatalf("the slow path's packet left %+v, %v", learned, err)
 	}
 	p.put(t, aFlow, pod, func(*flow) {})

@@ -24,8 +24,8 @@ func TestAPodWithOthersProgramsTakesTheSlowPath(t *testing.T) {
 				if err := p.Apply(state(pod)); err != nil {
 					t.Fatal(err)
 				}
-				if n, err := p.Flows(); err != nil || n != want || (p.pods[pod] != nil) != (want > 0) {
-					t.Errorf("%d flows go beside netfilter, %v, want %d; attached: %v", n, err, want, p.pods[pod])
+				if n, err := p.Flows(); err != nil || n != want || (p.podLinks[pod] != nil) != (want > 0) {
+					t.Errorf("%d flows go beside netfilter, %v, want %d; attached: %v", n, err, want, p.podLinks[pod])
 				}
 			}
 			beside(1)

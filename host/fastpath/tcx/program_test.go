@@ -118,7 +118,7 @@ func state(pod int) State {
 func (p *NodePath) put(t *testing.T, k key, pod int, change func(*flow)) {
 	t.Helper()
 	f := flow{
-		LeaseUntil: 1 << 62, Far: theVIP.As16(), Near: nodeIP.As16(), Interface: uint32(pod), Open: 1,
+		LeaseUntil: 1 << 62, RemoteEnd: theVIP.As16(), LocalEnd: nodeIP.As16(), Interface: uint32(pod), Offloaded: 1,
 		ReplyLeaseUntil: 1 << 62, TunnelLeaseUntil: 1 << 62, MaxSize: 1 << 16, TunnelMaxSize: 1 << 16,
 	}
 	f.Ethernet = [14]byte(append(append(slices.Clone(podMAC), hostMAC...), 8, 0))
@@ -181,7 +181,7 @@ func (p *NodePath) through(t *testing.T, frame []byte, from int) (verdict int32,
 	binary.NativeEndian.PutUint32(ctx[40:], uint32(from)) // ifindex
 	out = make([]byte, 2048)
 	opts := ebpf.RunOptions{Data: frame, DataOut: out, Context: ctx}
-	code, err := p.pod.out.Run(&opts)
+	code, err := p.podPrograms.out.Run(&opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func TestWhatGoesBesideNetfilter(t *testing.T) {
 		{"larger than the lease", change{}, func(f *flow) { f.MaxSize = 27 }, false},
 		{"larger than the underlay's lease", change{}, func(f *flow) { f.TunnelMaxSize = 27 }, false},
 		{"an expired flow", change{}, func(f *flow) { f.LeaseUntil = 1 }, false},
-		{"one that tracking would judge", change{}, func(f *flow) { f.Open = 0 }, false},
+		{"one that tracking would judge", change{}, func(f *flow) { f.Offloaded = 0 }, false},
 		{"another interface's", change{}, func(f *flow) { f.Interface++ }, false},
 		{"one not seen here", change{}, func(f *flow) { f.Interface = 0 }, false},
 	} {
@@ -375,7 +375,7 @@ func TestFlowsAreCounted(t *testing.T) {
 		p.put(t, k, pod, func(*flow) {})
 	}
 	for i, old := range []func(*flow){
-		func(f *flow) { f.LeaseUntil = 1 }, func(f *flow) { f.Open = 0 }, func(f *flow) { f.Interface = 0 },
+		func(f *flow) { f.LeaseUntil = 1 }, func(f *flow) { f.Offloaded = 0 }, func(f *flow) { f.Interface = 0 },
 	} {
 		k := aFlow
 		k.Protocol = uint32(i)

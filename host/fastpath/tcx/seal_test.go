@@ -45,10 +45,10 @@ func TestWhatIsHalfAnothersIsNotUsed(t *testing.T) {
 		"the sum":     func(o *half, h *half) { o.ChecksumDelta++; h.ChecksumDelta++ },
 		"the counter": func(o *half, h *half) { o.Counter++; h.Counter++ },
 		"the VIP": func(o *half, h *half) {
-			o.Counter, o.VIP, h.Counter, h.VIP = o.VIP, o.Counter, h.VIP, h.Counter
+			o.Counter, o.VIPIndex, h.Counter, h.VIPIndex = o.VIPIndex, o.Counter, h.VIPIndex, h.Counter
 		},
-		"the far end":    func(o *half, h *half) { o.Seal++; h.Far[15]++ },
-		"the near end":   func(o *half, h *half) { o.Seal--; h.Near[15]++ },
+		"the far end":    func(o *half, h *half) { o.Seal++; h.RemoteEnd[15]++ },
+		"the near end":   func(o *half, h *half) { o.Seal--; h.LocalEnd[15]++ },
 		"an exchange":    func(o *half, h *half) { o.Port[0]++; o.Port[1]--; h.Port[0]++; h.Port[1]-- },
 		"another's seal": func(o *half, h *half) { o.Seal, h.Seal = h.Seal, o.Seal },
 	} {
@@ -138,8 +138,8 @@ func TestAFlowThatIsHalfAnothersIsNotUsed(t *testing.T) {
 		out, in bool
 	}{
 		{"nothing", func(*flow) {}, true, true},
-		{"the far end", func(f *flow) { f.Far[15]++ }, false, true},
-		{"the near end", func(f *flow) { f.Near[15]++ }, false, true},
+		{"the far end", func(f *flow) { f.RemoteEnd[15]++ }, false, true},
+		{"the near end", func(f *flow) { f.LocalEnd[15]++ }, false, true},
 		{"the interface", func(f *flow) { f.Interface++ }, false, false},
 		{"the frame's first half", func(f *flow) { f.Ethernet[0]++ }, true, false},
 		{"the frame's second half", func(f *flow) { f.Ethernet[11]++ }, true, false},

@@ -22,19 +22,19 @@ type LocalRedirect struct {
 	kernel turnObjects // the loaded program and its maps
 	link   *attachment
 	leases *LeaseMap // the program redirects a VIP's packets only while its lease lasts
-	vips   map[netip.Addr]End
+	vips   map[netip.Addr]VIPEndpoint
 }
 
 // VIPEndpoint is a VIP's tunnel endpoint. TunnelAddr is the address to which nodes send their tunnel packets for the VIP. Mark is
 // the fwmark of its packets, within OpenLocalRedirect's mask.
-type End struct {
-	Inside netip.Addr
-	Mark   uint32
+type VIPEndpoint struct {
+	TunnelAddr netip.Addr
+	Mark       uint32
 }
 
 // endpointEntry is the value in the program's map of this host's tunnel endpoints. It mirrors struct end of turn.c. LeaseIndex
 // (vip in C) is the index of the VIP's lease in the LeaseMap, or neverExpires for an address of the host itself.
-type end struct {
+type endpointEntry struct {
 	LeaseIndex, Mark uint32
 }
 
@@ -42,7 +42,7 @@ type end struct {
 const maxHostAddrs = 1 << 14
 
 // OpenLocalRedirect loads the program and attaches it to the tunnel device. mask has Sallyport's bits of the fwmark.
-func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases *LeaseMap) (_ *LocalRedirect, err error) {
+func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]VIPEndpoint, leases *LeaseMap) (_ *LocalRedirect, err error) {
 	t := &LocalRedirect{device: device, leases: leases, vips: vips}
 	defer func() {
 		if err != nil {
@@ -70,11 +70,11 @@ func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]End, leases 
 // Apply gives the program the tunnel endpoints on this host: those of the VIPs, and the host's own addresses. If the program has
 // been detached, Apply attaches it again.
 func (t *LocalRedirect) Apply() error {
-	ends, err := listwatch.RetryDump(func() (map[[16]byte]end, error) {
-		ends := map[[16]byte]end{}
+	ends, err := listwatch.RetryDump(func() (map[[16]byte]endpointEntry, error) {
+		ends := map[[16]byte]endpointEntry{}
 		return ends, eachAddress(unix.AF_UNSPEC, func(a rtnetlink.Address) {
 			if a.Addr.Unmap().IsGlobalUnicast() {
-				ends[a.Addr.As16()] = end{LeaseIndex: neverExpires}
+				ends[a.Addr.As16()] = endpointEntry{LeaseIndex: neverExpires}
 			}
 		})
 	})
@@ -82,7 +82,7 @@ func (t *LocalRedirect) Apply() error {
 		return fmt.Errorf("list addresses: %w", err)
 	}
 	for vip, v := range t.vips {
-		ends[v.Inside.As16()] = end{LeaseIndex: t.leases.indexOf[vip], Mark: v.Mark}
+		ends[v.TunnelAddr.As16()] = endpointEntry{LeaseIndex: t.leases.indexOf[vip], Mark: v.Mark}
 	}
 	_, err = bpf.SyncMap(t.kernel.SallyEnds, ends, "tunnel ends")
 	return errors.Join(err, restoreAll(t.link))

@@ -39,7 +39,7 @@ func TestWhatAHostWouldTunnelToItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	pass := passFor(t, podsNode, theVIP)
-	turn, err := OpenLocalRedirect(device.Index, 0x1f00, map[netip.Addr]End{theVIP: {Inside: theVIP, Mark: 0x300}, podsNode: {Inside: podsNode, Mark: 0x400}}, pass)
+	turn, err := OpenLocalRedirect(device.Index, 0x1f00, map[netip.Addr]VIPEndpoint{theVIP: {TunnelAddr: theVIP, Mark: 0x300}, podsNode: {TunnelAddr: podsNode, Mark: 0x400}}, pass)
 	opened(t, err)
 	t.Cleanup(func() { _ = turn.Close() })
 	far := tapped(t, "far")

@@ -221,10 +221,10 @@ func TestOnlyOpenFlowsGetALeaseForReplies(t *testing.T) {
 	}})
 	copy(reply[ether+ipv4:], append(aFlow.DstPort[:], aFlow.SrcPort[:]...))
 	for open := range uint32(2) {
-		p.put(t, overTCP, pod, func(f *flow) { f.Open, f.ReplyLeaseUntil, f.In.TTL = open, 0, 65 })
+		p.put(t, overTCP, pod, func(f *flow) { f.Offloaded, f.ReplyLeaseUntil, f.In.TTL = open, 0, 65 })
 		ctx := make([]byte, 192)
 		binary.NativeEndian.PutUint32(ctx[40:], uint32(pod))
-		_, err := p.pod.in.Run(&ebpf.RunOptions{Data: reply, Context: ctx})
+		_, err := p.podPrograms.in.Run(&ebpf.RunOptions{Data: reply, Context: ctx})
 		var f flow
 		if err := errors.Join(err, p.kernel.SallyFlows.Lookup(overTCP, &f)); err != nil || (f.ReplyLeaseUntil != 0) != (open == 1) {
 			t.Errorf("open %d: a lease until %d, %v", open, f.ReplyLeaseUntil, err)

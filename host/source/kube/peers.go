@@ -69,7 +69,7 @@ func (p *Peers) NextIsStopped(self string) bool {
 
 // Run calls set with the addresses that an earlier run saved, and then whenever they change, until the context ends.
 func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
-	last, err := p.saved()
+	last, err := p.loadSaved()
 	if err != nil {
 		p.log.Error("the saved gateway addresses cannot be used, waiting for the API server", "error", err)
 	}
@@ -151,7 +151,7 @@ func hostOf(obj any) ([]netip.Addr, field.ErrorList) {
 	return []netip.Addr{addr.Unmap()}, nil
 }
 
-func (p *Peers) saved() ([]netip.Addr, error) {
+func (p *Peers) loadSaved() ([]netip.Addr, error) {
 	text, err := safefile.Read(p.file, savedview.MaxSize) // the second argument limits the file's size
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -60,7 +60,7 @@ type Source struct {
 // gateway.
 func NewSource(client *Client, node string) *Source {
 	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
-	shared := objects.NewIntern() // keeps one copy of the strings and labels that pods have in common
+	interned := objects.NewIntern() // keeps one copy of the strings and labels that pods have in common
 	s.routes = newTable(v1alpha1.Kind, s.changed, func(obj any) (cluster.Route, field.ErrorList) {
 		r := obj.(*v1alpha1.EgressRoute)
 		route, errs := objects.Route(r)
@@ -71,7 +71,7 @@ func NewSource(client *Client, node string) *Source {
 	})
 	s.pods = newTable("Pod", s.changed, func(obj any) (cluster.Pod, field.ErrorList) {
 		p, errs := objects.Pod(obj.(*corev1.Pod))
-		shared.Pod(&p)
+		interned.Pod(&p)
 		return p, errs
 	})
 	s.namespaces = newTable("Namespace", s.changed, func(obj any) (cluster.Namespace, field.ErrorList) {
@@ -92,10 +92,10 @@ func NewSource(client *Client, node string) *Source {
 // NewProxySource returns a source for `sallyport proxy`, which runs in the namespace. It reads only what the proxy's service
 // account may read: that namespace, routes and nodes. If withClientPods is true, it also reads all other namespaces, and all
 // pods.
-func NewProxySource(client *Client, namespace string, clients bool) *Source {
+func NewProxySource(client *Client, namespace string, withClientPods bool) *Source {
 	s := NewSource(client, "none") // not "", which would stand for a gateway
-	s.callbackServices, s.readsAllPods = nil, clients
-	if !clients {
+	s.callbackServices, s.readsAllPods = nil, withClientPods
+	if !withClientPods {
 		s.onlyNamespace = &namespace
 	}
 	return s

@@ -25,9 +25,9 @@ type watchErrors struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
 
-	mu      sync.Mutex
-	current map[string]cluster.Problem
-	failing map[string]failures
+	mu              sync.Mutex
+	problemByWatch  map[string]cluster.Problem
+	failuresByWatch map[string]failures
 }
 
 // failures is an unbroken series of a watch's errors. All of them show the same fault of this gateway (see faultOf).
@@ -41,7 +41,7 @@ type failures struct {
 var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
 func newWatchErrors(server string, log *slog.Logger) *watchErrors {
-	return &watchErrors{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
+	return &watchErrors{server: server, log: log, problemByWatch: map[string]cluster.Problem{}, failuresByWatch: map[string]failures{}}
 }
 
 // addError records that the watch named watchKey failed with err.
@@ -70,12 +70,12 @@ func faultOf(err error) cluster.Faults {
 func (t *watchErrors) noteFailure(watchKey string, fault cluster.Faults) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	series := t.failing[watchKey]
+	series := t.failuresByWatch[watchKey]
 	if series.fault != fault {
 		series = failures{fault: fault, first: time.Now()}
 	}
 	series.last = time.Now()
-	t.failing[watchKey] = series
+	t.failuresByWatch[watchKey] = series
 }
 
 // add sets a watch's problem, and logs it unless a watch has the same one already.
@@ -83,10 +83,10 @@ func (t *watchErrors) add(watchKey string, p cluster.Problem) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	logged := false
-	for _, other := range t.current {
+	for _, other := range t.problemByWatch {
 		logged = logged || other == p
 	}
-	t.current[watchKey] = p
+	t.problemByWatch[watchKey] = p
 	if !logged {
 		t.log.Error("cannot read a resource from the API server", "object", p.Object, "message", p.Message)
 	}
@@ -96,13 +96,13 @@ func (t *watchErrors) add(watchKey string, p cluster.Problem) {
 func (t *watchErrors) clear(watchKey string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, was := t.current[watchKey]
-	delete(t.current, watchKey)
-	delete(t.failing, watchKey)
+	p, was := t.problemByWatch[watchKey]
+	delete(t.problemByWatch, watchKey)
+	delete(t.failuresByWatch, watchKey)
 	if !was {
 		return
 	}
-	for _, other := range t.current {
+	for _, other := range t.problemByWatch {
 		if other == p {
 			return
 		}
@@ -116,14 +116,14 @@ func (t *watchErrors) problems() []cluster.Problem {
 	// lasting has the faults that have lasted for impairsAfter on any watch. They count for all watches that have them, so that
 	// those watches' problems are equal, and SortProblems merges them.
 	var lasting cluster.Faults
-	for _, series := range t.failing {
+	for _, series := range t.failuresByWatch {
 		if series.last.Sub(series.first) >= impairsAfter[series.fault] {
 			lasting |= series.fault
 		}
 	}
-	problems := make([]cluster.Problem, 0, len(t.current))
-	for watchKey, p := range t.current {
-		p.Harm = (t.failing[watchKey].fault & lasting).OfAll() // harms all VIPs; the zero Harm if the fault has not lasted
+	problems := make([]cluster.Problem, 0, len(t.problemByWatch))
+	for watchKey, p := range t.problemByWatch {
+		p.Harm = (t.failuresByWatch[watchKey].fault & lasting).OfAll() // harms all VIPs; the zero Harm if the fault has not lasted
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)

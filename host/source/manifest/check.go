@@ -62,15 +62,15 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	// each file of a --source directory to that directory, and is empty if there is none.
 	r.clusterOf = func(file string) string { return cmp.Or(r.sources[file], filepath.Dir(file)) }
 	snap := r.snapshot().WithBlocks(g.Blocks)
-	overLimit := cluster.TooManyWildcards(snap)
-	notes := except(cluster.Notes(snap), overLimit)
+	wildcardProblems := cluster.TooManyWildcards(snap)
+	notes := except(cluster.Notes(snap), wildcardProblems)
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
 	// The problems of single files and objects are kept apart, so that they can be listed first.
 	readProblems := snap.Problems
 	snap.Problems = nil
-	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
+	found := slices.Concat(g.buildProblems(snap), wildcardProblems, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
 	// If two directories have the same object, readProblems has a note. Drop that note if the files have no Node, or if one
 	// directory is a --source directory by itself. Otherwise the user may mean the directories as parts of one --source
@@ -138,11 +138,11 @@ func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
 }
 
 // buildProblems returns the Problems that these gateways would find in the Snapshot.
-func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
+func (g Gateways) buildProblems(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Guessed && g.VIPs != nil {
 		// A problem that disappears without the guessed VIPs is only a note.
-		definiteProblems := setOf(Gateways{}.build(snap))
+		definiteProblems := setOf(Gateways{}.buildProblems(snap))
 		for i, p := range found {
 			found[i].Note = p.Note || !definiteProblems[p]
 		}

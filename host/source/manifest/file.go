@@ -16,30 +16,30 @@ import (
 
 // stamp is the result of stat(2) that shows whether a file has changed, without reading it.
 type stamp struct {
-	size     int64
-	inode    uint64
-	modified int64
-	changed  int64 // unlike mtime, it cannot be set back
-	unknown  bool  // stat failed
+	size    int64
+	inode   uint64
+	mtime   int64
+	ctime   int64 // unlike mtime, it cannot be set back
+	unknown bool  // stat failed
 }
 
 func stampOf(info fs.FileInfo, err error) stamp {
 	if err != nil {
 		return stamp{unknown: true}
 	}
-	st := stamp{size: info.Size(), modified: info.ModTime().UnixNano()}
-	st.inode, st.changed = inodeOf(info)
+	st := stamp{size: info.Size(), mtime: info.ModTime().UnixNano()}
+	st.inode, st.ctime = inodeOf(info)
 	return st
 }
 
 // fileState is what the polls remember of one file.
 type fileState struct {
-	last      stamp     // the stamp at the last poll
-	since     time.Time // when the stamp last changed
-	polls     int       // how many polls found it waiting to be read
-	read      stamp     // the stamp when the file was last read
-	hash      uint64    // of what was read
-	readError string    // why it could not be read
+	lastStamp      stamp     // the stamp at the last poll
+	stampChangedAt time.Time // when the stamp last changed
+	waitingPolls   int       // how many polls found it waiting to be read
+	readStamp      stamp     // the stamp when the file was last read
+	hash           uint64    // of what was read
+	readError      string    // why it could not be read
 }
 
 var seed = maphash.MakeSeed()
@@ -59,32 +59,32 @@ func (s *Source) pollFile(path string, now time.Time) {
 		f = &fileState{}
 		s.states[path] = f
 	}
-	if current == f.read && f.readError == "" {
+	if current == f.readStamp && f.readError == "" {
 		delete(s.waiting, path)
 		return
 	}
-	unchanged := current == f.last
+	unchanged := current == f.lastStamp
 	if !unchanged {
-		f.last, f.since = current, now
+		f.lastStamp, f.stampChangedAt = current, now
 	}
 	if !s.waiting[path] {
-		f.polls = 0
+		f.waitingPolls = 0
 	}
 	s.waiting[path] = true
 	// If the file has changed since the last poll, wait for the next one, because its writer may not be done. There are two
 	// exceptions:
 	//   - It has already waited for fullScanEvery polls, because it changes all the time. It is read when nobody is writing it.
 	//   - Its last change is older than pollEvery. It is read at once, so that a starting gateway gets the cluster state early.
-	if f.polls++; !unchanged && f.polls < fullScanEvery && now.UnixNano()-max(current.modified, current.changed) < int64(s.pollEvery) {
+	if f.waitingPolls++; !unchanged && f.waitingPolls < fullScanEvery && now.UnixNano()-max(current.mtime, current.ctime) < int64(s.pollEvery) {
 		return
 	}
-	text, err := readWhole(path, unchanged, now.Sub(f.since) >= s.writerTimeout)
+	text, err := readWhole(path, unchanged, now.Sub(f.stampChangedAt) >= s.writerTimeout)
 	// Try again at the next poll if a writer has the file open, or if the file has changed during the read.
 	if errors.Is(err, errWriting) || unchanged && stampOf(os.Stat(path)) != current {
 		return
 	}
 	delete(s.waiting, path)
-	f.read = current
+	f.readStamp = current
 	s.update(path, f, text, err)
 }
 

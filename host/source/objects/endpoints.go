@@ -122,7 +122,7 @@ func slicesOf(callbackService []CallbackService, endpoints []Endpoints) [][]Endp
 // Services returns the Services with each port's pods filled in from the endpoints, and a Problem for each part of a
 // Service that is ignored.
 func Services(callbackService []CallbackService, endpoints []Endpoints) (services []cluster.Service, problems []cluster.Problem) {
-	for i, own := range slicesOf(callbackService, endpoints) {
+	for i, ownSlices := range slicesOf(callbackService, endpoints) {
 		c := callbackService[i]
 		report := func(field string, reason cluster.Reason, message string) {
 			problems = append(problems, cluster.Problem{
@@ -135,18 +135,18 @@ func Services(callbackService []CallbackService, endpoints []Endpoints) (service
 		for _, err := range c.Ignored {
 			report(err.Field, cluster.Invalid, Detail(err))
 		}
-		if len(own) > MostSlices {
-			truncated("spec", "has %d EndpointSlices, and only the first %d by name are used: put more endpoints into each", len(own), MostSlices)
-			own = own[:MostSlices]
+		if len(ownSlices) > MostSlices {
+			truncated("spec", "has %d EndpointSlices, and only the first %d by name are used: put more endpoints into each", len(ownSlices), MostSlices)
+			ownSlices = ownSlices[:MostSlices]
 		}
 		limit := MostEndpoints
 		if c.Affinity != 0 {
 			limit = MostAffinityEndpoints
 		}
-		most := max(1, limit/max(1, len(c.Ports)))
-		s, cut := c.withPods(own, most)
+		maxPods := max(1, limit/max(1, len(c.Ports)))
+		s, cut := c.withPods(ownSlices, maxPods)
 		if cut {
-			truncated("spec.ports", "ports times pods exceed %d, so each port uses only the %d lowest pod addresses: use fewer ports or pods, or several Services", limit, most)
+			truncated("spec.ports", "ports times pods exceed %d, so each port uses only the %d lowest pod addresses: use fewer ports or pods, or several Services", limit, maxPods)
 		}
 		services = append(services, s)
 	}
@@ -156,11 +156,11 @@ func Services(callbackService []CallbackService, endpoints []Endpoints) (service
 // withPods returns the Service with the pods of its EndpointSlices. Each port gets up to maxPods pods in each address family,
 // and cut reports whether there were more. If a port has no ready pod in a family, it gets the terminating pods that still serve,
 // as with kube-proxy.
-func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service, cut bool) {
+func (c CallbackService) withPods(ownSlices []Endpoints, maxPods int) (s cluster.Service, cut bool) {
 	s = c.Service
 	s.Ports = slices.Clone(s.Ports)
-	targets := make([]map[portName]uint16, len(own)) // for each slice, the pods' port number by Service port
-	for i, e := range own {
+	targets := make([]map[portName]uint16, len(ownSlices)) // for each slice, the pods' port number by Service port
+	for i, e := range ownSlices {
 		targets[i] = make(map[portName]uint16, len(e.Ports))
 		for _, p := range e.Ports {
 			targets[i][p.portName] = p.Port
@@ -170,10 +170,10 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 		p := &s.Ports[i] // its name is c.names[i]
 		for _, v6 := range []bool{false, true} {
 			var ready, draining []netip.AddrPort
-			for j, e := range own {
+			for j, e := range ownSlices {
 				if port, has := targets[j][portName{c.names[i], p.Protocol}]; has {
 					// Take one pod more than maxPods, to see whether the list is cut.
-					ready, draining = appendFamily(ready, e.Addrs, v6, port, most+1), appendFamily(draining, e.Draining, v6, port, most+1)
+					ready, draining = appendFamily(ready, e.Addrs, v6, port, maxPods+1), appendFamily(draining, e.Draining, v6, port, maxPods+1)
 				}
 			}
 			if len(ready) == 0 {
@@ -181,20 +181,20 @@ func (c CallbackService) withPods(own []Endpoints, most int) (s cluster.Service,
 			}
 			slices.SortFunc(ready, netip.AddrPort.Compare)
 			ready = slices.Compact(ready)
-			p.Pods, cut = append(p.Pods, ready[:min(most, len(ready))]...), cut || len(ready) > most
+			p.Pods, cut = append(p.Pods, ready[:min(maxPods, len(ready))]...), cut || len(ready) > maxPods
 		}
 	}
 	return s, cut
 }
 
 // appendFamily appends up to maxPods addresses of one family from a sorted list, each with the port.
-func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16, most int) []netip.AddrPort {
+func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16, maxPods int) []netip.AddrPort {
 	split, _ := slices.BinarySearchFunc(sorted, netip.IPv6Unspecified(), netip.Addr.Compare)
 	family := sorted[:split]
 	if v6 {
 		family = sorted[split:]
 	}
-	for _, a := range family[:min(most, len(family))] {
+	for _, a := range family[:min(maxPods, len(family))] {
 		to = append(to, netip.AddrPortFrom(a, port))
 	}
 	return to
@@ -213,12 +213,12 @@ func SliceProblems(callbackService []CallbackService, endpoints []Endpoints) (pr
 			report(e, "metadata.labels", "the EndpointSlice belongs to no Service: add the label "+discoveryv1.LabelServiceName+" with the Service's name")
 		}
 	}
-	for i, own := range slicesOf(callbackService, endpoints) {
+	for i, ownSlices := range slicesOf(callbackService, endpoints) {
 		c, has := callbackService[i], map[portName]bool{}
 		for j, p := range c.Ports {
 			has[portName{c.names[j], p.Protocol}] = true
 		}
-		for _, e := range own {
+		for _, e := range ownSlices {
 			errs := slices.Clone(e.Ignored)
 			if len(e.Ports) == 0 && len(errs) == 0 && len(e.Addrs) > 0 {
 				errs = append(errs, field.Required(field.NewPath("ports"), "the endpoints get no connections: list the Service's ports by name, each with the port that the pods listen on"))

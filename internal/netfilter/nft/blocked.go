@@ -13,7 +13,7 @@ import (
 // "daddr ADDRESS iifname != BRIDGE drop". Docker 28.2 and later write one for each container. It runs before conntrack,
 // so it drops replies too.
 func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
-	type exception struct {
+	type acceptRule struct {
 		at chainID
 		to netip.Addr
 	}
@@ -22,15 +22,15 @@ func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
 		err := retryInterrupted(func() error {
 			// accepted has the rules seen so far that accept packets from the device, by chain and destination address. A rule
 			// without an address accepts all destinations.
-			trusted := map[exception]bool{}
+			accepted := map[acceptRule]bool{}
 			return everyRule(f, func(at chainID, expressions string) error {
 				if !strings.HasSuffix(at.chain, "PREROUTING") {
 					return nil
 				}
 				switch r := accessRuleOf(f, expressions); {
 				case r.in == device && r.verdict == verdictAccept:
-					trusted[exception{at, r.to}] = true
-				case trusted[exception{at, r.to}] || trusted[exception{at: at}]: // an earlier rule has accepted these packets
+					accepted[acceptRule{at, r.to}] = true
+				case accepted[acceptRule{at, r.to}] || accepted[acceptRule{at: at}]: // an earlier rule has accepted these packets
 				case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
 					blocked[r.to] = true
 				}

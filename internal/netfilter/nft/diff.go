@@ -20,13 +20,13 @@ type change struct {
 // difference returns the change that turns have into w. If the table has to be created, it gets the flags.
 func difference(t wire.Table, w *wantedTable, have *kernelTable, flags uint32) *change {
 	d := &change{tx: &wire.Transaction{}, table: t}
-	d.fill(w, have, flags)
+	d.addOperations(w, have, flags)
 	return d
 }
 
 // addOperations adds the operations that turn have into w. If have.exists is false, the table is created. have.counters may still
 // have values then, and the new counters start from them.
-func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
+func (d *change) addOperations(w *wantedTable, have *kernelTable, flags uint32) {
 	tx, counters := d.tx, have.counters
 	if !have.exists {
 		tx.AddTable(d.table, flags)
@@ -51,10 +51,10 @@ func (d *change) fill(w *wantedTable, have *kernelTable, flags uint32) {
 		if _, exists := have.sets[name]; !exists {
 			tx.AddSet(d.table, set)
 		}
-		d.elements(set, w.sets[name].elements, have.elements[name])
+		d.syncElements(set, w.sets[name].elements, have.elements[name])
 	}
 	for _, c := range w.chains {
-		d.rules(c, have)
+		d.syncRules(c, have)
 	}
 	// Delete the unwanted objects last, each only after those that refer to it:
 	//   - the rules of stale chains, which refer to sets and maps;
@@ -106,7 +106,7 @@ const manyRanges = 512
 
 // syncElements brings one set up to date. Removals come first, for two reasons. A new interval may overlap the one that it
 // replaces, and the value of a map's element cannot be changed in place.
-func (d *change) elements(set wire.Set, want, have elements) {
+func (d *change) syncElements(set wire.Set, want, have elements) {
 	if set.Dynamic { // the rules fill such a set themselves
 		return
 	}
@@ -134,13 +134,13 @@ func (e elements) onWire() []wire.Element {
 
 // matchesKernel reports whether the kernel's chain has exactly these rules. It compares their comments, each of which begins with
 // a digest of its rule.
-func (c wantedChain) isIn(have *kernelTable) bool {
+func (c wantedChain) matchesKernel(have *kernelTable) bool {
 	return slices.EqualFunc(c.rules, have.rules[c.name], func(want kernelRule, comment string) bool { return want.comment == comment })
 }
 
 // syncRules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
-func (d *change) rules(c wantedChain, have *kernelTable) {
-	if c.isIn(have) {
+func (d *change) syncRules(c wantedChain, have *kernelTable) {
+	if c.matchesKernel(have) {
 		return
 	}
 	d.chains++

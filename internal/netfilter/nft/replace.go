@@ -36,7 +36,7 @@ func (a *Applier) replace(m *mirror, want *wantedTable, flags uint32) (d *change
 	}
 	d = &change{tx: &wire.Transaction{}, table: m.table}
 	d.tx.DeleteTable(m.table)
-	d.fill(want, &kernelTable{counters: counters}, flags)
+	d.addOperations(want, &kernelTable{counters: counters}, flags)
 	return d, a.commit(m.conn, d.tx)
 }
 

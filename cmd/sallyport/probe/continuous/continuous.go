@@ -72,18 +72,18 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	}
 	if kept != nil {
 		clients.Go(func() {
-			err := kept.run(ctx, func() { report(func() { t.recordReply(t.kept, time.Now()) }) })
+			err := kept.run(ctx, func() { report(func() { t.recordReply(t.longLived, time.Now()) }) })
 			if ctx.Err() == nil {
-				report(func() { t.recordFailure(t.kept, err, time.Now()) })
+				report(func() { t.recordFailure(t.longLived, err, time.Now()) })
 			}
 		})
 	}
 	if c.UDP {
-		t.flow = &stream{name: "the UDP flow", interval: interval, last: time.Now()}
+		t.udpFlow = &stream{name: "the UDP flow", interval: interval, lastReply: time.Now()}
 		clients.Go(func() {
 			err := keepFlow(ctx, c.To, func(seen netip.Addr) { report(func() { t.recordUDPReply(seen, time.Now()) }) })
 			if ctx.Err() == nil {
-				report(func() { t.recordFailure(t.flow, err, time.Now()) })
+				report(func() { t.recordFailure(t.udpFlow, err, time.Now()) })
 			}
 		})
 	}
@@ -116,9 +116,9 @@ func (t *tally) begin(ctx context.Context, first connectResult) (kept *keptConn,
 		return nil, err
 	}
 	now := time.Now()
-	t.newConns = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
+	t.newConns = &stream{name: "new connections", interval: interval, lastReply: now, longestGap: first.took}
 	if kept != nil {
-		t.kept = &stream{name: "the kept connection", interval: interval, last: now, longest: kept.took}
+		t.longLived = &stream{name: "the kept connection", interval: interval, lastReply: now, longestGap: kept.took}
 		t.emit(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
 		t.countSource(kept.seen, now)
 	} else {

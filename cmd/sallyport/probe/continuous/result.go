@@ -57,10 +57,10 @@ func (t *tally) result(now time.Time) Result {
 		// minReportedGap is enough, because nobody knows how long it would have lasted.
 		case ongoing > t.MaxGap || (ongoing >= minReportedGap && !t.finished(now)):
 			fail("%s got no reply in the last %.1f s", s.name, ongoing.Seconds())
-		case s.longest > t.MaxGap:
-			fail("%s had a gap of %.1f s, above --max-gap %v", s.name, s.longest.Seconds(), t.MaxGap)
+		case s.longestGap > t.MaxGap:
+			fail("%s had a gap of %.1f s, above --max-gap %v", s.name, s.longestGap.Seconds(), t.MaxGap)
 		}
-		return max(ongoing, s.longest).Round(time.Millisecond).Seconds()
+		return max(ongoing, s.longestGap).Round(time.Millisecond).Seconds()
 	}
 	for _, source := range slices.SortedFunc(maps.Keys(t.sources), netip.Addr.Compare) {
 		if len(t.Expect) > 0 && !slices.Contains(t.Expect, source) {
@@ -83,7 +83,7 @@ func (t *tally) result(now time.Time) Result {
 		}
 		return &LongLived{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
 	}
-	r.LongLived, r.UDP = judgeLongLived(t.kept), judgeLongLived(t.flow) // the TCP connection, and the UDP flow
+	r.LongLived, r.UDP = judgeLongLived(t.longLived), judgeLongLived(t.udpFlow) // the TCP connection, and the UDP flow
 	if now.Before(t.end) {
 		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
 	}

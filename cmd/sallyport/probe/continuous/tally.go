@@ -10,17 +10,17 @@ import (
 // stream tracks the gaps in one kind of reply: to new connections, on the long-lived connection, or on the UDP flow. A reply
 // is due after each interval.
 type stream struct {
-	name     string
-	interval time.Duration
-	last     time.Time     // when the last reply arrived
-	longest  time.Duration // of the gaps that have ended
-	shown    bool          // the current gap has been reported
-	broken   error         // why the stream has ended; nil while it works
+	name        string
+	interval    time.Duration
+	lastReply   time.Time     // when the last reply arrived
+	longestGap  time.Duration // of the gaps that have ended
+	gapReported bool          // the current gap has been reported
+	broken      error         // why the stream has ended; nil while it works
 }
 
 // gap returns how long the next reply is overdue.
 func (s *stream) gap(now time.Time) time.Duration {
-	return max(0, now.Sub(s.last)-s.interval)
+	return max(0, now.Sub(s.lastReply)-s.interval)
 }
 
 // outcome is the state of one attempt to open a new connection.
@@ -36,14 +36,14 @@ const (
 // goroutine uses it.
 type tally struct {
 	Config
-	start, end time.Time
-	newConns   *stream            // the new connections
-	kept       *stream            // the long-lived TCP connection; nil if the server keeps none open
-	flow       *stream            // the UDP flow; nil without Config.UDP
-	flowSeen   bool               // the UDP flow has been counted in sources
-	attempts   []outcome          // of the new connections, in order
-	sources    map[netip.Addr]int // connections, by the source address that the server saw
-	unchecked  []string           // the checks that are not possible with this server
+	start, end     time.Time
+	newConns       *stream            // the new connections
+	longLived      *stream            // the long-lived TCP connection; nil if the server keeps none open
+	udpFlow        *stream            // the UDP flow; nil without Config.UDP
+	udpFlowCounted bool               // the UDP flow has been counted in sources
+	attempts       []outcome          // of the new connections, in order
+	sources        map[netip.Addr]int // connections, by the source address that the server saw
+	unchecked      []string           // the checks that are not possible with this server
 }
 
 func newTally(c Config, now time.Time) *tally {
@@ -56,7 +56,7 @@ func (t *tally) emit(now time.Time, format string, args ...any) {
 
 // streams returns the streams that can still get a reply.
 func (t *tally) streams() []*stream {
-	return slices.DeleteFunc([]*stream{t.newConns, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
+	return slices.DeleteFunc([]*stream{t.newConns, t.longLived, t.udpFlow}, func(s *stream) bool { return s == nil || s.broken != nil })
 }
 
 // attempt registers a new connection attempt, and returns its index.
@@ -65,12 +65,12 @@ func (t *tally) attempt() int {
 	return len(t.attempts) - 1
 }
 
-func (t *tally) recordAttempt(attempt int, seen netip.Addr, worked bool, now time.Time) {
+func (t *tally) recordAttempt(attempt int, seenSource netip.Addr, worked bool, now time.Time) {
 	t.attempts[attempt] = lost
 	if worked {
 		t.attempts[attempt] = answered
 		t.recordReply(t.newConns, now)
-		t.countSource(seen, now)
+		t.countSource(seenSource, now)
 	}
 }
 
@@ -89,30 +89,30 @@ func (t *tally) recordReply(s *stream, now time.Time) {
 	if gap >= minReportedGap {
 		t.emit(now, "%s: replies again after a gap of %.1f s", s.name, gap.Seconds())
 	}
-	s.longest = max(s.longest, gap)
-	s.last = now
-	s.shown = false
+	s.longestGap = max(s.longestGap, gap)
+	s.lastReply = now
+	s.gapReported = false
 }
 
 // recordUDPReply records a reply on the UDP flow. The flow counts as one connection in sources.
-func (t *tally) recordUDPReply(seen netip.Addr, now time.Time) {
-	t.recordReply(t.flow, now)
-	if !t.flowSeen {
-		t.flowSeen = true
-		t.countSource(seen, now)
+func (t *tally) recordUDPReply(seenSource netip.Addr, now time.Time) {
+	t.recordReply(t.udpFlow, now)
+	if !t.udpFlowCounted {
+		t.udpFlowCounted = true
+		t.countSource(seenSource, now)
 	}
 }
 
 func (t *tally) recordFailure(s *stream, err error, now time.Time) {
 	s.broken = err
-	s.longest = max(s.longest, s.gap(now))
+	s.longestGap = max(s.longestGap, s.gap(now))
 	t.emit(now, "%s ended: %v", s.name, err)
 }
 
 func (t *tally) showGaps(now time.Time) {
 	for _, s := range t.streams() {
-		if !s.shown && s.gap(now) >= minReportedGap {
-			s.shown = true
+		if !s.gapReported && s.gap(now) >= minReportedGap {
+			s.gapReported = true
 			t.emit(now, "%s: no reply", s.name)
 		}
 	}
@@ -121,7 +121,7 @@ func (t *tally) showGaps(now time.Time) {
 // finished reports whether the measurement is over. After t.end it goes on until each stream has had another reply, or its gap
 // exceeds MaxGap. Otherwise an outage that begins in the last seconds would be measured as a short one.
 func (t *tally) finished(now time.Time) bool {
-	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.last.Before(t.end) && s.gap(now) <= t.MaxGap })
+	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.lastReply.Before(t.end) && s.gap(now) <= t.MaxGap })
 }
 
 // losses counts the finished attempts, the lost ones, and the longest series of lost ones.

@@ -16,14 +16,14 @@ func play(down func(tick int) bool, during func(t *tally, tick int, now time.Tim
 	now := time.Unix(0, 0)
 	t := newTally(Config{Expect: []netip.Addr{vip}, MaxGap: 10 * time.Second, MaxLoss: 5, OnEvent: func(_ time.Duration, e string) { events.WriteString(e + "\n") }}, now)
 	t.end = now.Add(time.Minute)
-	t.newConns = &stream{name: "new", interval: interval, last: now}
-	t.kept = &stream{name: "kept", interval: interval, last: now}
+	t.newConns = &stream{name: "new", interval: interval, lastReply: now}
+	t.longLived = &stream{name: "kept", interval: interval, lastReply: now}
 	for tick := 0; !t.finished(now) && (during == nil || !during(t, tick, now)); tick++ {
 		now = now.Add(interval)
 		t.showGaps(now)
 		t.recordAttempt(t.attempt(), vip, !down(tick), now)
-		if !down(tick) && t.kept.broken == nil {
-			t.recordReply(t.kept, now)
+		if !down(tick) && t.longLived.broken == nil {
+			t.recordReply(t.longLived, now)
 		}
 	}
 	return t.result(now), events.String()
@@ -55,7 +55,7 @@ func TestTheVerdict(t *testing.T) {
 		"repeated short gaps":          {down: func(tick int) bool { return tick%200 < 30 }, fails: "60 of 570 new connections were lost"},
 		"interrupted":                  {down: between(0, 0), during: interrupt, fails: "interrupted after"},
 		"interrupted during a gap":     {down: between(80, 9999), during: interrupt, fails: "no reply in the last 1.9 s"},
-		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.recordFailure(t.kept, errors.New("reset"), now) }), fails: "kept ended: reset"},
+		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.recordFailure(t.longLived, errors.New("reset"), now) }), fails: "kept ended: reset"},
 		"one connection from the node": {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.countSource(vip.Prev(), now) }), fails: "wrong source 192.0.2.9"},
 	} {
 		r, events := play(c.down, c.during)

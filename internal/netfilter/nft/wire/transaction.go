@@ -54,8 +54,8 @@ func (tx *Transaction) DeleteTable(t Table) {
 
 // AddChain creates a chain. A base chain gets the policy accept.
 func (tx *Transaction) AddChain(t Table, name string, h Hook) {
-	if w := tx.tableSpecs[t]; w != nil {
-		w.Chains[name] = h
+	if spec := tx.tableSpecs[t]; spec != nil {
+		spec.Chains[name] = h
 	}
 	tx.add(t, "add chain "+name, func(e *encoder) {
 		e.message(unix.NFT_MSG_NEWCHAIN, unix.NLM_F_CREATE, func() {
@@ -93,9 +93,9 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 // of the rule is put before the comment. That hash later shows whether the kernel still has the same rule.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
-	if w := tx.tableSpecs[t]; w != nil {
+	if spec := tx.tableSpecs[t]; spec != nil {
 		comment = rule.Comment(t.Family, comment)
-		w.Rules[chain] = append(w.Rules[chain], comment)
+		spec.Rules[chain] = append(spec.Rules[chain], comment)
 	}
 	tx.operations = append(tx.operations, operation{what: "add a rule to chain " + chain, options: rule.options(), table: t, encode: func(e *encoder) {
 		expressions := e.expressions(rule) // first, because it declares the rule's anonymous sets
@@ -111,13 +111,13 @@ func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Sta
 
 // AddCounter creates a counter that starts at the given value.
 func (tx *Transaction) AddCounter(t Table, name string, start Counts) {
-	w := tx.tableSpecs[t]
-	if w != nil {
-		w.Counters[name] = start
+	spec := tx.tableSpecs[t]
+	if spec != nil {
+		spec.Counters[name] = start
 	}
 	tx.add(t, "add counter "+name, func(e *encoder) {
-		if w != nil {
-			start = w.Counters[name] // may have been changed since, to continue the old table's count
+		if spec != nil {
+			start = spec.Counters[name] // may have been changed since, to continue the old table's count
 		}
 		e.message(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, func() {
 			e.PutText(unix.NFTA_OBJ_NAME, name)
