@@ -14,8 +14,9 @@ import (
 
 // routeHops lists all next hops of one route's traffic through one VIP. The route has an outage only if all of them fail.
 type routeHops struct {
-	route string
-	hops  []uplink.Hop
+	route     string
+	hops      []uplink.Hop
+	fromBlock bool // its egress IP is in the VIP's block
 }
 
 // hopsByRoute returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own
@@ -40,7 +41,7 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 			}
 		}
 		if len(hops) > 0 {
-			hopsByRoute = append(hopsByRoute, routeHops{route.Name, firstSorted(len(hops), hops)}) // all hops, sorted
+			hopsByRoute = append(hopsByRoute, routeHops{route.Name, firstSorted(len(hops), hops), route.Sources.Of(v.Addr) != v.Addr}) // all hops, sorted
 		}
 	}
 	return hopsByRoute
@@ -61,19 +62,22 @@ func (p path) hop() uplink.Hop { return uplink.Hop{Index: p.index, Router: p.Hop
 // failure is a path that carries no traffic, with the problem that says why.
 type failure struct {
 	path
-	problem cluster.Problem
+	problem    cluster.Problem
+	blockWorks bool // the routes that use the VIP's block are not affected
 }
 
 // Outages returns the routes whose next hops have all failed.
 func (w *Watch) Outages() (outages []cluster.Outage) {
 	failures := *w.failures.Load()
-	failedHops := map[netip.Addr][]uplink.Hop{}
+	byVIP := map[netip.Addr][]failure{}
 	for _, f := range failures {
-		failedHops[f.vip] = append(failedHops[f.vip], f.hop())
+		byVIP[f.vip] = append(byVIP[f.vip], f)
 	}
 	for _, f := range failures {
-		works := func(hop uplink.Hop) bool { return !slices.Contains(failedHops[f.vip], hop) }
 		for _, n := range f.firstHopOf {
+			works := func(hop uplink.Hop) bool {
+				return !slices.ContainsFunc(byVIP[f.vip], func(g failure) bool { return g.hop() == hop && (!n.fromBlock || !g.blockWorks) })
+			}
 			if !slices.ContainsFunc(n.hops, works) {
 				outages = append(outages, cluster.Outage{Harm: f.problem.Harm, Route: n.route, Cause: f.problem.Message})
 			}

@@ -33,10 +33,11 @@ type path struct {
 	// next hops to fail, so storing it with only the first lets it be checked once (see attachRouteHops).
 	firstHopOf []routeHops
 
-	// proofSources are egress IPs. If the next hop is silent, a working TCP connection from one of them proves that the VIP's
-	// traffic passes all the same.
-	proofSources []netip.Prefix
-	subnets      []netip.Prefix // of the interface
+	// block is the VIP's CIDR of further egress IPs, if it has one. A switch port may pass the block's addresses and drop the
+	// VIP's. So if a route uses the VIP itself, the block's connections prove only that the block works.
+	block         netip.Prefix
+	usesVIPItself bool
+	subnets       []netip.Prefix // of the interface
 }
 
 // link is an interface with one of the two neighbour protocols.
@@ -49,19 +50,13 @@ type link struct {
 // source of the VIP's requests: the VIP itself, or its second address to which nodes tunnel (via= in --vip). areRouters is false
 // if the hops are partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
-	proofSources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
-	usesVIPItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
-	// The block is a CIDR of further egress IPs that moves with the VIP. A switch port may pass the block's addresses and drop
-	// the VIP's, so the block's connections are proof only if no route uses the VIP itself.
-	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, usesVIPItself) {
-		proofSources = append(proofSources, v.Block)
-	}
+	usesVIPItself := slices.ContainsFunc(f.plan.Routes, func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) })
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
 		if !resolves || slices.Contains(f.vipAddrs, hop.Router) {
 			continue
 		}
-		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, proofSources: proofSources, subnets: f.subnets[iface]}
+		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, block: v.Block, usesVIPItself: usesVIPItself, subnets: f.subnets[iface]}
 		if !v.Routed && from.Is6() == p.v6 {
 			p.From = from
 		}

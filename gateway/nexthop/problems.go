@@ -72,7 +72,7 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
 		if w.isDown(p, verdict) {
-			failures = append(failures, failure{p, problem})
+			failures = append(failures, failure{p, problem, w.blockWorks(p)})
 		}
 	}
 	w.failures.Store(&failures)

@@ -21,14 +21,19 @@ const progressLasts = int(2 * time.Second / vip.ProbeTick)
 // traffic.
 const trustLasts = int(time.Minute / vip.ProbeTick)
 
+// blockProgressLasts is how long, in ticks, a connection from the VIP's block keeps the block's routes from having an outage while
+// the VIP's own packets are dropped. It is short, because the block stops working when the router's entry of the VIP expires.
+const blockProgressLasts = int(8 * time.Second / vip.ProbeTick)
+
 // trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
 // VIP's next hops there answers.
 type trafficProof struct {
-	sample      *layer2.TCPSampler
-	connections layer2.TCPProgress // tells whether a connection's acknowledgement number advances
-	provenFor   int                // ticks left of progressLasts
-	trustedFor  int                // ticks left of trustLasts
-	age         int                // ticks since the sampling began
+	sample        *layer2.TCPSampler
+	connections   layer2.TCPProgress // tells whether a connection's acknowledgement number advances
+	provenFor     int                // ticks left of progressLasts
+	trustedFor    int                // ticks left of trustLasts
+	blockWorksFor int                // ticks left of blockProgressLasts
+	age           int                // ticks since the sampling began
 }
 
 // vipLink identifies one VIP on one interface, by the interface's index.
@@ -49,7 +54,11 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 	for l, paths := range unansweredPaths {
 		t := w.trafficProofs[l]
 		if t == nil {
-			sample, err := w.cfg.Host.SampleTCP(paths[0].proofSources...) // the addresses whose connections count as proof
+			egressIPs := []netip.Prefix{netip.PrefixFrom(l.vip, l.vip.BitLen())}
+			if block := paths[0].block; block.IsValid() {
+				egressIPs = append(egressIPs, block)
+			}
+			sample, err := w.cfg.Host.SampleTCP(egressIPs...)
 			if err != nil {
 				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
 				continue
@@ -59,10 +68,15 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 		}
 		t.provenFor = max(0, t.provenFor-1)
 		t.trustedFor = max(0, t.trustedFor-1)
+		t.blockWorksFor = max(0, t.blockWorksFor-1)
 		t.age++
 		for _, a := range t.sample.Read() {
 			// A segment is proof if it has arrived on this link, may have come through one of the paths, and acknowledges more.
 			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
+				if a.To.Addr() != l.vip && paths[0].usesVIPItself {
+					t.blockWorksFor = blockProgressLasts
+					continue
+				}
 				t.provenFor = progressLasts
 				// The first acknowledgements may have been in flight when the link failed, so they earn no lasting trust.
 				if t.age > progressLasts {
@@ -100,6 +114,12 @@ func (w *Watch) unansweredPaths() map[vipLink][]path {
 func (w *Watch) provenByTraffic(p path) bool {
 	t := w.trafficProofs[vipLink{p.vip, p.index}]
 	return t != nil && t.provenFor > 0 && !p.reportOnly
+}
+
+// blockWorks reports whether connections from the VIP's block have recently passed the path.
+func (w *Watch) blockWorks(p path) bool {
+	t := w.trafficProofs[vipLink{p.vip, p.index}]
+	return t != nil && t.blockWorksFor > 0
 }
 
 // leadsTo reports whether a partner's packets may come through the path: the partner is the next hop, or is not on the link.

@@ -86,3 +86,31 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 		})
 	}
 }
+
+func TestAPortThatDropsOnlyTheVIPIsNoOutageOfItsBlock(t *testing.T) {
+	v, inBlock := vip4, netip.MustParseAddr("192.0.2.95")
+	v.Block = netip.MustParsePrefix("192.0.2.64/27")
+	b := newBench(t, v, "0.0.0.0/0", "ip route add default via 192.0.2.2; ip addr add 192.0.2.95 dev eth0")
+	b.router.Sh(t, "ip addr add 203.0.113.9 dev eth0")
+	plan := b.cfg.Plan()
+	plan.Routes = append(plan.Routes, plan.Routes[0])
+	plan.Routes[0].Name = "vip"
+	plan.Routes[1].Name, plan.Routes[1].Sources = "block", cluster.Sources{v.Addr: inBlock}
+	plan.Pods[0].Routes = []int{0, 1}
+	*b.plan = plan
+	ethernet.Must(t, b.searchLoop.Do(t.Context()))
+	b.claim(v)
+	client, server := b.connect(inBlock, "203.0.113.9")
+	b.drop("arp saddr ip 192.0.2.10")
+	b.reports("192.0.2.2", "from 192.0.2.10")
+	b.converse(client, server)
+	if got := b.Outages(); len(got) != 1 || got[0].Route != "vip" {
+		t.Errorf("while the block's connection works, the outages are %+v", got)
+	}
+	for range 2 * blockProgressLasts {
+		b.tick(b.answers)
+	}
+	if got := b.Outages(); len(got) != 2 {
+		t.Errorf("after its last reply, the outages are %+v", got)
+	}
+}

@@ -32,6 +32,7 @@ type bench struct {
 	t               *testing.T
 	gateway, router *ethernet.Station
 	answers         *layer2.AnswerListener
+	plan            *cluster.Plan
 }
 
 func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
@@ -54,6 +55,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 		Pods:   []cluster.PlannedPod{{Addr: netip.MustParseAddr("10.244.1.1"), Routes: []int{0}}, {Addr: netip.MustParseAddr("2001:db8:244::1"), Routes: []int{0}}},
 		Peers:  []netip.Addr{netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.1.0.7")},
 	}
+	b.plan = &plan
 	b.Watch = New(Config{
 		Host: h, Tunnel: "tunnel", VIPs: func() []vip.VIP { return []vip.VIP{v} }, Plan: func() cluster.Plan { return plan },
 		Leased: func(netip.Addr) bool { return true }, Changed: func() {}, Log: slog.New(slog.DiscardHandler),
