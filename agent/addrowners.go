@@ -8,15 +8,16 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// podsWithOwnedAddrs keeps a new pod from inheriting the routes of a deleted pod whose address it has got. The API server can
-// still list the deleted pod, so the node's interfaces and kernel routes decide who owns an address. The first result is the
+// podsWithOwnedAddrs keeps a new pod from inheriting the EgressRoutes of a deleted pod whose address it has got. The API server
+// can still list the deleted pod, so the node's interfaces and kernel routes decide who owns an address. The first result is the
 // node's pods, each with only the addresses that it still owns. The second is the "outliers": the pod addresses and subnets that
 // lie outside the node's pod CIDRs.
 func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.OutlierAddrs) {
-	// network says which interface or route the kernel has for each pod address.
+	// network says which interface or kernel route leads to each pod address.
 	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
-	// Add the interfaces that only the BPF programs know, as with Cilium. If one of them is gone, it is listed one last time. So
-	// run the agent's reconcile loop again (Kick), and the next run sees the loss.
+	// Add the interfaces that only the BPF programs know, as with Cilium. AddPodLinks returns true if one of them has been
+	// deleted. It still adds that interface to network in this run, because addrOwners must see an interface once to notice
+	// its loss. So run the agent's reconcile loop again (Kick). The next run lacks the interface, and addrOwners notices that.
 	if a.dataPlane.AddPodLinks(network) {
 		a.loop.Kick()
 	}
@@ -34,7 +35,8 @@ func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([
 	return update.Pods, a.outliers.Update(update.Pods, a.podCIDRs(snap), network, a.podBridges, time.Now())
 }
 
-// podCIDRs returns the node's pod CIDRs of both address families.
+// podCIDRs returns the node's pod CIDRs of both address families. It calls NewUnknownPodRanges only for that function's choice of
+// CIDRs: those of --pod-cidr, or else the Node object's podCIDRs. The choice does not depend on the pods, so it passes none.
 func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
 	for _, v6 := range []bool{false, true} {
 		cidrs = append(cidrs, cluster.NewUnknownPodRanges(snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges).Ranges...)

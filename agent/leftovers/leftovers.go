@@ -1,20 +1,23 @@
 // Package leftovers removes the kernel state of a gateway that has left a node.
 //
-// A gateway that stops leaves its rules and routing tables for its next start. They list pods and VIPs, and nobody updates them,
-// so they drop the traffic of new pods and of hosts that get a former VIP.
+// A gateway that stops leaves its nftables rules and routing tables for its next start. They list pods and VIPs, and nobody
+// updates them, so they drop the traffic of new pods and of hosts that get a former VIP.
 //
-// The removal has two stages. The SNAT rules and the routing tables go first. These go later:
+// The removal has two stages. The first removes the SNAT rules and the routing tables. The second removes the relay and the
+// fence. It follows at once if the host has no relay, and otherwise when the relay is unused:
 //
 //   - The relay: the nftables rules that forward a routed VIP's packets to its holder, if BGP or a cloud delivers them here. It
 //     works without a process, so it stays while it is in use.
-//   - The fence: the rules that block the VIPs that this host does not hold. It stays as long as the relay, because it also
-//     blocks the private addresses that a cloud may still map to VIPs.
+//   - The fence: the rules that block the VIPs that this host does not hold. While the relay is in use, a cloud may still map a
+//     VIP to a private address of this host. The fence blocks that address too. Without the fence, the host could send packets
+//     from that address, and the cloud would give them the VIP as their source.
 //
 // Conntrack entries stay, so that a gateway that returns late still has its connections.
 //
 // A gateway counts as gone when the host has had no VIP and no gateway's process for 20 s. A slow restart looks the same, and
 // that gateway installs its rules again. If a gateway starts during the removal, it installs its fence, which changes the
-// nftables generation. The kernel then rejects the removal of the tables.
+// nftables generation. The kernel then rejects the transaction that deletes the nftables tables. The routing tables have no such
+// protection, so the remover checks for a gateway before each step.
 //
 // A relay counts as unused after 10 minutes without a packet. So it is also removed if the VIP has no traffic, or if the
 // network would deliver the VIP here only as a backup.
@@ -71,7 +74,7 @@ func (r *Remover) Check(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	// Start the clock if the leftovers are new. Restart it if the SNAT tables are back, because a gateway has run in between.
+	// Start the clock if the leftovers are new. Restart it if the nftables tables for SNAT are back: a gateway has run meanwhile.
 	if ranBetweenChecks := r.rulesGone && len(tables) > 0; ranBetweenChecks || r.abandonedSince.IsZero() {
 		r.abandonedSince = now
 		r.rulesGone = false

@@ -37,6 +37,10 @@ type Program interface {
 // also its status page, POST /handover and POST /alone. Remote clients need the token in tokenFile for the endpoints that name
 // pods. If tokenFile is "", those endpoints are for this host only. Serve binds immediately, so that a port conflict is an error
 // at start.
+//
+// POST /handover moves a VIP to another gateway. POST /alone?confirm=true lets this gateway hold VIPs without a quorum, until a
+// quorum is back. `sallyport alone` sends that request when the other gateways are down. Without confirm=true, the gateway only
+// checks that it could run alone. Both endpoints accept requests only from this host.
 func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metrics, log *slog.Logger) error {
 	access := guard(tokenFile)
 	if err := access.check(); err != nil {
