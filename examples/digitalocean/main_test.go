@@ -10,7 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/netns"
@@ -21,7 +21,9 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	const vip, anchor = "198.51.100.10", "10.19.0.5"
 	at, pending := "null", ""
 	dir := t.TempDir()
-	var readsFail atomic.Bool
+	var readsFail bool
+	var mu sync.Mutex // guards the API's state; the test holds it except while the mover runs
+	mu.Lock()
 	api := http.NewServeMux()
 	api.HandleFunc("GET /v2/droplets", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"droplets":[%s]}`, map[string]string{"n1": `{"id":1}`, "n2": `{"id":2}`, "used": `{"id":5}`, "twin": `{"id":3},{"id":4}`}[r.FormValue("name")])
@@ -44,11 +46,13 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 		fmt.Fprint(w, `{"action":{"status":"in-progress"}}`)
 	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
 		if r.Header.Get("Authorization") != "Bearer made-up" {
 			http.Error(w, `{"message":"Unable to authenticate you"}`, http.StatusUnauthorized)
 			return
 		}
-		if readsFail.Load() && r.Method == http.MethodGet {
+		if readsFail && r.Method == http.MethodGet {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
@@ -57,6 +61,8 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	defer server.Close()
 	expect := func(verb, source, node, token string, want int, says string) {
 		t.Helper()
+		mu.Unlock()
+		defer mu.Lock()
 		cmd := exec.Command(os.Args[0], verb)
 		cmd.Env = []string{"BE_THE_MOVER=1", "DIGITALOCEAN_ENDPOINT=" + server.URL, "DIGITALOCEAN_TOKEN=" + token, "VIP=" + vip, "VIP_SOURCE=" + source, "VIP_NODE=" + node}
 		cmd.Env = append(cmd.Env, "VIP_STATE_DIR="+dir)
@@ -80,7 +86,7 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	if pending != "" {
 		t.Errorf("an assignment to %s was started", pending)
 	}
-	readsFail.Store(true)
+	readsFail = true
 	expect("check", anchor, "n2", "made-up", 1, "502")
 	expect("move", anchor, "used", "made-up", 1, "502")
 	expect("move", anchor, "n2", "made-up", 0, "")

@@ -64,13 +64,13 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 		{"a connection on the link", vip4, "192.0.2.10", "192.0.2.2", "192.0.2.99", "ether type arp", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := newBench(t, c.vip, map[bool]string{false: "0.0.0.0/0", true: "::/0"}[c.vip.Addr.Is6()], "ip route add default via "+c.router)
+			b := newBench(t, c.vip, map[bool]string{false: "0.0.0.0/0", true: "::/0"}[c.vip.Addr.Is6()], "ip route add default via "+c.router, func(plan *cluster.Plan) {
+				if c.vip.Block == withBlock.Block {
+					plan.Routes[0].Sources = cluster.Sources{c.vip.Addr: netip.MustParseAddr("192.0.2.95")}
+				}
+			})
 			b.router.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.partner))
 			b.gateway.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.source))
-			if c.vip.Block == withBlock.Block {
-				b.cfg.Plan().Routes[0].Sources = cluster.Sources{c.vip.Addr: netip.MustParseAddr("192.0.2.95")}
-				ethernet.Must(t, b.searchLoop.Do(t.Context()))
-			}
 			b.Claim(c.vip)
 			client, server := b.connect(netip.MustParseAddr(c.source), c.partner)
 			b.drop(c.dropped)
@@ -90,15 +90,13 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 func TestAPortThatDropsOnlyTheVIPIsNoOutageOfItsBlock(t *testing.T) {
 	v, inBlock := vip4, netip.MustParseAddr("192.0.2.95")
 	v.Block = netip.MustParsePrefix("192.0.2.64/27")
-	b := newBench(t, v, "0.0.0.0/0", "ip route add default via 192.0.2.2; ip addr add 192.0.2.95 dev eth0")
+	b := newBench(t, v, "0.0.0.0/0", "ip route add default via 192.0.2.2; ip addr add 192.0.2.95 dev eth0", func(plan *cluster.Plan) {
+		plan.Routes = append(plan.Routes, plan.Routes[0])
+		plan.Routes[0].Name = "vip"
+		plan.Routes[1].Name, plan.Routes[1].Sources = "block", cluster.Sources{v.Addr: inBlock}
+		plan.Pods[0].Routes = []int{0, 1}
+	})
 	b.router.Sh(t, "ip addr add 203.0.113.9 dev eth0")
-	plan := b.cfg.Plan()
-	plan.Routes = append(plan.Routes, plan.Routes[0])
-	plan.Routes[0].Name = "vip"
-	plan.Routes[1].Name, plan.Routes[1].Sources = "block", cluster.Sources{v.Addr: inBlock}
-	plan.Pods[0].Routes = []int{0, 1}
-	*b.plan = plan
-	ethernet.Must(t, b.searchLoop.Do(t.Context()))
 	b.claim(v)
 	client, server := b.connect(inBlock, "203.0.113.9")
 	b.drop("arp saddr ip 192.0.2.10")

@@ -32,10 +32,9 @@ type bench struct {
 	t               *testing.T
 	gateway, router *ethernet.Station
 	answers         *layer2.AnswerListener
-	plan            *cluster.Plan
 }
 
-func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
+func newBench(t *testing.T, v vip.VIP, cidrs, setUp string, edits ...func(*cluster.Plan)) *bench {
 	s := ethernet.New(t, "gw", "router")
 	b := &bench{t: t, gateway: s["gw"], router: s["router"]}
 	b.router.Sh(t, `set -e; for a in 192.0.2.3/24 172.31.1.1/32 10.0.0.2/24; do ip addr add $a dev eth0; done; ip addr add fe80::2/64 dev eth0 nodad
@@ -55,7 +54,9 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 		Pods:   []cluster.PlannedPod{{Addr: netip.MustParseAddr("10.244.1.1"), Routes: []int{0}}, {Addr: netip.MustParseAddr("2001:db8:244::1"), Routes: []int{0}}},
 		Peers:  []netip.Addr{netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.1.0.7")},
 	}
-	b.plan = &plan
+	for _, edit := range edits {
+		edit(&plan)
+	}
 	b.Watch = New(Config{
 		Host: h, Tunnel: "tunnel", VIPs: func() []vip.VIP { return []vip.VIP{v} }, Plan: func() cluster.Plan { return plan },
 		Leased: func(netip.Addr) bool { return true }, Changed: func() {}, Log: slog.New(slog.DiscardHandler),

@@ -236,15 +236,18 @@ func TestConstantKicksTakeLittleOfTheTimeOfAPacedLoop(t *testing.T) {
 			l.Kick()
 			time.Sleep(2 * run)
 		}
+		synctest.Wait()
 		hurried := len(*runs)
 		for range 3 {
 			l.Hurry()
 			time.Sleep(3 * run)
 		}
+		synctest.Wait()
 		if hurried = len(*runs) - hurried; hurried != 3 {
 			t.Errorf("%d of 3 hurried runs have begun", hurried)
 		}
 		time.Sleep(time.Second)
+		synctest.Wait()
 		if got := (*runs)[requestBurst-1]; got != (requestBurst-1)*2*run+l.Debounce {
 			t.Errorf("the last run of the burst is at %v", got)
 		}
