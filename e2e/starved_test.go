@@ -46,16 +46,18 @@ func TestAFailoverUnderMemoryPressureReadsNoCodeFromDisk(t *testing.T) {
 
 func TestAGatewayThatMemoryPressurePausesNamesTheCause(t *testing.T) {
 	w := starvableWorld(t, lab.Options{GatewayArgs: hurried})
-	w.must(w.gateway(1).Kill())
-	_, err := w.StartWithout("ipc_lock", lab.Gateway, 1)
-	w.must(err)
+	for _, j := range w.Options.GatewayNodes { // they share one file, so any of them would lock it for all
+		w.must(w.gateway(j).Kill())
+		_, err := w.StartWithout("ipc_lock", lab.Gateway, j)
+		w.must(err)
+	}
 	w.awaitReady()
 	if s := w.status(lab.Gateway, 1); s.LockedBytes > 0 {
 		t.Skip("RLIMIT_MEMLOCK lets any process lock the program")
 	} else if s.NotLocked != "CAP_IPC_LOCK missing" {
 		t.Errorf("notLocked is %q", s.NotLocked)
 	}
-	_, err = w.Starve()
+	_, err := w.Starve()
 	w.must(err)
 	w.await(func() error {
 		if log, err := os.ReadFile(w.gateway(1).Log); !strings.Contains(string(log), `"cause":"page faults`) {
