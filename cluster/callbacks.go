@@ -216,7 +216,8 @@ func (p *Plan) ReservePort(protocol Protocol, port uint16, otherUse string) []Pr
 		if c.Protocol != protocol || c.Port != port {
 			return false
 		}
-		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken, "%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, otherUse)
+		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken,
+			"%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, otherUse)
 		return true
 	})
 	return found

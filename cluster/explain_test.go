@@ -62,7 +62,8 @@ func TestExplain(t *testing.T) {
 	} {
 		e := Explain(view, test.namespace, test.pod, Packet{netip.MustParseAddr(test.to), test.protocol, test.port})
 		c := chance(e, test.chance)
-		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.SelectedBy != test.by || !strings.Contains(c.WhyNoMatch, test.refuses) || (test.refuses == "") != (c.WhyNoMatch == "") {
+		if !e.Found || e.Route != test.takes || e.VIP.IsValid() != (test.takes != "") || c.SelectedBy != test.by ||
+			!strings.Contains(c.WhyNoMatch, test.refuses) || (test.refuses == "") != (c.WhyNoMatch == "") {
 			t.Errorf("%s/%s to %s port %d: %+v", test.namespace, test.pod, test.to, test.port, e)
 		}
 	}

@@ -161,7 +161,7 @@ func (f *Filter) Run(ctx context.Context) error { return f.hostFirewall.loop.Run
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
 func (f *Filter) AcceptPort(p hostfirewall.Port) { f.hostFirewall.port = p }
 
-// SkipDropCounters(true) tells Run not to create the table that counts the drops of the host's firewall. Every packet of the
+// SkipDropCounters sets whether Run leaves out the table that counts the drops of the host's firewall. Every packet of the
 // host passes that table, so a host without Sallyport's traffic should not pay for it.
 func (f *Filter) SkipDropCounters(skip bool) {
 	if f.hostFirewall.skipCounters.Swap(skip) && !skip {
