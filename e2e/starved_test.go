@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -57,8 +58,11 @@ func TestAGatewayThatMemoryPressurePausesNamesTheCause(t *testing.T) {
 	} else if s.NotLocked != "CAP_IPC_LOCK missing" {
 		t.Errorf("notLocked is %q", s.NotLocked)
 	}
-	_, err := w.Starve()
+	before := w.GatewayFaults()
+	relieve, err := w.Starve()
 	w.must(err)
+	await.True(t, "the gateways wait for the disk", func() bool { return w.GatewayFaults() > before+100 })
+	w.must(relieve()) // a starved gateway may never get as far as the log
 	w.await(func() error {
 		if log, err := os.ReadFile(w.gateway(1).Log); !strings.Contains(string(log), `"cause":"page faults`) {
 			return fmt.Errorf("the log blames no pause on page faults: %v", err)
