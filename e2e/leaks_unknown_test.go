@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"testing"
@@ -12,12 +14,13 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/lab/cilium"
 )
 
-// writeNode replaces n2's Node by one that lists only its IPv4 address.
-func (w leakWorld) writeNode(podCIDRs string) {
-	w.must(w.Manifests.WriteText(filepath.Base(w.Manifests.Path("Node", "", "n2")), fmt.Sprintf(
-		"{apiVersion: v1, kind: Node, metadata: {name: n2}, spec: {podCIDRs: [%s]}, status: {addresses: [{type: InternalIP, address: %s}]}}", podCIDRs, w.NodeIP(2))))
+// writeNode replaces Node j by one that lists only its IPv4 address.
+func (w *world) writeNode(j int, podCIDRs string) {
+	w.must(w.Manifests.WriteText(filepath.Base(w.Manifests.Path("Node", "", lab.NodeName(j))), fmt.Sprintf(
+		"{apiVersion: v1, kind: Node, metadata: {name: %s}, spec: {podCIDRs: [%s]}, status: {addresses: [{type: InternalIP, address: %s}]}}", lab.NodeName(j), podCIDRs, w.NodeIP(j))))
 }
 
 func TestLeaksOfAnUnknownPodAreHeld(t *testing.T) {
@@ -31,8 +34,11 @@ func TestLeaksOfAnUnknownPodAreHeld(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newLeakWorld(t)
+			if podCIDRs == "" && w.Options.Cilium != "" {
+				t.Skip("the agent learns the pod CIDR from a bridge, and Cilium has none: the chart gives it --pod-cidr, and the CNI plugin holds the other pods")
+			}
 			w.must(w.AddContainer(2))
-			w.writeNode(podCIDRs)
+			w.writeNode(2, podCIDRs)
 			w.must(w.Annotate(selected(2), ""))
 			w.createRoute(noTimestamp)
 			w.runAgent()
@@ -54,7 +60,21 @@ func TestLeaksOfAnUnknownPodAreHeld(t *testing.T) {
 	}
 }
 
-// The pod has a route and an interface of its own, as with Calico and the clouds' CNIs.
+// readdress gives a pod of n2 another address. The pod gets an interface of its own, as with Calico and the clouds' CNIs.
+func (w leakWorld) readdress(pod *lab.Pod, addr netip.Addr) {
+	port, err := w.PodPort(pod.Name)
+	w.must(err)
+	if w.Options.Cilium == "" {
+		w.shell("n2", fmt.Sprintf("ip link set %s nomaster; ip route add %s dev %[1]s; iptables-nft -t nat -A POSTROUTING -s %[2]s -o eth0 -j MASQUERADE", port, addr))
+		w.shell(pod.Name, fmt.Sprintf("ip -4 addr flush dev eth0; ip addr add %s dev eth0; ip route add default via %s dev eth0 onlink", addr, w.NodeIP(2)))
+		return
+	}
+	var eth0 *net.Interface
+	w.in(pod.Name, func() (err error) { eth0, err = net.InterfaceByName("eth0"); return err })
+	w.must(w.Cilium(2, func(c cilium.Node) error { return c.AddPod(port, eth0.HardwareAddr, addr) }))
+	w.shell(pod.Name, fmt.Sprintf("ip addr add %s dev eth0; ip route replace $(ip route show default) src %[1]s", addr))
+}
+
 func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w := longLeakTest(t)
 	w.createRoute(noTimestamp)
@@ -63,8 +83,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	pod, err := w.AddPod(lab.PodSpec{Name: "new", Node: 2, Unlisted: true})
 	w.must(err)
 	addrs := []netip.Addr{netip.MustParseAddr("10.99.0.5")}
-	w.shell("n2", fmt.Sprintf("ip link set lxc%d nomaster; ip route add %s dev lxc%[1]d; iptables-nft -t nat -A POSTROUTING -s %[2]s -o eth0 -j MASQUERADE", pod.Addr.As4()[3], addrs[0]))
-	w.shell("new", fmt.Sprintf("ip -4 addr flush dev eth0; ip addr add %s dev eth0; ip route add default via %s dev eth0 onlink", addrs[0], w.NodeIP(2)))
+	w.readdress(pod, addrs[0])
 	w.seenEventually("new", lab.PublicAddr, w.NodeIP(2))
 
 	starts := func() error {
@@ -85,17 +104,36 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 
 func TestLeaksOfABlockedPodIntoThePodPoolAreHeld(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, lab.Options{IPv4Only: true, AgentArgs: []string{"--pod-pool", "203.0.113.0/24,10.244.0.0/16"}})
-	w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
-	w.must(w.Annotate(selected(2), "typo"))
-	_, err := w.StartAgent(2)
-	w.must(err)
-	w.await(w.ready(lab.Agent, 2))
-	w.seenEventually(unselected(2), lab.PublicAddr, w.NodeIP(2))
-	await.True(t, "the pod is held", func() bool {
-		if as, err := w.SeenAs(selected(2), lab.PublicAddr, 300*time.Millisecond); err == nil {
-			t.Fatalf("the pod has reached the partner as %s", as)
-		}
-		return w.status(lab.Agent, 2).Dropped[steer.NoRoute].Packets > 0
-	})
+	for _, mode := range variants(2, []lab.CiliumMode{"", lab.CiliumTunnel, lab.CiliumLegacy, lab.CiliumDefault, lab.CiliumNative}) {
+		t.Run(cmp.Or(string(mode), "bridge"), func(t *testing.T) {
+			w := newWorld(t, lab.Options{Cilium: mode, IPv4Only: true, AgentArgs: []string{"--pod-pool", "203.0.113.0/24,10.244.0.0/16"}})
+			w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
+			w.writeNode(1, "") // so that only the pool has the pods of n1
+			w.must(w.Annotate(selected(2), "typo"))
+			_, err := w.StartAgent(2)
+			w.must(err)
+			w.await(w.ready(lab.Agent, 2))
+			w.pings(selected(2), w.addrOf(unselected(1)))
+			if mode == lab.CiliumNative { // Cilium then masquerades nothing into its pool, unlike the stand-in
+				return
+			}
+			isHeld := func() {
+				w.seenEventually(unselected(2), lab.PublicAddr, w.NodeIP(2))
+				before := w.status(lab.Agent, 2).Dropped[steer.NoRoute].Packets
+				await.True(t, "the pod is held", func() bool {
+					if as, err := w.SeenAs(selected(2), lab.PublicAddr, 300*time.Millisecond); err == nil {
+						t.Fatalf("the pod has reached the partner as %s", as)
+					}
+					return w.status(lab.Agent, 2).Dropped[steer.NoRoute].Packets > before
+				})
+			}
+			isHeld()
+
+			// The pool becomes an exception of a route's destination.
+			w.must(w.Manifests.WriteRoute("all", "vip: 192.0.2.10\nnamespaceSelector: {}\ndestinations: [{cidr: 0.0.0.0/0}]"))
+			w.must(w.Annotate(unselected(2), "all"))
+			w.awaitSelected(2, unselected(2), true)
+			isHeld()
+		})
+	}
 }

@@ -128,6 +128,9 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 	if d.bpfLoaded {
 		d.toCatch.Add(t.IPv6, plan, h, hairpin, r)
 		d.toCatch.AddRouteless(routeless)
+		if routeless.Any() && slices.ContainsFunc(tunnel.CiliumOverlays, HasDevice) {
+			steer.DropRoutelessInPool(t, d.toCatch, routeless)
+		}
 		steer.AddInlets(t, d.cfg.Tunnel) // accept the devices by which the BPF programs return packets
 	}
 	if d.marksClash() { // the steering rules would drop all pods' packets, so use a table that only fails closed

@@ -50,7 +50,7 @@ func Fallback(t nf.Table, device string) nf.Table {
 	out.Sets = t.Sets
 	// Keep only the classifiers that the copied rules use.
 	out.Classifiers = slices.DeleteFunc(slices.Clone(t.Classifiers), func(c nf.Classifier) bool {
-		return c.Name != routeClassifier && c.Name != unknownPodClassifier && c.Name != exclusiveClassifier && c.Name != outsideClassifier
+		return !slices.Contains([]string{routeClassifier, unknownPodClassifier, exclusiveClassifier, outsideClassifier, inPool}, c.Name)
 	})
 	return out
 }

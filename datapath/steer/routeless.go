@@ -1,6 +1,7 @@
 package steer
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -83,12 +84,46 @@ func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 // packets that Sallyport's BPF programs divert to netfilter. AddRouteless adds those of routeless pods, so that the rules can
 // drop them. Call it after Caught.Add.
 func (c *Caught) AddRouteless(s cluster.Routeless) {
-	// A sender's class is the list of destinations for which its packets are diverted. widen gives the sender a new class: its
-	// present destinations, plus all addresses outside the cluster.
+	c.divert(s, s.Outside.CIDR.String(), s.Outside)
+}
+
+// DropRoutelessInPool blocks the routeless pods' packets to partners inside the pod address pool, beside Cilium in tunnel mode.
+// Call it after Caught.AddRouteless.
+//
+// DropRouteless recognizes such a packet by its SNAT, but Cilium can masquerade in BPF, after netfilter. Here the path tells
+// instead. Packets for pods take the overlay, where nothing is diverted, so a packet that comes by Inlet is for no pod.
+// Cilium in native routing mode needs no such rule, because it does not masquerade packets to the pool.
+func DropRoutelessInPool(t *nf.Table, c *Caught, s cluster.Routeless) {
+	if len(s.InPool) == 0 {
+		return
+	}
+	chain := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == routeless })]
+	chain.Rules = append(chain.Rules, nf.Rule{
+		Match: nf.Match{In: Inlet}, Action: nf.Classify{By: inPool, To: map[uint32]string{s.Outside.Value: NoRoute}},
+		Why: "a packet into the pod pool that bypasses the overlay goes to no pod",
+	})
+	// c.Except overrides all classes, and has the pool if a route's destination contains it. Move those CIDRs into the present
+	// classes, so that they do not apply to the targets that are added below.
+	var moved []netip.Prefix
+	c.Except = slices.DeleteFunc(c.Except, func(p netip.Prefix) bool {
+		overlaps := slices.ContainsFunc(s.InPool, func(pool nf.Target) bool { return pool.CIDR.Overlaps(p) })
+		if overlaps {
+			moved = append(moved, p)
+		}
+		return overlaps
+	})
+	for name, targets := range c.Classes {
+		c.Classes[name] = withExceptions(targets, moved)
+	}
+	c.divert(s, "the pod pool", s.InPool...)
+}
+
+// divert gives the routeless senders new classes, which have their present destinations plus targets. name identifies targets.
+func (c *Caught) divert(s cluster.Routeless, name string, targets ...nf.Target) {
 	widen := func(sender Sender) Sender {
-		name := sender.Class + " and " + s.Outside.CIDR.String()
-		c.Classes[name] = append(slices.Clone(c.Classes[sender.Class]), s.Outside)
-		sender.Class = name
+		wider := sender.Class + " and " + name
+		c.Classes[wider] = slices.Concat(c.Classes[sender.Class], targets)
+		sender.Class = wider
 		return sender
 	}
 	for _, pod := range s.Pods {

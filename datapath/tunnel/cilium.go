@@ -32,3 +32,6 @@ func IsDeviceName(name string) bool {
 
 // CiliumHost is a device that every node of Cilium has.
 const CiliumHost = "cilium_host"
+
+// CiliumOverlays are the devices by which Cilium in tunnel mode sends packets to the pods of other nodes.
+var CiliumOverlays = []string{"cilium_vxlan", "cilium_geneve"}

@@ -78,7 +78,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // Sallyport's device for VIP addresses, which carries no packets
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
-		case name == "cilium_vxlan", name == "cilium_geneve":
+		case slices.Contains(tunnel.CiliumOverlays, name):
 			dns(in, p.SallyDnsTun)
 			dns(out, p.SallyDnsOut)
 		case kind == "netkit" && !hasAddr: // leads to a pod
