@@ -78,8 +78,8 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		advice := "remove it"
-		// A destination may lie inside the CNI's pod address pool, but only if it has at most 256 addresses. Say so if this one
-		// is wider, because it may be a real partner.
+		// The internal CIDRs include the CNI's pod address pool, except for the destinations in it that have at most 256
+		// addresses (Snapshot.InternalRanges). A wider destination may be a real partner too, so advise splitting it.
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
 			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
 		}

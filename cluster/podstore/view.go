@@ -57,7 +57,8 @@ type examplePod struct {
 }
 
 // isBetterThan reports whether w is a better example of the fact than other, the current example. If a Problem's message names
-// the example, the pod with the lowest address wins. Otherwise the choice keeps the view small, by these rules in order:
+// the example, the pod with the lowest address wins, because cluster.Build would name that one if it saw all pods. Otherwise the
+// choice keeps the view small, by these rules in order:
 //   - If other has been added to the view, it stays.
 //   - A pod that the view needs anyway wins.
 //   - The lowest address wins.

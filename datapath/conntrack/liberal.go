@@ -143,16 +143,16 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 		return t.correctionForStrict(e, idle)
 	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
-	// replyAcked shows that the partner has sent a packet since the last prompt, so the count of prompts is obsolete. This
-	// correction erases that evidence, because replyAcked is read from maxAckSet. So it must clear the count too.
+	// replyAcked is MAXACK_SET in the reply direction. Each prompt clears that flag, so the partner has sent since, and the count
+	// of prompts is obsolete. This correction clears MAXACK_SET, so it must clear the count too, or the count would apply again.
 	if e.replyAcked {
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
 	// An entry with little time left is one of two things. Conntrack may have shortened its timeout wrongly, and then it must be
 	// prolonged. Or its long timeout has almost run out, and then it must expire.
 	//
-	// With the defaults, short is 5 minutes and ending is 7. Only a long timeout ever has between 5 and 7 minutes left. Refresh
-	// runs twice in that time, and clears prolongable, so that the entry expires.
+	// With the defaults, short is 5 minutes and ending is 7. A short timeout starts at 5 minutes or less, so an entry with 5 to 7
+	// minutes left has a long one. Refresh runs twice in those 2 minutes, and clears prolongable, so that the entry expires.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
 	mayProlong := e.tcpFlags&prolongable != 0

@@ -23,7 +23,7 @@ func (p Position) After(q Position) bool {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Seq, q.Seq)) > 0
 }
 
-// Position returns the position of the holder's own table. The changes that are in no batch yet (l.pending) count as one more.
+// Position returns the position of the holder's own table. Changes that are in no batch yet (l.pending) count as one more batch.
 func (l *Log) Position() Position {
 	p := Position{Term: l.Term, Seq: l.next() - 1}
 	if len(l.pending) > 0 {
@@ -34,7 +34,7 @@ func (l *Log) Position() Position {
 
 const (
 	// adoptWindow limits how long after an election the holder deletes the flows that a newer standby's table lacks. Within the
-	// window, such a flow has ended. Later, a table may have lost an entry merely because it saw no packets.
+	// window, such a flow has ended. Later, the standby's entry of a live flow may just have expired, as a standby sees no packets.
 	adoptWindow = 10 * time.Second
 	// maxTouched is the most flows in Log.touched. Beyond that number, the Log stops tracking which flows had events.
 	maxTouched = 1 << 16
@@ -101,7 +101,7 @@ type Adoption struct {
 // Adopt begins an Adoption from a standby whose table is at the position from. table is the holder's, and all its events must
 // have been passed to Add first. Otherwise a flow that began here would be mistaken for one that ended elsewhere.
 func (l *Log) Adopt(from Position, table []Flow) *Adoption {
-	l.forbidResume()
+	l.forbidResume() // Done may advance l.Have, but the kept batches continue from its old value
 	l.ownDeletes = map[Key]bool{}
 	a := &Adoption{log: l, from: from, notYetListed: make(map[Key]Flow, len(table))}
 	for _, f := range table {
@@ -139,7 +139,7 @@ func (a *Adoption) Step(now time.Duration, m Message) (changes []Change, done bo
 			slices.SortFunc(changes, func(a, b Change) int { return a.Flow.Compare(b.Flow.Key) })
 		}
 		return changes, true, nil
-	case Merge: // the standby's table may lack live flows, so nothing is deleted
+	case Merge: // sent instead of End by a standby whose table may lack live flows, so nothing is deleted
 		return nil, true, nil
 	}
 	return nil, false, fmt.Errorf("received a message of kind %d instead of the standby's table", m.Kind)

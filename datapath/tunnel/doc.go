@@ -8,9 +8,9 @@
 // # Fwmarks and routing tables
 //
 // Each VIP has a slot: a value of the fwmark bits that Sallyport uses. Slot n selects the routing table --table-base + n. The
-// highest slot is for replies. If two VIPs want the same slot, the first one keeps it. A host's agent and gateway must agree on
-// the slots, so both record each slot's VIP in an ip rule of priority 32768. That is after the kernel's default rules, so the
-// rule does not affect routing.
+// highest slot is for the replies from a gateway to the pods. A new VIP gets the slot that its address hashes to, or else the
+// next free one. A host's agent and gateway must agree on the slots, so both record each slot's VIP in an ip rule of priority
+// 32768. That is after the kernel's default rules, so the rule does not affect routing.
 //
 // Every packet of the host walks the ip rules. With more than two VIPs of one address family, a further rule therefore
 // lets unmarked packets skip the VIPs' rules. That rule is left out if it would also skip a rule of other software.

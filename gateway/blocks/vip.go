@@ -6,8 +6,8 @@ package blocks
 // of further egress IPs that moves with it, and both use the type deliveryTest.
 //
 // A VIP is "in doubt" while its routers reply to the host's pings, but not to the VIP's. That alone is no fault, because a router
-// may merely filter those pings. It becomes a fault of this gateway (deliveryTest.impairs) if the VIP's real traffic gets no
-// reply either. Three signs show that the VIP works in spite of the lost pings:
+// may merely filter those pings. It becomes a fault of this gateway (deliveryTest.isGatewayFault) if the VIP's real traffic
+// gets no reply either. Three signs show that the VIP works in spite of the lost pings:
 //   - The router answers a UDP datagram from the VIP with an ICMP error, as at the end of a traceroute.
 //   - A TCP connection of the VIP makes progress. The pings then count as "filtered", and their loss proves nothing from then on.
 //   - A partner replies. That counts only until the next segment that gets no reply.
@@ -150,7 +150,7 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 		if lost, err := w.env.Host.UnansweredPings(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
 			return deliveryTest{passed: true}
 		}
-		// This router has not answered the VIP. undelivered pings it again, from the VIP and from the host's own address
+		// This router has not answered the VIP. unansweredSources pings it again, from the VIP and from the host's own address
 		// (router.Own). If only the VIP's ping is lost, try UDP. If that fails too, set allLost. The remaining routers then get
 		// just the ping above.
 		if !t.allLost && len(w.unansweredSources(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {

@@ -56,7 +56,7 @@ func (c *Census) packetsFromNow(ctx context.Context) func() int {
 	before, knownBefore := c.routePackets(ctx)
 	return func() int {
 		if now, known := c.routePackets(ctx); known && knownBefore {
-			return int(min(now-before, maxQuietConnections)) // the difference wraps if the counters were reset
+			return int(min(now-before, maxQuietConnections)) // if reset counters make now < before, this wraps to the maximum
 		}
 		return maxQuietConnections
 	}
@@ -68,7 +68,8 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 }
 
 // dumpAndRefresh dumps the conntrack entries of the gateway's zone and passes each to visit. It also refreshes their timeouts if
-// half of the refresh interval has passed, or if the gateway is exiting.
+// half of the refresh interval has passed, or if the gateway is exiting. Refreshing that early postpones c.nextRefresh, which
+// would force a dump of its own.
 func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*conntrack.Entry)) error {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, BeforeExit: exiting}
@@ -84,7 +85,7 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 			refresh.See(e) // queues a new timeout if the entry needs one; Finish writes the rest
 		}
 		visit(e)
-		return false
+		return false // Dump need not collect the entry
 	}); err != nil {
 		return err
 	}

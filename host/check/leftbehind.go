@@ -12,7 +12,8 @@ import (
 )
 
 // LeftBehind returns a problem for each VIP that is on this host although Sallyport did not put it there, such as one
-// left by keepalived or netplan. The tunnel packets of this host's pods to such a VIP never reach the holder.
+// left by keepalived or netplan. The kernel delivers packets to such a VIP locally, so the tunnel packets of this host's
+// pods never reach the holder.
 func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) {
 	primary, err := h.PrimaryAddrs(vips)
 	if err == nil {

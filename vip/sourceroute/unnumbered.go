@@ -13,9 +13,10 @@ import (
 // everything but the pods through the unnumbered interface. If there are several such interfaces, each gets the destinations of
 // its own VIPs.
 
-// ThroughUnnumbered returns those routes for the shared table. unnumbered has the names of such interfaces. The result vips has
-// the VIPs whose interface gets the table's default route, because packets from those addresses must use the table too (see
-// Routes). VIPs on other networks need their own tables.
+// ThroughUnnumbered returns the shared table's routes for a host with unnumbered interfaces, whose names are in unnumbered.
+//
+// It also returns the VIPs on the interface that gets the table's default route. Routes gives each of them an ip rule "from VIP",
+// so that the reverse-path filter uses the table for packets to that VIP. VIPs on other interfaces need their own tables.
 func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (routes []Route, vips []netip.Addr) {
 	// The first route to a destination wins, so the first VIP gets the default route. The VIPs of EgressRoutes to 0.0.0.0/0 go
 	// first.

@@ -48,8 +48,8 @@ type Change struct {
 	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes the VIPs that no EgressRoute has
 	// any more, but that still have connections.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
-	// MarkOf returns the agent's bits of an entry's ct mark, or 0. ResetMark is their value in the connections that await
-	// their reset.
+	// MarkOf returns the agent's bits of an entry's ct mark, or 0. The agent resets a connection by setting those bits to
+	// ResetMark: the node then answers the connection's next packet with a TCP reset.
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
 	Routes    *History // the routes that the node's pods have had
@@ -66,8 +66,8 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[mark]
 	_, outbound := c.Owners[e.Original.Src]
 	// The entry does not say which EgressRoute has admitted the connection. The candidates are the pod's present and former
-	// routes with its VIP and destination. from says whether a candidate is deleted, is still existing, or has only just
-	// disappeared (mayReturn).
+	// routes with its VIP and destination. from has a flag for each state that some candidate is in: deleted, existing, or
+	// missing only for a moment so far (mayReturn). All flags are false if the pod has lost no route.
 	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
 	case c.PodGone(e):
@@ -76,7 +76,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	case !hasPolicyRoute && outbound: // the node no longer knows the connection's VIP
 		return resetOrDelete(e)
-	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // if a VIP is Gone, nftables rules reset its TCP connections
+	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // Gone: no gateway has the VIP; nftables resets its TCP connections
 		return Delete
 	case outbound && c.revoked(e, policyRoute.VIP):
 		return resetOrDelete(e)
@@ -90,7 +90,8 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return Keep
 	}
 	// From here on, the holder may have deleted its entry together with a route. It surely has if all candidates are deleted.
-	// planAdmits means that the new plan accepts the connection at the same VIP, so the holder would create the entry again.
+	// planAdmits means that the route which matches the connection in the new plan has its VIP among the route's VIPs (pool).
+	// The holder would then create the entry again.
 	onlyDeletedRoutes := from.deleted && !from.existing
 	switch planAdmits := slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP); {
 	case planAdmits && !e.Open(): // not an established TCP connection

@@ -118,7 +118,8 @@ func (c *Catcher) load() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return fmt.Errorf("--bpf-dir: %w", err)
 	}
-	// Another release may have pinned a map with another layout. Its programs keep that map until they are replaced.
+	// Unpin any map that another release has pinned with another layout, or the load would fail. That release's programs keep
+	// using the unpinned map until they are replaced.
 	for name, want := range spec.Maps {
 		if have, err := ebpf.LoadPinnedMap(filepath.Join(c.dir, name), nil); err == nil {
 			if want.Compatible(have) != nil {
@@ -154,7 +155,8 @@ func (c *Catcher) spec() (*ebpf.CollectionSpec, error) {
 	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.secondPort)})
 }
 
-// loadCopy loads a program a second time, with the same maps.
+// loadCopy loads a program a second time, with the same maps. tcx cannot reorder a link, and accepts a program only once at a
+// hook. So tcxHooks attaches a copy to move a program back to the front.
 func (c *Catcher) loadCopy(p *ebpf.Program) (*ebpf.Program, error) {
 	info, infoErr := p.Info()
 	spec, err := c.spec()
@@ -280,7 +282,7 @@ func (c *Catcher) ForgetPodInterface(pod netip.Addr) error {
 }
 
 // Remove takes the programs, their maps and the inlet devices out of the kernel. Without bpfDir, it reads the directory of the
-// pins from the inlet's alias.
+// pins from the inlet's interface alias (IFLA_IFALIAS), where the agent has recorded it.
 func Remove(bpfDir string) error {
 	dir, err := pinnedAt()
 	if err != nil {

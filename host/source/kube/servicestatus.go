@@ -34,8 +34,8 @@ type serviceStatus struct {
 
 	services *table[*service] // the LoadBalancer Services; nil for one of another loadBalancerClass
 	// Time is divided into periods of repeatEventsEvery, and an event is posted once in each. lastEvents were posted in the
-	// current period. The periods follow the wall clock, so all gateways give an event the same name, and the API server keeps
-	// only one copy.
+	// current period. An event's name is a hash of its content and the period (Events.tellOnce). The periods follow the wall
+	// clock, so all gateways compute the same name, and the API server keeps only one copy.
 	lastEvents []conditions.Event
 	period     string // the start of the current period
 }
