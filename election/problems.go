@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// This file explains to operators what is wrong with the election. Throughout, m.last is the present time, and heard is the time
-// of another member's last message.
+// This file explains to operators what is wrong with the election. Throughout, m.now is the present time, and heard is the time
+// of another member's last message. A member is a gateway. The "seats" are the names of the members that may vote.
 
 // abstainReason returns why this member neither votes nor campaigns, or "" if it takes part.
 func (m *Machine) abstainReason() string {
@@ -72,7 +72,7 @@ func (m *Machine) Problems() []string {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",
 				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
-		if ms.seatsAssigned && m.isLive(id) && !m.exchangesVotesWith(id) { // the seats are the voters
+		if ms.seatsAssigned && m.isLive(id) && !m.exchangesVotesWith(id) {
 			surplus = append(surplus, id)
 		}
 	}

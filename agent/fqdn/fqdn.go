@@ -42,7 +42,7 @@ type Config struct {
 	// route's hostname.
 	AliasFile string
 	Tables    *nft.TableReconciler // maintains the nftables table with the NFQUEUE rule
-	MarkOf    ctmark.Reader
+	MarkOf    ctmark.Reader        // returns the agent's bits of a connection's ct mark
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *holderapi.Client
 	// Unsteered returns a problem for each route whose traffic this node cannot send through the VIP at all.
@@ -95,8 +95,10 @@ func New(cfg Config) *Service {
 // It also changes local.Routes. If an edit has replaced a route's CIDR with a hostname, pods may still use addresses that they
 // resolved earlier, so the CIDR stays for a while.
 func (s *Service) AddToView(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
+	// A starting node may lack addresses that the holder has known for hours. So up to the first live view, Await marks the hostnames
+	// of fail-closed routes that have no lookup result here, and the agent blocks those routes' pods until the result arrives.
 	if !s.hadLiveState {
-		s.Await(local.Routes) // marks the hostnames that have no lookup result yet
+		s.Await(local.Routes)
 		s.hadLiveState = live
 	}
 	local.Routes = s.SetRoutes(local.Routes)

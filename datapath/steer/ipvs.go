@@ -29,10 +29,12 @@ func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, routeless c
 		}},
 		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exemptDNSAndAPIServer(routeless), []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
-			// Let a connection pass that already has the ct mark of a VIP.
+			// Let a connection pass that already has the ct mark of a VIP. Other software may set the same bits, so the mark
+			// counts only for the pods that a route selects or has selected (senderSet).
 			{Match: nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
 			// If a route matches, go to the chain that counts and drops the packet.
 			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{found: ByIPVS}}},
+			// RejectClusterIPs and DropRouteless append rules to this chain. Established connections skip those.
 			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		})},
 		nf.Chain{Name: ByIPVS, Rules: []nf.Rule{{Count: ByIPVS, Action: nf.Drop{}}}},

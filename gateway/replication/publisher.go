@@ -10,12 +10,13 @@ import (
 	"github.com/sallyport/sallyport/gateway/replication/stream"
 )
 
-// publisher forwards the kernel's connection events of one VIP to the standbys while this gateway holds it. It does so through a
+// publisher forwards the kernel's conntrack events of one VIP to the standbys while this gateway holds it. It does so through a
 // feed, which begins shortly after the gateway has got the VIP.
 //
-// On a standby, the kernel should report only the changes that this process requested. Any other event means one of two things.
-// Either the VIP has just arrived and the feed has not begun: the event is "early", and is published when the feed begins. Or
-// this kernel's table has diverged from the last holder's.
+// A standby writes the holder's entries into its own conntrack table, so its kernel should report only the changes that this process
+// requested. Any other event means one of two things:
+//   - This gateway has just got the VIP, and the feed has not begun. The event is "early", and is published when the feed begins.
+//   - The table has "diverged": it is no longer an exact copy of the last holder's.
 type publisher struct {
 	feed atomic.Pointer[stream.Feed] // sends to the standbys; nil unless this gateway holds the VIP
 

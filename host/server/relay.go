@@ -13,8 +13,8 @@ var (
 )
 
 // collectRelay emits the Prometheus metrics of a routed VIP, which moves by BGP or a cloud's API. After a move, the network
-// delivers its packets to the wrong gateway for a while, and that gateway relays them to the holder. gauge and total emit a
-// gauge and a counter.
+// delivers its packets to the wrong gateway for a while, and that gateway relays them to the holder. In a cloud, that gateway
+// also sends copies of the holder's packets out to the partners ("outbound"). gauge and total emit a gauge and a counter.
 func collectRelay(v status.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	if r := v.Relay; r != nil {
 		total(descRelayed, r.Sent, v.Addr.String(), "sent")

@@ -7,7 +7,8 @@ import (
 )
 
 // A forward is a listener of the proxy with a fixed target. It has no password, so it checks the namespace of the pod that has
-// the client's address: when the client connects, and again whenever the cluster state changes.
+// the client's address: when the client connects, and again whenever the cluster state changes. Only a known pod can be
+// refused. A tunnel here is a client's proxied connection, not the VXLAN tunnel.
 
 // checkForwardClient returns why the client may not use a forward, or nil.
 func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
@@ -22,11 +23,11 @@ func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
 	return refusal
 }
 
-// Recheck resets the open tunnels of forwards whose clients Config.Allowed now excludes. That is needed because a new pod can
-// connect before the view (the cached cluster state) has it.
+// Recheck resets the open tunnels of forwards whose clients Config.Allowed now excludes. A new pod of a denied namespace can
+// have such a tunnel, if it connected before the view (the cached cluster state) had the pod.
 func (s *Server) Recheck() {
 	if allowed, err := s.cfg.Allowed(); err == nil {
-		s.delayed.forget(allowed)
+		s.delayed.forget(allowed) // prunes awaitView's record of the unknown clients that it has delayed
 	}
 	for t := range s.forwards.Range {
 		t.(*tunnel).recheck()

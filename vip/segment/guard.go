@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// The segment is the VXLAN network on which routed and cloud VIPs live, and the guard is its nftables table. VXLAN has no
-// authentication, so the guard lets only the members (gateways and nodes) send to the segment's UDP port. On a gateway it also
-// clamps the TCP MSS of the VIPs.
+// The segment is the VXLAN network on which routed VIPs live: those that BGP or a cloud's API moves. The guard is its nftables table.
+// VXLAN has no authentication, so the guard lets only the members (gateways and nodes) send to the segment's UDP port. On a gateway
+// it also clamps the TCP MSS of the VIPs.
 
 // Refused is the drop reason for packets to the segment's port that came from no member.
 const Refused = "refused_segment"
@@ -70,14 +70,14 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)
 	toPort := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(s.cfg.Port)))
 	local := wire.Addr(s.cfg.Local)
-	// On a host that runs both programs, the agent's chains come after the gateway's. The gateway then counts the packets that
-	// both would drop.
+	// If a host runs a gateway and an agent, each has its own guard. The agent's chains come after the gateway's, so the gateway
+	// counts the packets that both would drop.
 	var agentOffset int32
 	if s.cfg.Program == Agent {
 		agentOffset = 1
 	}
 
-	// Priority -300 (raw) is before conntrack, which the members' packets bypass.
+	// Exempt the VXLAN packets between members from conntrack. That needs a priority before conntrack's, such as -300 (raw).
 	tx.AddChain(t, "prerouting", wire.Filter(unix.NF_INET_PRE_ROUTING, -300))
 	tx.AddRule(t, "prerouting", "", toPort, ip.Dst().Is(local), members.Has(ip.Src()), wire.NoTrack)
 	tx.AddChain(t, "output", wire.Filter(unix.NF_INET_LOCAL_OUT, -300))
@@ -90,7 +90,7 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	tx.AddRule(t, "at-port", "", members.Lacks(ip.Src()), refuse)
 	tx.AddRule(t, "at-port", "other nodes guard only this address", ip.Dst().IsNot(local), refuse)
 	if s.cfg.Program == Gateway {
-		// Only gateways may send to the gateways' multicast address.
+		// Only gateways may send an inner frame to AllGateways, the gateways' multicast MAC address.
 		const innerDstMAC = 8 + 8 // after the headers of UDP and VXLAN
 		tx.AddRule(t, "at-port", "", gateways.Lacks(ip.Src()), wire.Transport(innerDstMAC, 6).Is(wire.MAC(AllGateways)), refuse)
 	}

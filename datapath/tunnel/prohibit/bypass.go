@@ -33,13 +33,14 @@ func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.
 		return p, fmt.Errorf("list the host's devices: %w", err)
 	}
 	// The ip rules have three priorities. Those at exemptPriority jump to resumePriority, and so skip those at blockPriority,
-	// which look up the table with the blocking routes.
+	// which look up cfg.BypassTable(), the routing table with the blocking routes.
 	exemptPriority, blockPriority, resumePriority := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
 	// The kernel ignores a rule that jumps to a priority without a rule. So this placeholder, which no packet matches, occupies
 	// resumePriority.
 	addRule(&p, tunnel.Rule{Priority: resumePriority, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
+	// Exempt the packets from the tunnel device, which a gateway on this host must forward.
 	addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, InDevice: cfg.Device})
-	// The rp_filter check of a packet to a pod looks up the reverse direction, and must not be blocked.
+	// For a packet to a pod, rp_filter looks up the reverse direction, as if it came from Cilium's device. That must not be blocked.
 	addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, InDevice: tunnel.CiliumHost})
 	uplinks := map[int]bool{}
 	// Exempt the host's own addresses. The sources may be the pods' CIDRs of the whole cluster, and may cover its nodes.
@@ -67,7 +68,8 @@ func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.
 		case uplinks[attrs.Index] && attrs.Flags&net.FlagLoopback == 0 && attrs.Name != tunnel.CiliumHost:
 			// On a node with one NIC, Cilium passes that device to bpf_redirect_neigh, which does the route lookup. If a lookup
 			// for a given device finds no route through it, IPv4 assumes that the destination is on-link, and sends the packet.
-			// So each uplink needs a route, and bpf_redirect_neigh drops a packet whose route has the type multicast.
+			// So each uplink needs a route, and bpf_redirect_neigh drops a packet whose route has the type multicast. The
+			// metric only keeps the routes to one destination distinct.
 			blockingRoutes = append(blockingRoutes, tunnel.Route{Type: tunnel.Multicast, Device: attrs.Name, Metric: attrs.Index})
 		}
 	}

@@ -44,7 +44,7 @@ type stored struct {
 
 // Config of a Store.
 type Config struct {
-	File string // where the names are kept over a restart
+	File string // where the caches are kept over a restart
 	// OnGateway is true on a gateway. A gateway keeps an address longer than the nodes do, so that it still allows every
 	// address that a node sends to it.
 	OnGateway bool
@@ -71,13 +71,14 @@ type Store struct {
 	holderCaches       map[netip.Addr]dnscache.Cache
 	applying           map[netip.Addr]dnscache.Cache // what BeginApply returned last
 	appliedCaches      map[netip.Addr]dnscache.Cache // the caches as they are applied in nftables
-	version            uint64                        // of appliedCaches
+	version            uint64                        // of appliedCaches, and their ETag; starts at the current time
 	appliedChanged     chan struct{}                 // closed when appliedCaches changes
 	hostsChanged       chan struct{}                 // closed when hosts changes
 	silent             map[netip.Addr]silence        // the VIPs whose holder does not answer polls for its cache
 	hostsByCNAMETarget map[string][]string           // by CNAME target: the applied hostnames that lead to it
 
-	// Only an agent uses the next four fields.
+	// Only an agent uses the next four fields. They describe the addresses that its rules lack, and to which a connection would bypass
+	// the VIP. The agent blocks such connections (cluster.MissingAddrs).
 	evicted                       dnscache.Evicted // the addresses that a full cache has dropped early
 	awaited                       map[string]bool  // the hostnames of fail-closed routes that have no lookup result yet
 	applyingAwaited, savedAwaited []string         // awaited as of the last BeginApply, and as last saved
@@ -89,7 +90,7 @@ type Store struct {
 	lookups                       singleflight.Group // merges equal DNS lookups that run at the same time
 }
 
-// New returns a Store with the names that an earlier run saved.
+// New returns a Store with the caches that an earlier run saved.
 func New(cfg Config) *Store {
 	s := &Store{
 		Config: cfg, caches: map[netip.Addr]*dnscache.Cache{}, hosts: map[netip.Addr][]string{},
@@ -340,7 +341,7 @@ func (s *Store) Change(vip netip.Addr, change func(*dnscache.Cache) bool) {
 	}
 }
 
-// Run runs maintain in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
+// Run runs maintain in a goroutine for each VIP that has hostnames, and drops expired addresses, until the context ends.
 func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip netip.Addr)) error {
 	running := map[netip.Addr]context.CancelFunc{}
 	var all sync.WaitGroup
@@ -371,7 +372,7 @@ func (s *Store) Run(ctx context.Context, maintain func(ctx context.Context, vip 
 		case <-hostsChanged:
 		case now := <-ticker.C:
 			s.mu.Lock()
-			// Without caches, Next only drops the expired entries.
+			// With nil for the old and the new caches, Next only drops the expired entries.
 			s.retired = s.retired.Next(nil, nil, now, s.OnGateway)
 			// The agent rejects connections to an evicted address for a while. When that time is over, an apply must remove the
 			// rule.

@@ -8,14 +8,14 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// ReplicaState is what one gateway replica knows and does at one moment. The conditions of EgressRoutes are computed from it.
+// ReplicaState is what one gateway (a replica) knows and does at one moment. The conditions of EgressRoutes are computed from it.
 type ReplicaState struct {
 	// Nodes is the number of Nodes in the cluster.
 	Nodes int
 
 	Name string       // this gateway's name, as in status.VIP.Holder
 	Node string       // the Node that it runs on
-	VIPs []status.VIP // all that the replica is configured with
+	VIPs []status.VIP // all that this gateway is configured with
 	// OnlyOnOthers are the VIPs that other gateways hold and this one is not configured with, and the CIDRs of further egress
 	// IPs that move with those VIPs. NotOnAllGateways are this gateway's VIPs that another gateway is not configured with.
 	OnlyOnOthers     []netip.Prefix
@@ -44,7 +44,9 @@ type Route struct {
 	Status     Status
 }
 
-// Status of a route.
+// Status is the status of an EgressRoute. Accepted says that the spec is valid, and that gateways are configured with its VIPs.
+// Programmed says that each of those VIPs has a holder with SNAT rules, and no outage. Ready is Programmed, but with the reason of
+// Accepted if the route is not accepted.
 type Status struct {
 	Accepted, Programmed Condition
 	Ready                Condition
