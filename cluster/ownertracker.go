@@ -29,8 +29,8 @@ type PodIP struct {
 // PodLink is the node's interface through which a pod's address is reached, such as the host end of its veth.
 type PodLink struct {
 	Interface int // ifindex
-	// Routed is true if the address has a host route to the interface. Otherwise the interface is a bridge port, and the bridge
-	// forgets the address when the pod has been silent.
+	// Routed is true if the address has a host route to the interface. The pod then loses the address with that route. A bridge
+	// forgets the address of a silent pod, so a pod without such a route loses its address only with the interface.
 	Routed bool
 	// Learned is true if only BPF programs show the interface, because they have seen the pod's packets on it, as with Cilium.
 	// Those programs watch only the pods that the agent knows. So such an address may be in use although NodeNetwork lacks it.
@@ -110,9 +110,9 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 			// After this switch, loss is nil if the pod owns the address.
 			switch {
 			case wasLost && loss.replaced: // another pod has the address, so the loss is final
-			case p.isHandWritten(): // the next container has the same routes, so only the home changes
-				// A hand-written Pod object stands for any container with the address, so it never loses the address. Its
-				// link, or "home", is the interface of the current container.
+			case p.isHandWritten():
+				// A hand-written Pod object stands for any container with the address, so it never loses the address. Only
+				// its link changes, to the interface of the current container.
 				if seen {
 					link = currentLink
 				}
@@ -130,8 +130,9 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 				if !seen {
 					after = RegainUnseenAfter
 				}
-				// The pods must be current, and this one must not be terminating. The network must also show the address
-				// (seen). That is waived where it may never do so: after a boot (loss.link is zero), or for a Learned link.
+				// To regain the address, the pod must come from the API server and must not be terminating. NodeNetwork must
+				// also show the address (seen), except where it may never do so: after a boot (loss.link is zero), or for a
+				// Learned link.
 				if (seen || loss.link == PodLink{} || loss.link.Learned) && podsAreCurrent && !p.Terminating {
 					left := after - now.Sub(loss.since)
 					if left <= 0 {

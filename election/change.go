@@ -10,8 +10,8 @@ import (
 // This file changes the set of voters safely, like Raft's joint consensus. A member is one gateway in the election. To go from
 // the voters a, b, c to a, b, d takes two rollouts:
 //   - The first gives each member Config.Voters = a, b, d and Config.PreviousVoters = a, b, c. The member then needs a majority
-//     of both lists, so its quorums overlap with those of members that still have the old list. Once it has heard that a, b and c
-//     all have the new list, a majority of that list is enough.
+//     of both lists, so its quorums overlap with those of members that still have the old list. Once a, b and c have all reported
+//     the new list, and their earlier leases have ended, a majority of the new list is enough.
 //   - The second removes Config.PreviousVoters.
 //
 // A list of voters is compared by its hash, the "digest". m.members.voterDigests has the digests of this member's previous (From)
@@ -73,8 +73,8 @@ func (m *Machine) isOutgoingVoter(id string) bool {
 	return len(m.cfg.PreviousVoters) > 0 && !slices.Contains(m.cfg.Voters, id)
 }
 
-// noteChange records from a message whether its sender p has left the previous list of voters behind. It sets p.newVotersSince
-// to the time from which p can hold no lease under that list, or to 0 while p still runs with it.
+// noteChange records from a message whether its sender p has switched to the new list of voters. It sets p.newVotersSince to the
+// time from which p can hold no lease under the previous list alone, or to 0 while p still runs with that list.
 func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	p.voterChange = msg.Change
 	if len(m.cfg.PreviousVoters) == 0 {
@@ -88,26 +88,26 @@ func (m *Machine) noteChange(now time.Duration, p *member, msg Message) {
 	switch {
 	case msg.Leaving && len(m.cfg.PreviousVoters) == 1:
 		// The only previous voter is stopping, and nobody could get a majority of that list until it is back. It has released its
-		// VIPs, and is expected back with the new list, so it counts as changed now.
+		// VIPs, and is expected back with the new list, so it counts as having switched already.
 		p.newVotersSince = now
 	case list == 0: // only the periodic message lists the voters
 	case list != m.members.voterDigests.To && msg.Change == (Change{}) && msg.Replicas != len(m.cfg.PreviousVoters):
 		// The sender has neither the new list nor the previous one, whose length differs. So it is configured with only a number
 		// of voters, and no names. That is no rollback, so p.newVotersSince stays.
-	case list != m.members.voterDigests.To: // the sender has not changed yet, or was rolled back
+	case list != m.members.voterDigests.To: // the sender has not switched yet, or was rolled back
 		p.newVotersSince = 0
 	case p.newVotersSince == 0: // the first message with the new list
-		p.newVotersSince = now + max(m.previousRunPromise, msg.Timing.Lease) // until then, a lease from its last run may be valid
+		p.newVotersSince = now + max(m.previousRunPromise, msg.Timing.Lease) // a lease from before its restart may last until then
 	}
 }
 
 // mayUseOldVoters reports whether a previous voter may still hold a lease from a majority of the previous voters alone.
 func (m *Machine) mayUseOldVoters(id string) bool {
 	if p := m.members.known[id]; p != nil {
-		return p.newVotersSince == 0 || m.now < p.newVotersSince // m.last is the current time
+		return p.newVotersSince == 0 || m.now < p.newVotersSince
 	}
-	// This member has not heard from id since it started. Assume that id has not changed, unless this member's previous run has
-	// seen the first rollout end. That run has then saved the change as PreviousRun.Changed.
+	// This member has received nothing from id since its own start. Assume that id has not switched, unless this member saw the
+	// first rollout end before it restarted. It has then saved the change, and got it back as PreviousRun.Changed.
 	return id != m.cfg.ID && m.cfg.PreviousRun.Changed != m.change()
 }
 

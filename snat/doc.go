@@ -1,10 +1,10 @@
 // Package snat builds the gateway's nftables rules. They accept a node's packet only if a route allows it, SNAT it to the VIP,
-// and send the replies back. Every gateway has all of these rules in its kernel before it holds a VIP. The package is pure. The
-// comment on the function Table lists the paths of a packet.
+// and send the replies back. Every gateway has all of these rules in its kernel before it holds a VIP. The package does no I/O.
+// The comment at the top of paths.go follows a packet through the chains.
 //
-// A connection's ct mark has its VIP and its route's ID, for which the fwmark has no room. If other software erases that mark,
-// the gateway cannot choose the source address, and drops the connection. A VIP can have a "block", a CIDR of further egress IPs.
-// One nftables map then gives SNAT the source address by the route's ID.
+// A connection's ct mark identifies its VIP and its route. The fwmark has no room for the route's ID. If other software erases the
+// ct mark, the gateway cannot choose the source address, and drops the connection. A VIP can have a "block", a CIDR of further
+// egress IPs. SNAT then looks up the source address in an nftables map, by the route's ID.
 //
 // # Source ports
 //
@@ -21,8 +21,8 @@
 // same callers share a list, so a Service with 10 ports and 100 CIDRs costs 110 elements, and not 1,000.
 //
 // The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore have the VIP
-// as their outer source. The agent learns the return path from that source, and needs no list of Services. Later packets reach
-// the pod like replies to its outbound connections, whether or not the pod is ready.
+// as their outer source. The agent learns the return path from that source, and needs no list of Services. The gateway routes the
+// caller's later packets as it routes replies to the pod's outbound connections. So a connection survives while its pod is not ready.
 //
 // A TCP packet is dropped if it neither opens a connection nor belongs to a known one. A pod would answer it with an
 // RST, although another gateway may know the connection.

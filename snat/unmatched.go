@@ -27,6 +27,8 @@ type unmatchedRules struct {
 func unmatchedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c unmatchedRules) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	replyMark := cfg.ReplyMark()
+	// The chain unmatched drops everything except pings, ICMP that starts no connection, and a load balancer's health checks. Those
+	// packets are no replies to pods, so the first rule clears the fwmark that routes replies into the tunnel.
 	rules := []nf.Rule{
 		{Action: nf.SetMark(noMark)},
 		{Match: nf.Match{Protocol: nf.ICMP(v6), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
@@ -34,6 +36,8 @@ func unmatchedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.
 	}
 	if cfg.HealthPort != 0 {
 		rules = append(rules, nf.Rule{Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: cfg.HealthPort}, Action: nf.Return{}})
+		// Pods' connections and callbacks pass through the tunnel device. So a DNATed connection in the gateway's conntrack zone
+		// that does not is a health check, which has matched one of the host's DNAT rules.
 		c.forward = []nf.Rule{{
 			Match: nf.Match{Zone: cfg.Zone, DNATed: true, Unconfirmed: true, NotIn: cfg.Tunnel.Device, NotOut: cfg.Tunnel.Device}, Count: RefusedUnmatched, Action: nf.Drop{},
 			Why: "the host publishes the health port too",

@@ -72,7 +72,7 @@ func (s traceSources) queryPacket(q trace.Question) (trace.Facts, error) {
 		return facts, err
 	}
 	// Contacted has the addresses that the pod has connections to. If another address of the hostname is among them, trace that
-	// one.
+	// one. known is nil if q came with an address, so that address is never replaced.
 	if used, found := survey.FirstOf(known, q.Host, facts.Agent.Contacted); found && used != q.Packet.Dst {
 		q.Packet.Dst = used
 		return s.ask(q)
@@ -108,7 +108,7 @@ func (t *traceFlags) onHosts(ctx context.Context) traceSources {
 }
 
 // inCluster returns the sources for a cluster. It asks through the API server, and probes from an ephemeral container in the
-// pod that traced names.
+// pod that is being traced (traced.Pod).
 func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forwarder *kube.Forwarder, traced trace.Question) traceSources {
 	return traceSources{
 		ask: func(q trace.Question) (trace.Facts, error) {

@@ -6,12 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A listener lets events accumulate before it reads them. A connection that begins and ends meanwhile is not replicated, which
-// saves every gateway most of the work of short connections. But a crash loses the unread events. So the delay is busyMillis
-// only while at least busyConnections connections begin within busyWindow, and otherwise calmMillis.
+// A Listener lets conntrack events accumulate in its socket before it reads them. A connection that begins and ends during that
+// delay is not replicated, which saves every gateway most of the work of short connections. But if the holder crashes, the
+// standbys lack the connections of its unread events. So the long delay, busyMillis, applies only while at least busyConnections
+// connections begin within busyWindow. Otherwise the delay is calmMillis.
 const (
 	calmMillis      = 4
-	busyMillis      = 45 // under 50 ms, including the transfer to a standby
+	busyMillis      = 45 // so that a new connection reaches a standby within about 50 ms
 	busyConnections = 1000
 	busyWindow      = time.Second
 )
@@ -56,8 +57,8 @@ func (p *eventRate) readDelayMillis(now time.Time) int64 {
 	return 0
 }
 
-// startsConnection reports whether the event is the first of a connection that is replicated: TCP once established, others once
-// answered.
+// startsConnection reports whether the event shows that a connection has begun to need replication. A TCP connection does so once
+// it is established, and any other with its first reply.
 func (ev *Event) startsConnection() bool {
 	e := &ev.Entry
 	if ev.Kind != Updated || ev.ByThisProcess {
@@ -66,6 +67,6 @@ func (ev *Event) startsConnection() bool {
 	if e.Original.Protocol == unix.IPPROTO_TCP {
 		return e.TCPState == TCPEstablished
 	}
-	// The update for the first reply comes before the one that makes the entry assured.
+	// The kernel sends an update for the first reply, and may send another when it marks the entry as assured. Count only the first.
 	return e.Status&Assured == 0
 }

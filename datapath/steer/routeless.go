@@ -35,8 +35,8 @@ func exemptDNSAndAPIServer(s cluster.Routeless) []nf.Rule {
 }
 
 // DropRouteless adds the rules that block the external traffic of routeless pods. Call it after Table and DropFromIPVS, which
-// build the rest of t. Their rules must come first, so that a pod's usable routes still apply. So do exclusive routes, which
-// close their destinations to the pods that they do not select.
+// build the rest of t. Their rules must come first, so that two kinds of route still apply to a routeless pod: its usable routes,
+// and exclusive routes, which close their destinations to the pods that they do not select.
 func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
@@ -87,11 +87,12 @@ func (c *Caught) AddRouteless(s cluster.Routeless) {
 	c.divert(s, s.Outside.CIDR.String(), s.Outside)
 }
 
-// DropRoutelessInPool blocks the routeless pods' packets to partners inside the pod address pool, beside Cilium in tunnel mode.
-// Call it after Caught.AddRouteless.
+// DropRoutelessInPool blocks the routeless pods' packets to partners inside the pod address pool, on a node with Cilium in tunnel
+// mode. Call it after Caught.AddRouteless.
 //
-// DropRouteless recognizes such a packet by its SNAT, but Cilium can masquerade in BPF, after netfilter. Here the path tells
-// instead. Packets for pods take the overlay, where nothing is diverted, so a packet that comes by Inlet is for no pod.
+// DropRouteless recognizes such a packet by its SNAT, but Cilium can masquerade in BPF, after netfilter. So this rule matches the
+// input interface instead: Inlet, the device by which diverted packets enter netfilter. Packets for pods take Cilium's overlay,
+// where nothing is diverted, so a packet that comes by Inlet is for no pod.
 // Cilium in native routing mode needs no such rule, because it does not masquerade packets to the pool.
 func DropRoutelessInPool(t *nf.Table, c *Caught, s cluster.Routeless) {
 	if len(s.InPool) == 0 {
@@ -102,8 +103,9 @@ func DropRoutelessInPool(t *nf.Table, c *Caught, s cluster.Routeless) {
 		Match: nf.Match{In: Inlet}, Action: nf.Classify{By: inPool, To: map[uint32]string{s.Outside.Value: NoRoute}},
 		Why: "a packet into the pod pool that bypasses the overlay goes to no pod",
 	})
-	// c.Except overrides all classes, and has the pool if a route's destination contains it. Move those CIDRs into the present
-	// classes, so that they do not apply to the targets that are added below.
+	// A class lists the destinations that are diverted for a group of pods. c.Except has the CIDRs that are never diverted, in any
+	// class, and has the pool if a route's destination contains it. That would cancel the call of divert below. So make those CIDRs
+	// exceptions of only the destinations that the classes have so far.
 	var moved []netip.Prefix
 	c.Except = slices.DeleteFunc(c.Except, func(p netip.Prefix) bool {
 		overlaps := slices.ContainsFunc(s.InPool, func(pool nf.Target) bool { return pool.CIDR.Overlaps(p) })
@@ -118,7 +120,8 @@ func DropRoutelessInPool(t *nf.Table, c *Caught, s cluster.Routeless) {
 	c.divert(s, "the pod pool", s.InPool...)
 }
 
-// divert gives the routeless senders new classes, which have their present destinations plus targets. name identifies targets.
+// divert makes the BPF programs also divert the routeless pods' packets to targets. Other pods may share a routeless pod's class,
+// so that pod gets a new class, whose name ends in name.
 func (c *Caught) divert(s cluster.Routeless, name string, targets ...nf.Target) {
 	widen := func(sender Sender) Sender {
 		wider := sender.Class + " and " + name

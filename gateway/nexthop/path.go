@@ -29,12 +29,13 @@ type path struct {
 	reportOnly     bool
 	staticEntryMAC string // of the next hop's static neighbour entry, or ""
 
-	// firstHopOf has the EgressRoutes for which this next hop is the first in the route's list. A route's outage needs all its
-	// next hops to fail, so storing it with only the first lets it be checked once (see attachRouteHops).
+	// firstHopOf has the EgressRoutes whose list of next hops starts with this one. Watch.Outages checks them when this path has
+	// failed. The routes' other paths need no copy, because a route has an outage only if all of its next hops have failed.
 	firstHopOf []routeHops
 
 	// block is the VIP's CIDR of further egress IPs, if it has one. A switch port may pass the block's addresses and drop the
-	// VIP's. So if a route uses the VIP itself, the block's connections prove only that the block works.
+	// VIP's. So if a route has the VIP itself as its egress IP (usesVIPItself), TCP acknowledgements that arrive for the block do not
+	// prove that the path works for the VIP (see traffic.go).
 	block         netip.Prefix
 	usesVIPItself bool
 	subnets       []netip.Prefix // of the interface
@@ -47,8 +48,8 @@ type link struct {
 }
 
 // paths returns the VIP's path to each of the next hops. It skips those whose interface uses neither ARP nor NDP. from is the
-// source of the VIP's requests: the VIP itself, or its second address to which nodes tunnel (via= in --vip). areRouters is false
-// if the hops are partners on the link.
+// source of the VIP's ARP or NDP requests: the VIP itself, or its second address to which nodes tunnel (via= in --vip). areRouters
+// is false if the hops are partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	usesVIPItself := slices.ContainsFunc(f.plan.Routes, func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) })
 	for _, hop := range hops {
@@ -92,8 +93,8 @@ func (f *finder) chooseSource(p *path) {
 			p.surelyAnswersOwn = true
 			p.surelyAnswersVIP = subnet.Contains(p.From)
 			return
-		// If the VIP is in this subnet and the router is not (onlink), a router that ignores this host's address would ignore the
-		// VIP too. So a working one answers both.
+		// The VIP is in this subnet and the router is not, as with an onlink route. A router that filters ARP by the source's subnet
+		// then treats this host's address and the VIP alike. It cannot work while it ignores both, so it must answer both.
 		case subnet.Contains(p.From):
 			p.ownAddr = ownAddr
 			p.surelyAnswersOwn = true
@@ -106,7 +107,7 @@ func (f *finder) chooseSource(p *path) {
 
 func (f *finder) staticMAC(hop uplink.Hop) string {
 	if _, known := f.staticMACs[hop.Index]; !known {
-		f.staticMACs[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // the next search tries again
+		f.staticMACs[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // after an error, the next findPaths tries again
 	}
 	return f.staticMACs[hop.Index][hop.Router].String()
 }

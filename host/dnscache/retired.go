@@ -16,8 +16,8 @@ const (
 )
 
 // Retired keeps the cache entries of hostnames that no route has any more, in case the route returns, as after kubectl replace
-// --force. Its pods may then still use addresses that the holder could not find again by a lookup: those of names that matched a
-// wildcard, and those that a CDN gave out earlier.
+// --force. The route's pods may then still use addresses that the holder could not find again by a DNS query: those of names that
+// matched a wildcard, and those that a CDN gave out earlier.
 //
 // While a name is retired, traffic to its addresses does not go through a VIP. A Retired is immutable.
 type Retired map[string]RetiredName
@@ -71,13 +71,15 @@ func (n RetiredName) expired(now time.Time, onGateway bool) bool {
 	return now.Sub(n.At) > kept
 }
 
-// RestoreRetired puts the retired entries back into the cache. SetHosts then removes those that no route's hostname or wildcard
-// matches.
+// RestoreRetired puts the unexpired retired entries back into the cache, unless the cache already has the name. The caller must
+// then call SetHosts, which removes those that no route's hostname or wildcard matches.
 func (b *Cache) RestoreRetired(r Retired, now time.Time, onGateway bool) {
 	recalled := Cache{Names: map[string]*Name{}}
 	for name, old := range r {
 		if b.Names[name] == nil && !old.expired(now, onGateway) {
-			old.Name.LastQueried = cmp.Or(old.Name.LastQueried, old.At) // it must expire if only a wildcard matches it now
+			// A name that a route listed literally has no LastQueried, and so never expires. It must expire if only a wildcard
+			// matches it from here on. SetHosts clears the time again if a route lists the name.
+			old.Name.LastQueried = cmp.Or(old.Name.LastQueried, old.At)
 			recalled.Names[name] = &old.Name
 		}
 	}

@@ -14,9 +14,9 @@ import (
 //
 // A walk is one run of the trace. Its methods check the facts that were collected from the agent and the gateways, and add steps
 // to the report. Common is the part of those facts that both kinds of program report. To add a step:
-//   - w.beginStep gives its name and node. Setting w.name gives only a new name.
-//   - w.ok passes it.
-//   - w.add gives another verdict, with three texts: what was found, what was expected, and the fix.
+//   - w.beginStep sets the step's name and node. For a further step on the same node, it is enough to set w.name.
+//   - w.ok then records that the step has passed.
+//   - w.add records any other verdict, with three texts: what was found, what was expected, and the fix.
 
 // CallSteps are the names of the steps for a call, in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
@@ -78,7 +78,8 @@ func (w *walk) call() {
 	if !held {
 		return
 	}
-	// filter checks the holder's nftables in two steps, which it names itself: "admission" for the sets, and "gateway's rules".
+	// filter checks the holder's nftables in two steps: "admission" for the sets, and "gateway's rules". It sets these names, so
+	// beginStep sets only the node.
 	w.beginStep("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
 	// This step fails if the holder's tunnel device, ip rules or routes still lack something (PendingTunnel).
 	w.checkPresent("gateway's tunnel", slices.Concat(holder.PendingTunnel.Device, holder.PendingTunnel.Rules, holder.PendingTunnel.Routes), "the routes to the pods are present")
@@ -91,7 +92,8 @@ func (w *walk) call() {
 // It adds one step for each condition: a route opens the port ("consent"), a Service uses the port, both allow the address, and
 // the Service has a ready pod.
 func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
-	// call.From has the callers that the routes allow, and call.Admitted those of them that the Service allows too.
+	// call is what the gateway knows about the VIP's port. call.From has the callers' CIDRs that the routes allow, and
+	// call.Admitted the part of them that the Service allows too.
 	call, to := g.Inbound, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")
 	w.beginStep("consent", g.Node)

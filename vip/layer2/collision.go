@@ -13,18 +13,19 @@ import (
 // other software may have left it on an interface.
 
 // PrimaryAddrs returns those of addrs that this host needs for itself. If another host used one as a VIP, it would take this host
-// off the network. These do not count, because they look like a VIP that other software has left behind:
+// off the network. It leaves out the following addresses, because they look like a VIP that other software has left behind:
 //   - an address of lo,
 //   - a secondary IPv4 address (IPv6 has no secondary addresses),
-//   - a /32 or /128, with the two exceptions given below.
+//   - a /32 or /128, unless it is the interface's first address of its family, or an IPv6 address that expires.
 func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(all, func(a, b address) int { return a.addr.BitLen() - b.addr.BitLen() }) // IPv4 first
+	// The loop below must see each interface's oldest address first. Sort the IPv6 addresses to the end, to reverse only them.
+	slices.SortStableFunc(all, func(a, b address) int { return a.addr.BitLen() - b.addr.BitLen() })
 	if six := slices.IndexFunc(all, func(a address) bool { return a.addr.Is6() }); six >= 0 {
-		// Put the oldest first. The kernel lists the newest first (ipv6_link_dev_addr, net/ipv6/addrconf.c).
+		// The kernel lists the newest IPv6 address first (ipv6_link_dev_addr, net/ipv6/addrconf.c).
 		slices.Reverse(all[six:])
 	}
 	lo, err := h.links.LinkByName("lo")

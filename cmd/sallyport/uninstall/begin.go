@@ -17,9 +17,10 @@ const gateLabel = "sallyport.dev/uninstall"
 // errNotHook means that the release's hooks were applied as ordinary objects.
 var errNotHook = errors.New("nothing is uninstalled")
 
-// checkIsHook returns errNotHook if this Job was not started by an uninstall. It looks for the chart's ConfigMap that is named
-// like the cleanup DaemonSet. That ConfigMap is a post-delete hook, so Helm creates it only after this Job. If it exists
-// already, somebody has applied the whole output of `helm template`.
+// checkIsHook returns errNotHook if this process was not started by an uninstall. The process runs in a Job that is the chart's
+// pre-delete hook. To detect misuse, the chart also has a ConfigMap with the name of the cleanup DaemonSet. That ConfigMap is a
+// post-delete hook, so Helm creates it only after the Job. If it exists already, somebody has applied the whole output of
+// `helm template`, hooks included.
 func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	err := u.core.Get().Namespace(u.cfg.Namespace).Resource("configmaps").Name(u.cfg.Cleanup).Do(ctx).Error()
 	switch {
@@ -32,7 +33,7 @@ func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	return fmt.Errorf("read ConfigMap %s: %w", u.cfg.Cleanup, err)
 }
 
-// startCleanupPods removes gateLabel from the DaemonSet's nodeSelector, which starts the cleaning pods. It reports whether the
+// startCleanupPods removes gateLabel from the DaemonSet's nodeSelector, which starts the cleanup pods. It reports whether the
 // label was already gone.
 func (u *Uninstall) startCleanupPods(ctx context.Context, set *appsv1.DaemonSet) (alreadyStarted bool, err error) {
 	if set.Spec.Template.Spec.NodeSelector[gateLabel] == "" {

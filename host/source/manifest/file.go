@@ -36,7 +36,7 @@ func stampOf(info fs.FileInfo, err error) stamp {
 type fileState struct {
 	lastStamp      stamp     // the stamp at the last poll
 	stampChangedAt time.Time // when the stamp last changed
-	waitingPolls   int       // how many polls found it waiting to be read
+	waitingPolls   int       // how many polls in a row found it changed but not yet read
 	readStamp      stamp     // the stamp when the file was last read
 	hash           uint64    // of what was read
 	readError      string    // why it could not be read
@@ -79,7 +79,8 @@ func (s *Source) pollFile(path string, now time.Time) {
 		return
 	}
 	text, err := readWhole(path, unchanged, now.Sub(f.stampChangedAt) >= s.writerTimeout)
-	// Try again at the next poll if a writer has the file open, or if the file has changed during the read.
+	// Try again at the next poll if the file may be half written. readWhole may read an unchanged file without a lease, so check
+	// that such a file has not changed during the read. Any other file was read under a lease, which keeps writers out.
 	if errors.Is(err, errWriting) || unchanged && stampOf(os.Stat(path)) != current {
 		return
 	}
