@@ -27,8 +27,8 @@ type assignment struct {
 }
 
 // Assigned records that the node's CNI has given addresses to a pod. The CNI's report is authoritative: from the next Update on,
-// that pod owns the addresses. If the view still shows an old pod with one of them, the old pod loses it. The usual delay for an
-// address that has moved to another interface (RegainAfter) does not apply.
+// that pod owns the addresses. If the view still shows an old pod with one of them, the old pod loses it. Without such a report,
+// Update cannot tell a new pod from an old pod's recreated sandbox, and waits for the API server to show which (see RegainAfter).
 //
 // It is safe to call Assigned during Update.
 func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {
@@ -48,7 +48,7 @@ func (t *OwnerTracker) applyAssignments(pods []Pod, now time.Time) {
 	defer t.assigned.mu.Unlock()
 	for addr, to := range t.assigned.to {
 		switch {
-		case now.Sub(to.at) > assignmentTimeout:
+		case now.Sub(to.at) > assignmentTimeout: // deleted below, without being applied
 		case slices.ContainsFunc(pods, func(p Pod) bool { return p.UID == to.uid }):
 			t.transferAddr(pods, addr, to.uid)
 		default:

@@ -16,8 +16,9 @@ import (
 // splitFailureEffect tells the user what missing tc filters cause.
 const splitFailureEffect = "relayed uploads lose the packets that GRO has merged"
 
-// splitter maintains the tc filters that split GRO-merged packets. A gateway needs them when it relays a VIP's packets to the
-// holder. It does that during a handover, and all the time for a routed VIP, which the network may deliver to any gateway.
+// splitter maintains the tc filters that split GRO-merged tunnel packets, which Linux cannot forward (see package grosplit). A
+// gateway forwards tunnel packets when it relays a VIP's traffic to the holder. It does that during a handover, and all the time
+// for a routed VIP, which BGP or a cloud may deliver to any gateway.
 type splitter struct {
 	grosplit.Filters
 	loop *reconcile.Loop

@@ -10,8 +10,8 @@ import (
 // This file has what the built-in movers (packages aws and hetzner) share. A mover is the helper program that reassigns a VIP
 // to this host through a cloud's API.
 
-// UnsafeError says why this host's packets could leave the cloud with another source than the VIP. The mover then gives the
-// gateway the answer Unsafe.
+// UnsafeError says why this host's packets could leave the cloud with another source than the VIP. The mover then exits with
+// ExitUnsafe, which makes this gateway ineligible to hold the VIP.
 type UnsafeError struct{ error }
 
 // Unsafef formats an UnsafeError.
@@ -50,8 +50,10 @@ func IsPublic(addr netip.Addr) bool {
 func CoversSourcePorts(first, last int) bool { return first <= 1024 && last >= 65535 }
 
 // CheckSources checks a cloud's stateful firewall. cidrs are the sources that the firewall allows to reach the SNAT ports.
-// CheckSources returns an error if none of them can be a partner: none is public and of the VIP's family. The firewall has no
-// state for the connections that a new holder takes over, so it drops the partner's packets until the pod sends.
+// CheckSources returns an error if none of them can be a partner: none is public and of the VIP's family.
+//
+// Partners need such an inbound rule, because the firewall has no state for the connections that a new holder takes over. Without
+// the rule, it drops the partner's packets until the pod sends one.
 func CheckSources(vip netip.Addr, firewall string, cidrs []string) error {
 	for _, cidr := range cidrs {
 		if p, err := netip.ParsePrefix(cidr); err == nil && p.Addr().Is4() == vip.Is4() && IsPublic(p.Addr()) {

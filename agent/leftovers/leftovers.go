@@ -140,7 +140,8 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 		func() error { return segment.Remove(segment.Gateway) }, // the VXLAN network that the relay uses
 		r.removeHandoverRelay, // another relay, which forwards packets just after a handover
 		grosplit.Remove,       // the relay's tc filters
-		func() error { return r.Fence.RemoveAbandoned(fence.TableName) }, // last, so that a failed step is retried
+		// The fence goes last. While its tables exist, hasLeftovers is true, so the next Check retries a failed step.
+		func() error { return r.Fence.RemoveAbandoned(fence.TableName) },
 	); err != nil {
 		return err
 	}
@@ -149,7 +150,8 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// removeRules begins with the VIPs. Without the SNAT rules, packets that are tunnelled to a VIP of this host would leak.
+// removeRules is the first stage. It removes the VIPs before the SNAT rules. Otherwise packets that are tunnelled to a VIP of
+// this host could leave without SNAT.
 func (r *Remover) removeRules(ctx context.Context) error {
 	steps := []func() error{r.removeVIPs, func() error { return r.Fence.RemoveAbandoned(snat.TableName) }}
 	for _, plan := range r.emptyPlans() {
@@ -176,8 +178,9 @@ func (r *Remover) whileAbandoned(steps ...func() error) error {
 	return nil
 }
 
-// removeVIPs removes the addresses that the fence lists from this host. The agent's layer2.Reaper removes most VIPs earlier, but
-// before Linux 5.18 it cannot recognise those without a route.
+// removeVIPs removes the addresses that the fence lists from this host. The agent's layer2.Reaper removes most VIPs earlier. But
+// before Linux 5.18, addresses have no protocol (IFA_PROTO) that marks them as Sallyport's. The Reaper then misses the VIPs that
+// no EgressRoute uses.
 func (r *Remover) removeVIPs() error {
 	vips, err := r.Fence.Addrs()
 	if err == nil {

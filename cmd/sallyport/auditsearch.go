@@ -53,7 +53,7 @@ func (a *auditCoverage) incomplete(found int) bool {
 func (s *auditSearch) coverage() auditCoverage {
 	s.search.Finish()
 	q, h := s.search.Question, &s.reading.History
-	if q.From.Before(s.now) && q.To.After(s.now) { // the rest of today is no gap
+	if q.From.Before(s.now) && q.To.After(s.now) { // a range may end in the future, which must not count as a gap
 		q.To = s.now
 	}
 	a := auditCoverage{
@@ -81,8 +81,7 @@ func (s *auditSearch) askHosts(ctx context.Context, hosts, logs []string) error 
 	return s.askAll(ctx, shells, logs)
 }
 
-// askCluster searches the gateways' logs. If a holder's log is still missing then, it searches through the agents of the
-// other nodes: a gateway that has moved to another node has left its files behind.
+// askCluster finds the pods of the gateways and agents, and searches the logs on their nodes with askPods.
 func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, logs []string) error {
 	client, forwarder, err := access.connect("audit")
 	if err != nil {
@@ -96,8 +95,10 @@ func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, log
 }
 
 // askPods searches through the gateways' pods. If a holder's log is still missing then, it searches through the agents' pods on
-// the hosts that have not answered. Each shell runs a command in one pod. logs are the paths of the files to search. If there are
-// none, askPods takes the paths from the pods' arguments.
+// the hosts that have not answered, because a gateway that has moved to another node has left its files behind.
+//
+// Each shell runs a command in one pod. logs are the paths of the files to search. If there are none, askPods takes the paths
+// from the pods' arguments.
 func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs []string) error {
 	if len(logs) == 0 {
 		logs = auditLogsOf(shells)
@@ -134,7 +135,8 @@ func auditLogsOf(shells []survey.Shell) (logs []string) {
 	return slices.Compact(logs)
 }
 
-// askAll runs the search on the hosts of the shells in parallel.
+// askAll runs "sallyport audit" on the hosts of the shells in parallel. Each host sends back an excerpt: the matching part of
+// its log.
 func (s *auditSearch) askAll(ctx context.Context, shells []survey.Shell, logs []string) error {
 	args := slices.Concat([]string{"audit", "--output=" + excerptOutput}, auditArgs(s.search.Question), []string{"--"}, logs)
 	errs := make([]error, len(shells))

@@ -138,7 +138,9 @@ func (g *Gossip) reportKnownWarning(text string) (known bool) {
 		}
 		return hasFrom
 	case strings.Contains(text, `stream with unacceptable label ""`) && g.isMemberAt(from.Addr()):
-		return true // an overloaded member ran out of time between connecting and its first byte
+		// Every stream begins with the protocol's label, so memberlist reports an empty stream as having the label "". From a
+		// known member, that only means that it was overloaded, and timed out between connecting and sending its first byte.
+		return true
 	case strings.Contains(text, "unacceptable label"):
 		if hasFrom {
 			g.notePeerProblem(from, OtherProtocol, "is not a gateway, or uses another gossip protocol than "+label+": run the same version on all gateways, or choose another --gossip-port")

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// connections finds the VIPs that have open connections in conntrack. A VIP that no route uses can have some, because a
-// connection keeps its VIP when its route gets another.
+// connections finds the VIPs that have open connections in conntrack. duplicateDetector announces such a VIP without first
+// probing whether another host has its address. A VIP that no EgressRoute uses can have connections, because a connection keeps
+// its VIP when its route gets another.
 type connections struct {
-	zone uint16
+	zone uint16 // the gateway's conntrack zone
 
 	mu      sync.Mutex
 	dumped  time.Time           // when the last dump began
@@ -27,7 +28,7 @@ func (c *connections) exist(v vip.VIP) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dumped.Before(asked) {
-		priority.Ordinary(c.dump)
+		priority.Ordinary(c.dump) // at normal thread priority, so that a long dump does not delay the election
 	}
 	for source := range c.sources {
 		if source == v.Addr || v.Block.Contains(source) {
@@ -46,6 +47,6 @@ func (c *connections) dump() {
 		if e.Status&conntrack.SeenReply != 0 && !e.Over() {
 			c.sources[e.VIP()] = true
 		}
-		return false
+		return false // Dump need not collect the entry
 	})
 }

@@ -37,7 +37,7 @@ func NewLocalAnnouncer(env holder.Env, r announce.Relay) *LocalAnnouncer {
 	}
 	for _, v := range env.VIPs {
 		moved := make(chan struct{}, 1)
-		// OnMove calls back when a VIP may be on other interfaces. Its listener must then be reopened.
+		// OnMove calls back when a VIP's interface on this host changes. The conflict listener must then be reopened there.
 		env.OnMove(func() {
 			select {
 			case moved <- struct{}{}:

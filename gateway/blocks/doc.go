@@ -9,17 +9,19 @@
 // Gateways advertise their blocks in the answers to gossip probes, and a gateway that lacks a block in use counts as impaired:
 // the election prefers the others.
 //
-// The holder of an on-link block does not answer ARP or NDP for unused addresses, so a mistyped block takes no other host's
-// traffic. A packet to an unused address is treated as a partner's reply only if it arrives from the link. So the pods of the
-// gateway's own node still reach a host that has such an address.
+// A block is "on-link" if it lies in a connected subnet of the router, which then resolves each address by ARP or NDP. The holder
+// does not answer for the addresses that no EgressRoute uses, so a mistyped block takes no other host's traffic. A packet to an
+// unused address is treated as a partner's reply only if it arrives from the link. So the pods of the gateway's own node still
+// reach a host that has such an address.
 //
 // # The test of delivery
 //
 // Every 5 seconds, the holder pings its routers from the VIP, from the first and the last used address of the block, and from
 // five other used addresses in turn. A newly used address is tested first. A router that answers only the VIP may just filter
 // pings. So the status shows that as a note, and as a problem only once the block's TCP connections get no reply either. It
-// stays a note if this holder has seen those connections make progress while the pings were lost: the router is then known to
-// filter, and a partner that is down would look the same as a fault.
+// stays a note if this holder has seen those connections make progress while the pings were lost. Progress is proof that a
+// partner receives the holder's packets, such as an ACK for new data. The router is then known to filter pings, and a partner that
+// is down would look the same as a fault.
 //
 // The holder gives up a VIP whose own packets are dropped only if all of this is true in two tests in a row:
 //

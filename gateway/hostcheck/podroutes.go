@@ -18,7 +18,7 @@ import (
 // before the gateway learns of the deletion, and then matches Calico's blackhole route for the node's pod CIDR.
 //
 // The pods of a dead node can lose their kernel route too. So the gateway gives up its VIPs only if none of the sampled pods has
-// a route. Only then does the problem get a Harm.
+// a route. Only then does the problem get a cluster.Harm, which says which VIPs' traffic suffers on this gateway.
 //
 // vips are the VIPs that this gateway may hold. egressMark returns the fwmark with which a VIP's packets to partners are routed.
 func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMark func(vip netip.Addr) uint32) []cluster.Problem {

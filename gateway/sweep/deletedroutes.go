@@ -30,8 +30,9 @@ import (
 // The holder cannot know if a connection was reset while the route was gone, because the reset was dropped. It restores that
 // entry too, and the entry stays until the other end closes.
 
-// remappedKeptFor is how long a remapped connection is remembered. An agent resets the connections of a deleted route after a
-// wait, so a later restore would be useless. The value is that wait, plus the time by which a holder may lag behind the agent.
+// remappedKeptFor is how long a remapped connection is remembered. An agent resets the connections of a deleted route after 5 s
+// (verdict.DeletionGrace), so a later restore would be useless. The other 3 s are for a holder that sees the route's return later
+// than the agent does.
 const remappedKeptFor = 8 * time.Second
 
 // remappedEntry is a deleted conntrack entry whose source port SNAT had changed.
@@ -44,7 +45,7 @@ type remappedEntry struct {
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort // a callback is an inbound connection
-	// Ended is true if the connection's pod has gone or been replaced since the last sweep. The entry is then not worth saving.
+	// The entry is not worth saving if its pod has gone or been replaced since the last sweep (OwnershipEnded).
 	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.OwnershipEnded(s.change.Former, e.Pod()) {
 		s.remapped = append(s.remapped, remappedEntry{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}

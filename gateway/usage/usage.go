@@ -67,8 +67,8 @@ type Census struct {
 	tenants    tenants // decides the restrictions
 	// nextRegularAt is when the next regular count is due, in CLOCK_BOOTTIME.
 	nextRegularAt time.Duration
-	// A count also refreshes the timeouts of the conntrack entries (see dumpAndRefresh). refreshed is when that last happened,
-	// and nextRefresh is when it must happen again. nextRefresh is zero until the first count.
+	// A count also extends the timeouts of idle conntrack entries, so that they do not expire early (see conntrack.Refresh).
+	// refreshed is when that last happened. nextRefresh is when it must happen again, and is zero until the first count.
 	refreshed, nextRefresh time.Duration
 
 	mu          sync.Mutex
@@ -97,7 +97,7 @@ type silence struct {
 // routeUse is what the connections of one route use.
 type routeUse struct {
 	connections int
-	fullest     *snat.PortUse // port use towards the route's fullest destination; nil if no port is in use
+	fullest     *snat.PortUse // of the destination that is closest to running out of source ports; nil if none is in use
 }
 
 // New returns a Census that has not counted yet.
@@ -224,6 +224,7 @@ func (c *Census) count(now time.Duration) error {
 			dialled[to] = e.Original.Dst
 		}
 		ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
+		// The entries that agree in all these fields are counted together. snat.Connection explains the fields.
 		usage[snat.Connection{
 			Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over(),
 			Connecting: to.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0,
@@ -239,8 +240,8 @@ func (c *Census) count(now time.Duration) error {
 		c.env.Log.Warn("cannot read the size of the conntrack table: it has no fair shares", "error", err)
 		table.Max = 0
 	}
-	// The restrictions are updated before the crowded destinations. A crowded destination gets further source ports, and a
-	// namespace that hogs ports must be rate-limited before it can take those too.
+	// SNAT moves some new connections to a crowded destination into the source ports below the NodePorts (see snat.Crowded). A
+	// namespace that hogs ports must be rate-limited before it can take those too, so the restrictions are updated first.
 	restrictionsChanged := c.tenants.evaluate(c.env.SNAT, usage, table)
 	if crowded := c.setCrowded(ports.Crowded()); crowded || restrictionsChanged {
 		c.env.Reapply()

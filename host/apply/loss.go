@@ -4,9 +4,10 @@ package apply
 
 import "time"
 
-// loss tracks how many packets of one kind the host's firewall (any rules but Sallyport's) drops, and since when. It is fed with
-// periodic readings of two counters: dropped packets and passed packets. Its methods tell a broken firewall from intended drops:
-// dropsAll for the status, and isOutage and isSteady for the EgressRoutes' conditions.
+// loss tracks how many packets the host's firewall (any rules but Sallyport's) drops, and since when. Each kind of packet, such
+// as forwarded packets or received tunnel packets, has its own loss (see lossHooks). A loss is fed with periodic readings of two
+// counters: dropped packets and passed packets. Its methods tell a broken firewall from intended drops: dropsAll for the status,
+// and isOutage and isSteady for the EgressRoutes' conditions.
 type loss struct {
 	dropCount, ignoredDrops uint64    // the drop counter, and how many of its drops are too old to report
 	firstDropAt, lastDropAt time.Time // when the first and the last reported drop were seen
@@ -85,8 +86,8 @@ func (l *loss) isSteady(now time.Time) bool {
 	return l.blocked() && now.Sub(l.lastDropAt) <= steadyPause && min(l.lastDropAt.Sub(l.steadySince), l.lastDropAt.Sub(l.blockedSince)) >= steadyFor
 }
 
-// outageStaleAfter is how long after the last drop an outage counts as stale. A timeout is needed because forgetIfRulesChanged
-// misses a repair that only changes the elements of an nftables set: the digest does not cover those.
+// outageStaleAfter is how long after the last drop an outage may have been repaired unnoticed (see cluster.Outage.Stale).
+// forgetIfRulesChanged misses a repair that only changes the elements of an nftables set, because the digest does not cover those.
 const outageStaleAfter = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.

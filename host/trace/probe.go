@@ -27,13 +27,14 @@ func (w *walk) probe() {
 	if w.Agent != nil {
 		vip = w.Agent.View.EgressIP() // the source that the server should see; zero if no route applies
 	}
+	// p.Address is what the pod resolved the hostname to. If it is missing although the pod connected, the probe's image is old.
 	if p.Connected && w.Question.Host != "" && !p.Address.IsValid() {
 		w.add(Note, "the probe's image does not report which address the pod dialled", w.Question.Packet.Dst.String(), "give the current release with --probe-image, or trace an IP address")
 	}
 	switch {
 	case !p.Connected:
 		w.reportFailedProbe(*p, vip)
-	case p.Error != "":
+	case p.Error != "": // the server accepted the connection, and then refused to serve it
 		w.add(Note, "the pod connected, but "+p.Error, "a server that waits for a request", "check that the partner's server allows "+sourceText(vip))
 	case p.SeenSource.IsValid():
 		w.checkSeenSource("the server", p.SeenSource, vip)
@@ -69,8 +70,8 @@ func (w *walk) reportFailedProbe(p Probe, vip netip.Addr) {
 // source that it saw (e.SeenSource) counts only if the pod reaches it through the same VIP as the destination.
 func (w *walk) checkEcho(e Echo, vip netip.Addr) {
 	const fixService = "give --echo-url a service that answers with its client's address"
-	// e.EgressIP is the source that the pod's routes give to the request. If the answer has several addresses, they are in
-	// e.PossibleSources, and e.SeenSource is zero. If e.EgressIP is among them, assume that the service saw that one.
+	// e.EgressIP is the source that the service should see, according to the pod's EgressRoutes. An answer with several addresses
+	// sets e.PossibleSources instead of e.SeenSource. If e.EgressIP is among them, assume that the service saw that one.
 	if e.ReportsSource(e.EgressIP) {
 		e.SeenSource = e.EgressIP
 	}

@@ -28,8 +28,8 @@ func Progress(ctx context.Context) {
 	}
 }
 
-// Stuck returns an error while a run has made no progress for StuckAfter. A loop whose runs fail is not stuck: it
-// retries, and a restart would do no more.
+// Stuck returns an error while a run has made no progress for StuckAfter. The daemons' /healthz reports that error, so that
+// the liveness probe restarts the process. A loop whose runs fail is not stuck: it retries, and a restart would do no more.
 func (l *Loop) Stuck() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -23,8 +23,8 @@ const (
 	MostHeld, mostHeldForPod = 2048, 256
 )
 
-// Names is the node's copy of the hostnames' addresses, which the holders resolve. An address is "steered" once
-// the node's rules send the connections to it into the tunnel.
+// Names is the node's cache of the addresses of the routes' hostnames. Each VIP's holder resolves those hostnames, and the node
+// copies the results. An address is "steered" once the node's rules send the connections to it into the tunnel.
 type Names interface {
 	// Steered returns a name's record with the addresses that are steered to the VIP, or nil.
 	Steered(vip netip.Addr, name string) *dnscache.Name
@@ -64,8 +64,8 @@ type Verdict struct {
 	// Unsafe means that the response must not be delivered as it is. It has an address that is not steered, or a CNAME
 	// target that the holder has not found.
 	Unsafe bool
-	// Late means that the replacement is a SERVFAIL only because the holder did not answer in time. It is better to drop
-	// such a response if the resolver will ask again.
+	// Late means that the replacement is a SERVFAIL only because the holder did not answer in time. Over UDP the caller
+	// does not send that SERVFAIL, because the pod's resolver asks again if it gets no response.
 	Late bool
 }
 
@@ -102,7 +102,7 @@ func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, messag
 		}
 	}
 	for _, set := range sets {
-		// If the holder has not seen all CNAME targets of the route's hostname, cut the chain after that hostname.
+		// Hide the CNAME targets that the holder has not seen. The pod could query one directly, and so bypass the VIP.
 		c.hideUnknownTargets(set)
 	}
 	if !r.changed {

@@ -173,11 +173,10 @@ func mergeVIPs(gateways []Member) []VIP {
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
 			bestSoFar, have := best[v.Addr]
-			// The holder's record, the only one with a Node, is never replaced. Any other is replaced:
-			//   - by the holder's record
-			//   - by one with more voters
-			//   - by one with as many voters, if it has no Note and the VIP selects its nodes. It may be from an excluded
-			//     gateway, and the new one may say why an allowed gateway is ineligible.
+			// The holder's record, the only one with a Node, is never replaced. Otherwise record replaces bestSoFar if:
+			//   - record is the holder's, or has more voters.
+			//   - Both have as many voters, bestSoFar has no Note, and the VIP has node= or prefer=. bestSoFar may then be from a
+			//     gateway that node= excludes, while record may say why an allowed gateway is ineligible.
 			if !have || bestSoFar.Node == "" && (v.Held || len(record.Voters) > len(bestSoFar.Voters) || len(record.Voters) == len(bestSoFar.Voters) && bestSoFar.Note == "" && v.Nodes != nil) {
 				best[v.Addr] = record
 			}

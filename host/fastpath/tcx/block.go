@@ -16,8 +16,9 @@ func (g GatewayConfig) blockAddrs() map[netip.Addr]netip.Addr {
 	return addrs
 }
 
-// addBlocks adds the blocks' addresses to the BPF map of VIPs, each with its VIP's mark. The BPF programs then also report the
-// connections that are SNATed to those addresses.
+// addBlocks adds the blocks' addresses to the BPF map of VIPs, so that connections that are SNATed to them can take the fast path
+// too. The BPF programs propose a connection for the fast path only if its source is in that map. An entry's value is the fwmark
+// that selects the VIP's own routing table, or 0.
 func (p *Gateway) addBlocks() error {
 	for a, vip := range p.config.blockAddrs() {
 		if err := p.kernel.SallyVips.Put(a.As16(), p.config.Marks[vip]); err != nil {

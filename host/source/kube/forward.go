@@ -124,13 +124,13 @@ func (f *Forwarder) open(pod *url.URL) (httpstream.Connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The fallback test below stores the error of a refused WebSocket attempt in refused.
+	// The dialer's last argument decides whether to fall back to SPDY. It also saves a refused WebSocket upgrade in refused.
 	var refused *httpstream.UpgradeFailureError
 	dialer := portforward.NewFallbackDialerForStreaming(webSocket,
 		spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, pod),
 		func(err error) bool { return errors.As(err, &refused) || httpstream.IsHTTPSProxyError(err) })
 	session, _, err := dialer.Dial(portforward.PortForwardProtocolV1Name)
-	// Package apierrors recognises only the error of the WebSocket attempt, so prefer that one.
+	// If both attempts failed, prefer the API server's answer to the WebSocket attempt. Package apierrors recognises only that one.
 	if status := apierrors.APIStatus(nil); err != nil && refused != nil && errors.As(refused.Cause, &status) {
 		return nil, refused.Cause
 	}
@@ -150,7 +150,7 @@ func openStreams(session httpstream.Connection, port int) (*podConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := problem.Close(); err != nil { // it is for reading only
+	if err := problem.Close(); err != nil { // closes only the sending side; podConn.Read still reads the stream
 		return nil, err
 	}
 	data, err := stream(corev1.StreamTypeData)

@@ -85,7 +85,8 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 //
 // Nobody writes while a VIP of the route has been without a holder for less than NoHolderGrace, because it may just be moving.
 //
-// In a partition, each side may choose its own writer. Two checks below keep those from correcting each other forever.
+// In a partition, each side may choose its own writer. The two checks of r.Status.Programmed keep those writers from overwriting
+// each other's status forever.
 func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
 	// If this gateway has stopped and leaves VIPs without a holder, it writes only the statuses of their routes.
@@ -123,8 +124,8 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 		}
 	}
 	p := r.Status.Programmed
-	// No VIP has a holder, so the first voter writes. It does not if that has only just begun. Nor does it if this generation's
-	// status already says NoHolder, which the other side of a partition may have written.
+	// No VIP has a holder, so the first voter writes, once the lowest VIP has had none for NoHolderGrace. It does not write if
+	// this generation's status already says NoHolder, which the other side of a partition may have written.
 	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
 		return false
 	}
@@ -185,8 +186,8 @@ func ready(s Status) Condition {
 	return c
 }
 
-// dropCause returns why a route drops traffic of its pods, or two empty strings if it drops none. It is for the condition
-// Dropping, because agents cannot know that by themselves.
+// dropCause returns why a route drops traffic of its pods, or two empty strings if it drops none. The result becomes the
+// condition Dropping, from which the agents learn that the gateways drop the route's traffic (see objects.Reported).
 func (s ReplicaState) dropCause(vips []status.VIP, problems []cluster.Problem) (reason, message string) {
 	if i := slices.IndexFunc(problems, dropsEgress); i >= 0 {
 		return string(problems[i].Reason), problems[i].Message
