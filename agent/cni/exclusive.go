@@ -11,9 +11,9 @@ import (
 // This file keeps Cilium from disabling Sallyport's CNI configuration file, and removes that file when it is not needed.
 
 // renamedSuffix is what Cilium appends to the name of our configuration file to disable it. Cilium does that while its setting
-// cni.exclusive is true, so that no pod starts without Cilium. Our file is a copy of Cilium's own list and still calls Cilium,
-// so it is safe to keep. We therefore create a directory with the suffixed name: the rename then fails, and Cilium ignores the
-// failure (Cilium's daemon/cmd/cni/config.go).
+// cni.exclusive is true, so that no pod starts without Cilium. Our file is a copy of Cilium's plugin list (conflist) with our
+// plugin added. It still calls Cilium, so it is safe to keep. We therefore create a directory with the suffixed name: the rename
+// then fails, and Cilium ignores the failure (Cilium's daemon/cmd/cni/config.go).
 const renamedSuffix = ".cilium_bak"
 
 func isCilium(plugin json.RawMessage) bool { return typeOf(plugin) == "cilium-cni" }
@@ -43,8 +43,8 @@ func removeOurFiles(confDir, keep string) error {
 	return errors.Join(errs...)
 }
 
-// removeConfiguration removes our configuration, and our plugin from the copies that other software, such as Multus, has made
-// of it.
+// removeConfiguration removes our configuration file, and takes our plugin out of the copies that other software has made of it.
+// Multus may have adopted our file as the cluster's network, so repairMultus first points Multus back to the real network.
 func removeConfiguration(confDir string) error {
 	if err := repairMultus(confDir); err != nil {
 		return err // Multus may still read our file

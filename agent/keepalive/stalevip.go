@@ -25,8 +25,9 @@ const aliveEvery = 10 * time.Second
 // agent takes to remove it. Until then, the pods' ACKs would be delivered to that local address and be lost.
 const staleVIPRemovedWithin = 500 * time.Millisecond
 
-// FoundStaleVIP records that this host still had the stale VIP address addr. At the agent's start, that counts as a missed
-// notice. The new holder sends its notice from addr, and the kernel drops a packet whose source is a local address.
+// FoundStaleVIP records that the agent has removed the stale VIP address addr from this host. The new holder sends its notice
+// from addr, and the kernel drops a packet whose source is a local address. So when Run starts, it assumes that a notice from
+// addr was lost.
 func (p *Prompter) FoundStaleVIP(addr netip.Addr) { p.staleVIPAddrs.Store(addr, true) }
 
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
@@ -34,6 +35,7 @@ func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-
 // markAlive records that an agent has handled all notices until now.
 func (p *Prompter) markAlive() {
 	err := os.Chtimes(p.aliveFile(), time.Time{}, time.Now())
+	// atomicfile counts a file as failed until a later write succeeds, and Chtimes is no write.
 	if err != nil || atomicfile.Failed(p.aliveFile()) {
 		err = atomicfile.WriteUnsynced(p.aliveFile(), 0o600, []byte("{}\n"))
 	}

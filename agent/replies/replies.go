@@ -18,9 +18,11 @@ import (
 type Watch struct {
 	markOf ctmark.Reader // returns an entry's ct mark, which identifies its VIP; 0 without a VIP
 
-	mu       sync.Mutex
-	samples  map[sampleKey][]conntrack.Tuple // the most recent TCP connections
-	answered map[uint32]conntrack.Tuple      // for each VIP's ct mark, a connection that the last check found answered
+	mu      sync.Mutex
+	samples map[sampleKey][]conntrack.Tuple // the most recent TCP connections
+	// answered has, for each VIP's ct mark, a connection that the last Check or Dump found answered. Check looks it up again,
+	// because one answered connection shows that the VIP works, even if others get no reply.
+	answered map[uint32]conntrack.Tuple
 	// mustDump forces the next Check to dump. It is set if the last dump has found unanswered flows. It is also set when a flow
 	// of a protocol without ports begins, such as ESP, because the sample has only TCP and would miss that flow.
 	mustDump bool
@@ -57,8 +59,8 @@ func (w *Watch) Observe(e *conntrack.Entry) {
 	w.mustDump = w.mustDump || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
-// Check is a cheaper Dump. It first looks up only the sampled connections. If they show no unanswered flows, it returns them.
-// Otherwise it calls Dump.
+// Check is a cheaper Dump. It looks up only the sampled connections, and returns the result for that sample. It calls Dump
+// instead if the sample has unanswered flows to report (noteworthy), or if mustDump is set.
 func (w *Watch) Check() *Flows {
 	w.mu.Lock()
 	tuples := slices.Collect(maps.Values(w.answered))
@@ -71,13 +73,13 @@ func (w *Watch) Check() *Flows {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-			// add counts a connection as unanswered only if it has been idle for longer than answerWithin (2 s). The second
-			// argument is that idle time. It is raised here, so that even a brand-new connection without a reply causes a dump.
-			// New connections push older ones out of the sample, and only a dump can find those.
+			// The second argument is the entry's idle time. add ignores an unanswered connection until that time exceeds
+			// answerWithin (2 s). But new connections may push every older one out of the sample. So max overstates the idle
+			// time: even a new connection without a reply can then cause a dump, which finds the older ones.
 			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin))
 		})
 	}
-	if err != nil || mustDump || sample.noteworthy() { // noteworthy: it has unanswered flows
+	if err != nil || mustDump || sample.noteworthy() {
 		return w.Dump()
 	}
 	return w.remember(sample)

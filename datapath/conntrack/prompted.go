@@ -6,11 +6,11 @@ package conntrack
 // Sallyport cannot restore. So a connection gets at most two prompts until its partner has sent again.
 //
 // The count is kept in the conntrack entry on the pod's node, and so outlives the agent. It uses two bits of the entry's
-// per-direction TCP flags. They are free there, because the kernel uses them only in another field (last_flags,
-// include/uapi/linux/netfilter/nf_conntrack_tcp.h).
+// per-direction TCP flags. The kernel defines flags with these values (include/uapi/linux/netfilter/nf_conntrack_tcp.h), but
+// stores those only in the separate field last_flags, so the two bits are free.
 //
-// The flag MAXACK_SET shows whether the partner has sent since. Counting a prompt clears it, and conntrack sets it again in the
-// reply direction at the partner's next packet.
+// The kernel's flag MAXACK_SET shows whether the partner has sent since the last prompt. CountPrompts clears the flag, and
+// conntrack sets it again in the reply direction at the partner's next packet.
 const (
 	promptedOnce  = 0x40
 	promptedTwice = 0x80
@@ -29,7 +29,8 @@ func (e *Entry) prompts() uint8 {
 // Promptable reports whether the connection of an entry from a Dump is open and can take another prompt without harm.
 func (e *Entry) Promptable() bool { return e.Open() && e.prompts() != promptedTwice }
 
-// withOneMorePrompt returns an update of the entry's flags, for correct to write to the kernel, that counts one more prompt.
+// withOneMorePrompt returns the change of the entry's flags that counts one more prompt. maxAckSet is in the change's mask but
+// not in its value, so that flag is cleared.
 func (e *Entry) withOneMorePrompt() Entry {
 	change := flagChange{promptedTwice, promptFlags | maxAckSet}
 	if e.prompts() == 0 {

@@ -5,9 +5,11 @@ import (
 	"hash/maphash"
 )
 
-// keySet is a set of connections' keys that stores only their hashes. A new holder notes in it each connection that changes in
-// the seconds after an election. Whole keys would take megabytes, which the garbage collector would have to scan at that busy
-// time. Only about one in some billion sets of the maximum size has a collision.
+// keySet is a set of connections' keys that stores only their hashes. It is the type of Log.touched: the connections that have
+// changed since this gateway became the holder, which the merge of a standby's table must not overwrite (adopt.go).
+//
+// Whole keys would take megabytes, which the garbage collector would have to scan in the busy seconds after an election. With
+// the maximum of maxTouched keys, the chance of any hash collision is about one in eight billion.
 type keySet struct {
 	seed   maphash.Seed
 	hashes map[uint64]struct{}

@@ -11,9 +11,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The inlets are the devices by which package cilium hands packets to netfilter: its BPF programs redirect packets to their
-// ingress. ResponseInlet takes DNS responses, and Inlet all other packets. They are the two ends of a veth pair, across which no
-// traffic is sent.
+// The inlets are the devices by which packets enter netfilter on a node with Cilium. Sallyport's BPF programs
+// (datapath/bpf/cilium) redirect DNS responses to the ingress of ResponseInlet, and all other packets to that of Inlet. The
+// inlets are the two ends of a veth pair, across which no traffic is sent.
 const (
 	Inlet         = tunnel.CiliumIgnoredPrefix + "in"
 	ResponseInlet = tunnel.CiliumIgnoredPrefix + "dns"
@@ -64,8 +64,8 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRan
 	// caught.
 	//
 	// A CIDR that contains a VIP cannot go there, because some packets to VIPs must be caught: those of hairpin connections, and
-	// those of pods without a usable route. Such a CIDR goes into excludedWithVIPs, and is subtracted from each route's
-	// destinations instead.
+	// those of pods whose annotation names a route that they cannot use (routeless.go). Such a CIDR goes into excludedWithVIPs,
+	// and is subtracted from each route's destinations instead.
 	var excludedWithVIPs []netip.Prefix
 	for _, p := range plan.Excluded {
 		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
@@ -146,6 +146,7 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 			c.Rules = append(c.Rules, rule)
 		}
 	}
+	// Conntrack must see both directions of a caught connection: the pod's packets from Inlet, and the replies from the tunnel.
 	// Assigning a conntrack zone, here the default zone 0, makes the kernel track a packet in spite of Cilium's later NOTRACK
 	// rule. A gateway on this host also assigns a zone at this hook, but to other packets, so the order of its chain and this
 	// one does not matter.
@@ -156,5 +157,5 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 		{Match: nf.Match{In: cfg.Device, DstSet: knownPodSet}, Action: track},
 	}})
 	t.Counters = append(t.Counters, Proxied)
-	t.PrefilteredDevices = []string{Inlet, ResponseInlet}
+	t.PrefilteredDevices = []string{Inlet, ResponseInlet} // gets them accept rules in the host firewall's FORWARD chain
 }

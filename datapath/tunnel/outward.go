@@ -17,7 +17,8 @@ func (c Config) OutwardTable(w PolicyRoute) int { return c.BypassTable() + w.Tab
 // so these rules must come before the agent's first one, which has shortcutPriority.
 func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
 
-// CheckOutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
+// CheckOutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables. Their rules need
+// priorities both before and after Sallyport's other rules, and all must come before the main table's rule (see lastPriority).
 func (c Config) CheckOutwardRoom() error {
 	switch {
 	case c.outwardPriority() < 1 || c.UnmarkedPriority() == lastPriority:
@@ -36,13 +37,14 @@ func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask
 // Outward returns a plan with the ip rules for the outward tables of one address family. The caller adds the routes. A packet
 // that has no route in its table skips Sallyport's other rules, and follows the host's own routes.
 func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
-	// The VIPs' fwmark values (slots) run from 1 to just below ReplySlot, and each has a table.
+	// A slot is a value of Sallyport's fwmark bits (see Marks). VIPs get the slots 1 to ReplySlot-1, and each slot has a table.
 	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
 	if len(policyRoutes) == 0 {
 		return p
 	}
 	// Each VIP has four rules. The first two look up its table: one for packets from the tunnel, and one for the host's own ICMP
 	// errors (iif lo). If the table has no route, the other two jump to a no-op rule that comes after all of Sallyport's rules.
+	// The jumps and the no-op rule look up no table. They still have one, because a Plan recognizes its rules by their tables.
 	lookUpPriority := c.outwardPriority()
 	afterAllRules := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()

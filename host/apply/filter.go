@@ -46,8 +46,9 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 		return nil, err
 	}
 	// Other software cannot flush a table that this process owns (NFT_TABLE_F_OWNER). How that is used depends on the kernel:
-	//   - From Linux 6.9 on, an owned table can outlive its process. Own then protects the table itself, and no guard is needed.
-	//   - On Linux 5.12 to 6.8, an owned table ends with its process. So only the guard is owned, through Transient.
+	//   - From Linux 6.9 on, an owned table can outlive its process. applier.Own then protects the table, and no guard is needed.
+	//   - On Linux 5.12 to 6.8, the kernel deletes an owned table when its process ends. The agent's table must survive a
+	//     restart, so only the guard is owned, through applier.Transient.
 	//   - Before Linux 5.12, tables have no owner, so there is no guard.
 	applier.Own()
 	var guard *nft.Applier
@@ -61,8 +62,8 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 }
 
 // Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs the fallback table. If
-// it rejects that too, Apply blocks the destinations with kernel routes of type "prohibit". Only that step uses the
-// argument routes.
+// it rejects that too, Apply blocks the destinations with kernel routes of type "prohibit". The argument routes serves only to
+// add and remove those.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
 		return f.failClosed(ctx, routes, table, err)
@@ -94,7 +95,7 @@ func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
 // rejection is the error for a table that the kernel has rejected.
 type rejection struct {
 	error
-	mayLeak bool // the table is the agent's, and no fallback could be installed
+	mayLeak bool // the table is the agent's, and failClosed has installed neither the fallback table nor prohibit routes
 }
 
 func (r rejection) Unwrap() error { return r.error }

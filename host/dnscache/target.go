@@ -53,9 +53,9 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 	return changed
 }
 
-// RecordTargets records the CNAME targets of a lookup that gave no address. A pod's own DNS server may still give the pod an
-// address for such a target, which the cache cannot confirm. The agent must know the target in order to intercept that response
-// and fail it.
+// RecordTargets records the CNAME targets that the holder has found in a failed lookup of the name. A pod's own DNS server may
+// still return an address for such a target. The cache lacks that address, so connections to it would bypass the VIP. The agent
+// recognizes that response by the target, and keeps the address from the pod.
 func (b *Cache) RecordTargets(name string, targets []string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
@@ -65,8 +65,9 @@ func sameTargets(a, b []Target) bool {
 	return slices.EqualFunc(a, b, func(a, b Target) bool { return a.Name == b.Name && a.Current() == b.Current() })
 }
 
-// RecordFormerTarget records the addresses of a target that the name no longer leads to. A pod may still have the old CNAME
-// record cached. The addresses expire like those that DNS has just stopped returning.
+// RecordFormerTarget adds addresses to the hostname name. answer is the lookup of a target that has left the hostname's CNAME
+// chain. A pod that has cached the old CNAME record still queries that target. The addresses expire like those that DNS has just
+// stopped returning.
 func (b *Cache) RecordFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {

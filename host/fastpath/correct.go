@@ -23,8 +23,10 @@ func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, offlo
 	return table.MakeLiberal(original, zone)
 }
 
-// Correct updates the conntrack entry of a connection that the BPF programs report as out of date. After an RST it lets the
-// entry expire. Otherwise it makes conntrack accept an RST with any sequence number.
+// Correct updates a conntrack entry that the BPF programs report as out of date. Even without window checks, conntrack compares
+// an RST with the sequence numbers that it last saw (datapath/conntrack/liberal.go). So there are two cases:
+//   - The connection is open, and its sequence numbers have moved on. Conntrack would take a later RST for invalid.
+//   - An RST has passed (s.Reset). Conntrack may leave the entry established, and conntrack.Refresh must not prolong it.
 func Correct(s tcx.Stale, zone uint16) error {
 	tuple := conntrack.Tuple{Src: s.Src.Addr(), SrcPort: s.Src.Port(), Dst: s.Dst.Addr(), DstPort: s.Dst.Port(), Protocol: unix.IPPROTO_TCP}
 	if s.Reset {

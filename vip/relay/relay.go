@@ -12,18 +12,18 @@ import (
 )
 
 // Relay forwards packets that reach this host for a VIP that it has handed over. Neighbours learn within milliseconds
-// that a VIP has moved, and until then they send here. Such a packet goes out again unchanged, to whichever host
-// answers for the VIP. While no host answers, the packet waits in the kernel's queue for unresolved neighbours
+// that a VIP has moved, and until then they send here. Such a packet goes out again unchanged, to whichever host answers
+// ARP or NDP for the VIP. While no host answers, the packet waits in the kernel's queue for unresolved neighbours
 // (arp_queue, net/core/neighbour.c). The relay enlarges that queue, so that between two holders packets are delayed and
 // not lost.
 //
-// The relay acts before routing: a packet that is forwarded normally would meet this host's rules, and its sender would get an
-// ICMP redirect. The relay uses no conntrack NAT, and sends no packet with the VIP as its source. The relay acts on an address
-// from StartRelaying until StopRelaying.
+// The relay is an nftables table at the interfaces' ingress hook (rules.go), so it acts before routing. A routed packet would
+// pass this host's firewall, and its sender would get an ICMP redirect. The relay uses no conntrack NAT, and sends no packet with
+// the VIP as its source. It acts on an address from StartRelaying until StopRelaying.
 //
 // The new holder's own node may still tunnel packets to this host. Relayed unchanged, they would return to that node with its
 // own address as their source, and IPv4 drops such a packet as a martian. So the tunnel packets from other gateways' hosts get
-// this host's address as their source instead.
+// this host's address as their source instead. IPv6 packets keep their source.
 //
 // Each address family has its own table, so that a failure in one does not affect the other.
 type Relay struct{ ipv4, ipv6 *familyRelay }
@@ -50,15 +50,15 @@ func (r *Relay) of(addr netip.Addr) *familyRelay {
 // Stop closes the relay's sockets.
 func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()) }
 
-// Up installs the relay for the VIP until Down has been called as often as Up. No packet is relayed before StartRelaying.
-// others are the addresses of all hosts that may become the VIP's next holder.
+// Up installs the table of the VIP's address family. Each Up needs one Down. No packet is relayed before StartRelaying. others
+// are the addresses of all hosts that may become the VIP's next holder. Their IPv4 tunnel packets get a new source (see Relay).
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
 	return r.of(addr).install(addr, others)
 }
 
 // StartRelaying starts relaying an address's packets. It does nothing unless Up has installed the relay. Call it just before
-// the address is removed: with the opposite order, a packet that arrived before the removal and was routed after it would be
-// lost.
+// the address is removed from its interface. With the opposite order, a packet that arrived before the removal and was routed
+// after it would be lost.
 func (r *Relay) StartRelaying(addr netip.Addr) error {
 	if r == nil {
 		return nil

@@ -27,7 +27,8 @@ func MACOf(addr netip.Addr) net.HardwareAddr {
 	return append(net.HardwareAddr{0x02}, sum.Sum(nil)[3:]...)
 }
 
-// AllGateways is the multicast address of the gateways. Only gateways may send to it.
+// AllGateways is the multicast MAC of the gateways. They use it for their greetings (Hello), and for the holder's copies of a
+// cloud VIP's outgoing packets (package relay). Only gateways may send to it (guard.go).
 var AllGateways = net.HardwareAddr{0x03, 0x53, 0, 0, 0, 1}
 
 // floodMAC is the all-zero MAC of the FDB entries to which the VXLAN device floods broadcasts.
@@ -112,7 +113,7 @@ func (s *Segment) entries(index int) (static []fdbEntry, err error) {
 }
 
 // PreviousMembers returns the members that an earlier gateway process left in the kernel. Those hosts may still be sending
-// packets over the segment.
+// packets over the segment. Nodes includes the gateways, because a gateway floods its broadcasts to all hosts.
 func (s *Segment) PreviousMembers() (m Members) {
 	link, err := s.links.LinkByName(s.name())
 	if err != nil {
@@ -131,9 +132,9 @@ func (s *Segment) PreviousMembers() (m Members) {
 	return m
 }
 
-// Resolve has the kernel look up a VIP's holder by ARP or NDP before a packet needs it. Otherwise the kernel would queue packets
-// during the lookup. If this gateway became the holder meanwhile, it would lose them, because a host does not answer its own
-// requests.
+// Resolve makes a standby's kernel resolve the VIP addr by ARP or NDP (NTF_USE) before a packet needs the holder's MAC. Otherwise
+// the kernel would queue packets until the answer came. If this gateway became the holder meanwhile, the queued packets would be
+// lost, because a host does not answer its own ARP or NDP requests.
 func (s *Segment) Resolve(d Device, addr netip.Addr) error {
 	if err := s.links.NeighSet(&netlink.Neigh{LinkIndex: d.Index, IP: addr.AsSlice(), Flags: netlink.NTF_USE}); err != nil {
 		return fmt.Errorf("look for the holder of %s on %s: %w", addr, s.name(), err)

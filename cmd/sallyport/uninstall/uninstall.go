@@ -28,7 +28,8 @@ type Config struct {
 	Gateway   string // StatefulSet
 	Agent     string // DaemonSet
 	Cleanup   string // DaemonSet of the cleaning pods; it must exist already
-	// PolicyBindings names the admission policy bindings to delete first.
+	// PolicyBindings names the admission policy bindings to delete before the agents. Without agents, their policies would keep
+	// new and rebooted nodes tainted.
 	PolicyBindings []string
 	// OutsideBinding names the ClusterRoleBinding of the gateways that run outside the cluster; "": none.
 	OutsideBinding string
@@ -93,12 +94,12 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	var lastErr error
 	for {
 		done, err := u.step(ctx, &state, time.Since(begin) >= u.cfg.AbsentAfter)
-		// Set the routes' status to Uninstalled, now that no gateway is left to overwrite it.
+		// markRoutes sets the routes' status to Uninstalled. It runs only after the gateways are deleted, or they would overwrite it.
 		if done {
 			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx))
 			done = err == nil
 		} else if state.clean != nil {
-			// step has deleted the gateways. Mark the routes now too, because the cleanup of some node may never finish.
+			// step has deleted the gateways. Do not wait with the routes' status, because some node's cleanup may never finish.
 			err = errors.Join(err, u.markRoutes(ctx))
 		}
 		for _, node := range slices.Sorted(maps.Keys(state.clean)) {
@@ -139,6 +140,8 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 	if err := u.apps.Get().Namespace(u.cfg.Namespace).Resource("daemonsets").Name(u.cfg.Cleanup).Do(ctx).Into(&set); err != nil {
 		return false, fmt.Errorf("read DaemonSet %s: %w", u.cfg.Cleanup, err)
 	}
+	// The cleanup DaemonSet matches no node until startCleanupPods patches its nodeSelector. After that patch, begun is false,
+	// and the next step reads the DaemonSet again.
 	if begun, err := u.startCleanupPods(ctx, &set); !begun {
 		return false, err
 	}

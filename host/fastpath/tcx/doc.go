@@ -2,7 +2,7 @@
 // (Gateway).
 //
 // The "slow path" is netfilter and routing. It decides on the first packets of every flow, and then on one packet a second. BPF
-// programs forward the other packets as the slow path did, and deliver the replies. On a node they can send a pod's packet only
+// programs repeat that decision for the flow's other packets, in both directions. On a node they can send a pod's packet only
 // into the tunnel, to the remote endpoint that the slow path chose. A flow that they do not know takes the slow path.
 //
 // It needs Linux 6.6 (tcx). The programs live as long as the process, and leave nothing behind.
@@ -29,12 +29,12 @@
 // encapsulates GSO packets, because each segment needs its own checksum. The device also decapsulates GSO packets,
 // unless the kernel has BPF_F_ADJ_ROOM_DECAP_L4_UDP. Linux 7.3 has that flag, and 6.18 does not.
 //
-// For TCP, the programs do that even on the slow path. The inner packet then passes netfilter as usual, so BPF needs no second
-// NAT. Only the outer tunnel packet skips the OUTPUT and INPUT chains.
+// The programs also encapsulate and decapsulate the TCP packets of flows that are not on the fast path. The inner packet then
+// passes netfilter as usual, so the programs need not do its NAT. Only the outer tunnel packet skips the OUTPUT and INPUT chains.
 //
 // Skipping those chains needs a second kind of lease, also of one second, for each pair of tunnel ends. A tunnel packet renews it
-// by passing the chains. A packet that has skipped them never renews a flow's lease. Otherwise the two leases would add up, and a
-// new rule in those chains could be missed for two seconds.
+// by passing the chains. A packet that has skipped them never renews a flow's lease. Otherwise a flow's second could begin just
+// as that of the tunnel ends expires, and a new rule in those chains could be missed for two seconds.
 //
 // No tunnel packet skips the chains on a node with IPsec policies, or with other software's filters on its interface. The agent
 // checks for these when pods or VIPs change, and every 10 to 30 seconds.

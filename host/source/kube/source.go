@@ -25,16 +25,17 @@ const (
 	// takes milliseconds to build and to apply.
 	minViewInterval = 50 * time.Millisecond
 	// viewIntervalPerNode lengthens that time for a gateway in a large cluster, up to maxViewInterval. The gateway then has a
-	// pause between writing two views to the kernel. A new pod that the CNI plugin announces does not wait for that: the gateway
-	// reads it straight from the podstore.Store.
+	// pause between writing two views to the kernel. A starting pod need not wait for the next view: when its node reports it,
+	// the gateway reads it straight from the podstore.Store (gateway/pods.go).
 	viewIntervalPerNode = 200 * time.Microsecond
 	maxViewInterval     = time.Second
 )
 
-// Source watches the API server, and delivers the cluster state as a cluster.Snapshot, called a view.
+// Source watches the API server, and delivers the cluster state as a cluster.Snapshot, called a view. It caches the objects of
+// each kind in a table, which a client-go reflector keeps up to date.
 type Source struct {
-	// WithOutsideGateways means that gateways run outside the cluster. WatchFewNodes takes a label selector for the gateways'
-	// Nodes, which may then match none. Set the field before calling WatchFewNodes.
+	// WithOutsideGateways means that gateways run outside the cluster, and have no Nodes. The label selector for the gateways'
+	// Nodes, which WatchFewNodes takes, is then allowed to match nothing. Set the field before calling WatchFewNodes.
 	WithOutsideGateways bool
 	// NodeTerms select nodes by name or label. The view keeps only those labels of a Node that the terms mention.
 	NodeTerms cluster.NodeTerms
@@ -183,8 +184,8 @@ func (s *Source) changed() {
 	}
 }
 
-// The lists of the Nodes and of the gateways' pods can never be empty. If the API server returns one empty, watchErrors records
-// that under these keys.
+// These are keys in watchErrors, for a list that is empty although it must at least include this process's own Node or pod.
+// noNodes is for the list of Nodes, and noPeers for that of the gateways' pods (peers.go).
 const (
 	noNodes = "no nodes"
 	noPeers = "no peers"

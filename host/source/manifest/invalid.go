@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport/sallyport/host/source/objects"
 )
 
-// salvageRoute returns the parts of an invalid route that can still be parsed, so that its pods can fail closed. Its
-// selectors must have no mistake, because a selector without its misspelt field matches every pod.
+// salvageRoute returns the parts of an invalid route that can still be parsed, so that its pods can fail closed. It returns false
+// if a selector has a mistake: the parser skips a misspelt field, and the empty selector that may remain would block every pod.
+// It also returns false if a selector is missing, and in the other cases of objects.Salvage.
 func salvageRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
 	var route v1alpha1.EgressRoute
 	var written struct {
