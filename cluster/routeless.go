@@ -53,8 +53,9 @@ func NewRouteless(s Snapshot, buildProblems []Problem, v6 bool, podRanges Unknow
 // setBlockedAddrs sets Outside and InPool, the addresses that the pods must not reach.
 func (r *Routeless) setBlockedAddrs(s Snapshot, v6 bool, podRanges UnknownPodRanges) {
 	r.Outside, r.InPool = outsideCluster(s, v6, podRanges), nil
-	// An InPool target is the pool without the cluster's known addresses, such as those of nodes and pods. outsideCluster lists
-	// those in its Except, but would list the pool too. So first remove the pool from podRanges and s, which are copies.
+	// An InPool target is the pool except the cluster's known addresses, such as those of nodes and pods. The Except of
+	// outsideCluster has these addresses, but also the pool itself, which would leave nothing to match. So the pool is first
+	// removed from podRanges and s. Both are passed by value, so the caller's stay unchanged.
 	pools := s.PodPool
 	podRanges.Ranges = filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
 	s.PodPool = nil
@@ -97,7 +98,8 @@ func outsideCluster(s Snapshot, v6 bool, podRanges UnknownPodRanges) netfilter.T
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	// Skip a pod CIDR that is the CNI's whole pool, because it may contain partners. s.InternalRanges adds the pool without them.
+	// Skip a pod CIDR that is the CNI's whole pool, because the pool may contain partners. s.InternalRanges has the pool too, but
+	// leaves out the routes' small destinations in it, which are taken to be partners.
 	ownPodCIDRs := filter(podRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) })
 	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, podRanges.Known, slices.Concat(s.InternalRanges(), ownPodCIDRs)) {
 		if r.Addr().Is6() == v6 {

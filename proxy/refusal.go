@@ -24,9 +24,9 @@ const (
 	Unsupported       Reason = "unsupported" // a request that it does not serve
 	BadCredentials    Reason = "password"    // a wrong name or password
 	NotAllowed        Reason = "destination" // the route does not have the target
-	NamespaceDenied   Reason = "namespace"   // the route does not permit the client's namespace
+	NamespaceDenied   Reason = "namespace"   // the route does not permit the client's namespace (only for forwards)
 	NotReady          Reason = "route"       // the route is missing or cannot be used
-	Full              Reason = "full"        // too many tunnels are open
+	Full              Reason = "full"        // too many connections are being proxied, or have sent no request
 	Unresolved        Reason = "name"        // the target's name does not resolve
 	Unanswered        Reason = "unanswered"  // nobody answers at the target
 	ConnectionRefused Reason = "declined"    // the target refuses the connection
@@ -35,7 +35,8 @@ const (
 // Reasons lists every Reason.
 var Reasons = []Reason{Malformed, Unsupported, BadCredentials, NotAllowed, NamespaceDenied, NotReady, Full, Unresolved, Unanswered, ConnectionRefused}
 
-// HTTP returns the status code for the reason (RFC 9110, 15).
+// HTTP returns the status code for the reason (RFC 9110, 15). NamespaceDenied needs no code of its own, because the client of a
+// forward (a port that leads to one fixed target) speaks neither HTTP nor SOCKS to the proxy.
 func (r Reason) HTTP() int {
 	switch r {
 	case Malformed:

@@ -9,9 +9,11 @@ import (
 
 // OutsideChains returns the chains that only a gateway outside the cluster needs. It returns nil for any other gateway.
 //
-// On a node, the agent drops packets that were tunnelled to the host's own address instead of a VIP. An outside host has no
-// agent, and would forward those for any sender. It also lacks the CNI's routes to the pods, so its ICMP errors, such as
-// "fragmentation needed", can reach a pod only through the tunnel.
+// A packet can be tunnelled to the host's own address instead of a VIP. On a node, the agent drops such a packet if it belongs
+// to no known connection. An outside host has no agent, and would forward the packet for any sender.
+//
+// An outside host also lacks the CNI's routes to the pods. So its ICMP errors, such as "fragmentation needed", can reach a pod
+// only through the tunnel.
 func OutsideChains(cfg Config, v6 bool) []nf.Chain {
 	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
 		return nil

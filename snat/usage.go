@@ -28,7 +28,7 @@ type Connection struct {
 	// Brief is a UDP flow that conntrack does not treat as a stream, such as a DNS lookup. Its entry outlives its socket.
 	Brief bool
 	// InLower means that the port after SNAT is in Config.LowerRange, the unprivileged ports below the NodePorts. NeedsLower
-	// means that the pod's original port is in it too, so the connection could not have used another range.
+	// means that the pod's original port is in that range. SNAT then cannot use the range above the NodePorts (see portRanges).
 	InLower, NeedsLower bool
 }
 

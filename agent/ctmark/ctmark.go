@@ -43,16 +43,15 @@ func (c *Marks) Get() steer.Marked {
 // VIP has, because other software may overwrite the mark of a connection that goes through a VIP.
 func (c *Marks) Of(e *conntrack.Entry) uint32 {
 	mark := e.Mark & c.Layout.Mask
-	if mark == 0 || e.Zone != 0 {
+	if mark == 0 || e.Zone != 0 { // the agent's connections are in zone 0; a gateway on this host has a zone of its own
 		return 0
 	}
 	m := c.Get()
 	knownValue := slices.Contains(m.Values, mark)
-	// A sender's connection counts if its mark is one that the agent uses. If other software has overwritten the mark, the
-	// connection counts only if this node has not masqueraded it. A connection through a VIP keeps the pod's address as its
-	// source.
+	// A sender's connection counts if its mark is one that the agent uses. Other software may have overwritten the mark, so the
+	// connection also counts if this node has not masqueraded it: one that goes through a VIP keeps the pod's source address.
 	outbound := m.IsSender(e.Original.Src) && (knownValue || e.Reply.Dst == e.Original.Src)
-	// called is true for a callback. Only the gateway DNATs a callback, so connections that this node has DNATed do not count.
+	// In a callback, a callee replies. Only the gateway DNATs a callback, so connections that this node has DNATed do not count.
 	called := knownValue && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
 	if outbound || called {
 		return mark

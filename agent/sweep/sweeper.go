@@ -16,7 +16,8 @@
 //     still has no reply half a second later. If the partner was only slow, the client gets an error and can connect again.
 //   - It is a flow without a reply, and its route or VIP has changed. One-way UDP then continues as a new flow.
 //   - It uses a former VIP that seems dead, while a current VIP answers. A VIP seems dead if it answers neither pings nor TCP for
-//     30 s, or refuses connections to the holder's port for agents. That is wrong only if a firewall blocks just the former VIP.
+//     30 s, or refuses connections to the holder's port for agents. A working VIP seems dead only if a firewall blocks that
+//     VIP and not the current one.
 package sweep
 
 import (
@@ -44,7 +45,7 @@ import (
 type Scope struct {
 	Everything bool
 	Pods       []netip.Addr // the pods whose entries are read, if Everything is false
-	Callbacks  bool         // pods may have inbound connections, whose entries have another source
+	Callbacks  bool         // pods may have inbound connections to a VIP; in such an entry, the pod is the reply's source
 	Stale      func(*conntrack.Entry) bool
 }
 
@@ -54,8 +55,8 @@ type Config struct {
 	// Dump reads the entries of a Scope. The agent's search for leaks (connections that bypass the VIP) implements it. A stale
 	// entry may be the only evidence of a leak, so that search must see it before it is deleted.
 	Dump func(Scope) error
-	// Prompt makes the pods send an ACK on the connections, so that the holder learns them again (see package keepalive). The
-	// packet that triggers such an ACK is a "prompt".
+	// Prompt makes the pods send an ACK on the connections. From that ACK, the holder recreates a conntrack entry that it has
+	// lost (see package keepalive). The packet that triggers such an ACK is a "prompt".
 	Prompt func(context.Context, []conntrack.Entry) error
 	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. If the VIP has no holder, the
 	// call blocks for minutes.
@@ -202,11 +203,10 @@ func isConnect(e *conntrack.Entry) bool {
 }
 
 // endStaleConnects handles the due batches of s.staleConnects. It judges each connect again, by the current plan.
-//
-// End's third argument selects the entries to reset. Here and below, the function "never" selects none, so End only deletes them.
 func (s *Sweeper) endStaleConnects(v View) error {
 	c := s.change
-	// An earlier change has made these connects stale. With an empty Before, every route that matches them counts as new.
+	// verdict.Of deletes a connect that bypasses the VIP only if a route matches it now and none did in Before. But Before
+	// already has the edit that made these connects stale, so it is emptied in this copy.
 	c.Before = cluster.Plan{}
 	for ; len(s.staleConnects) > 0 && !time.Now().Before(s.staleConnects[0].due); s.staleConnects = s.staleConnects[1:] {
 		judged := map[verdict.Verdict][]conntrack.Entry{}
@@ -216,6 +216,7 @@ func (s *Sweeper) endStaleConnects(v View) error {
 		}); err != nil {
 			return err
 		}
+		// End resets the entries that its third argument selects, and deletes the others. never selects none.
 		if err := errors.Join(End(s.cfg.Marks.Layout, judged[verdict.Delete], never, s.cfg.Log), s.reset(judged[verdict.Reset], v)); err != nil {
 			return err
 		}

@@ -59,6 +59,7 @@ func writesOf(program, save string) []netfilter.Writes {
 			i = len(list)
 			index[where], list = i, append(list, netfilter.Writes{Where: where})
 		}
+		// CONNMARK's --save-mark and --restore-mark copy one mark to the other. netfilter.Writes counts both for Mark.
 		if strings.Contains(line, "-j CONNMARK --set-xmark") {
 			list[i].ConnMark |= mark
 		} else {

@@ -96,11 +96,13 @@ type Standby struct {
 	Name       string  `json:"name"`
 	InSync     bool    `json:"inStep"` // it has caught up, apart from its lag
 	LagSeconds float64 `json:"lagSeconds"`
-	// Callbacks is always true: every standby also gets the inbound connections to the VIP (callbacks).
+	// Callbacks says that the standby also gets the inbound connections to the VIP. Every standby does, so it is always true.
 	Callbacks bool `json:"callbacks"`
 }
 
-// Relay counts the packets of a routed VIP that the network delivered to a gateway other than the holder.
+// Relay counts the packets of a routed VIP that pass through a gateway other than the holder. That happens while the network
+// still delivers the VIP to that gateway. A cloud also accepts the VIP's outgoing packets only from that gateway, so the holder
+// sends copies of them to the other gateways.
 type Relay struct {
 	Sent     uint64 `json:"sent"`     // relayed by this gateway to the holder
 	Received uint64 `json:"received"` // relayed to this gateway as the holder

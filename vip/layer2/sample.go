@@ -49,10 +49,11 @@ func (h *Host) SampleTCP(to ...netip.Prefix) (*TCPSampler, error) {
 func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 	const etherType = 0xfffff000 // SKF_AD_PROTOCOL
 	// A packet matches a prefix if, for each word, the 32 bits at offset equal value under mask. The words test the EtherType,
-	// the IP header's protocol field, and the destination address.
+	// the IP header's protocol field, and the destination address. Offsets count from the IP header. IPv4's word at 6 has the
+	// fragment offset, the TTL and the protocol. IPv6's word at 4 has the payload length, the next header and the hop limit.
 	type word struct{ offset, mask, value uint32 }
 	for _, prefix := range prefixes {
-		words := []word{{etherType, 0xffff, unix.ETH_P_IP}, {6, 0x1fff00ff, unix.IPPROTO_TCP}} // and no fragment offset
+		words := []word{{etherType, 0xffff, unix.ETH_P_IP}, {6, 0x1fff00ff, unix.IPPROTO_TCP}} // a later fragment has no TCP header
 		destination := 16                                                                      // offset in the header
 		if prefix.Addr().Is6() {
 			words = []word{{etherType, 0xffff, unix.ETH_P_IPV6}, {4, 0xff00, unix.IPPROTO_TCP << 8}}

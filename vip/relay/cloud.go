@@ -76,6 +76,8 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 		r.add(fromPartner, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr)) // the packet quoted in an ICMP error
 		// Leave DHCP replies alone: the anchor may be its interface's only address, and its lease must be renewed.
 		r.add(network, toPort(unix.IPPROTO_UDP, dhcpClientPort), wire.Return)
+		// The rules of unlessHolder test the destination address, and expect the VIP there. On the holder, a later rule restores
+		// the anchor.
 		r.add(network, ip, wire.RewriteDst(v.Addr))
 	} else {
 		// Real nodes send their tunnel packets over the segment. One that arrives from the network with a node's source address
@@ -127,7 +129,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 
 	for i, iface := range l.Underlays { // the host's interfaces to the cloud's network
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
-		r.add(out, isTagged, untag, wire.Return) // a copy from the holder, which sendCopies has tagged
+		r.add(out, isTagged, untag, wire.Return) // sendCopies tags the holder's copies too, so that they are not copied again
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 			// Collect three lists of source addresses:
 			//   - vips: all cloud VIPs.

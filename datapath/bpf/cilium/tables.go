@@ -121,6 +121,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, nodeAddrs []netip
 		}
 	}
 	pods, ranges := map[address]source{}, map[addrRange]source{}
+	// These addresses may lie in a pod CIDR. The programs search pods before ranges, so NoPod keeps them from counting as pods.
 	for _, addrs := range [][]netip.Addr{nodeAddrs, c.NonPodAddrs} {
 		for _, a := range addrs {
 			pods[a.As16()] = source{NoPod: true}
@@ -194,8 +195,9 @@ func (t *tables) forgetRemovedPods(next map[address]source) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	// The BPF array sally_served records whether the tunnel has had a packet for a pod. Its index, the slot, is the last bits of
-	// the pod's address. Pods can share a slot, so it is cleared only if no remaining pod uses it.
+	// The BPF array sally_served records whether the tunnel has had a packet for a pod. If so, the programs cannot dismiss that
+	// pod's packets early. The index, or slot, is the last bits of the pod's address. Pods can share a slot, so it is cleared only
+	// if no remaining pod uses it.
 	slotStillUsed := map[uint32]bool{}
 	for a := range next {
 		slotStillUsed[a.slot()] = slotStillUsed[a.slot()] || !gone[a] && !next[a].NoPod

@@ -17,7 +17,7 @@ type Site struct {
 	Egress bool
 }
 
-// Program is a loaded program, with the name of its pins and filters.
+// Program is a loaded program. Name identifies its tc filters or its pinned tcx links, so that a later process can find them.
 type Program struct {
 	Name string
 	*ebpf.Program
@@ -31,7 +31,8 @@ type Hooks interface {
 	// List returns the programs at a site, in the order in which they run.
 	List(s Site) ([]ebpf.ProgramID, error)
 	// Put attaches a program before all those of other software, and then removes its predecessor of the same name.
-	// isFirst reports whether the program is attached there now, with no program of other software before it.
+	// isFirst reports whether the program is attached there now, with no program of other software before it. With tcx, Put
+	// first replaces the program of the existing link, and asks isFirst whether that was enough.
 	Put(s Site, p Program, isFirst func() bool) error
 	// Prune detaches the programs that Put has attached, in any process, and that are not wanted.
 	Prune(want Plan) error

@@ -135,7 +135,8 @@ func (s *scanner) scan(f io.Reader) (l FileStats, _ error) {
 }
 
 // isDamagedRecord reports whether an invalid line was once a record. It may instead be a line of the gateway's ordinary log,
-// which a log collector has mixed in. A record shows itself by the text between its time and its event, or by a zero byte.
+// which a log collector has mixed in. The line counts as a record if it has the JSON that joins a record's time to its event.
+// Any line with a NUL byte counts too.
 func isDamagedRecord(text []byte) bool {
 	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
 }

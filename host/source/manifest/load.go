@@ -71,6 +71,7 @@ func (r loaded) readFolder(dir string) error {
 	if err == nil && len(files) == 0 {
 		return fmt.Errorf("%s: no .yaml, .yml or .json file in it", dir)
 	}
+	// Look for a Node in the files directly in dir. If there is none, the last loop replaces or removes what this one has read.
 	isSource := false
 	for _, file := range files {
 		if filepath.Dir(file) == dir {

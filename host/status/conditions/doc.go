@@ -7,7 +7,7 @@
 // was hung.
 //
 // An agent writes the event Steered on a pod when the pod's traffic goes to the VIP. But only gateways know whether that traffic
-// is then dropped, for example because the VIP is unknown or has no holder. They say so in the route's condition Dropping, which
-// agents see because they watch routes anyway. The condition also shows the route's first problem that drops traffic. An agent
-// delays Steered until the status describes the route's current spec.
+// is then dropped: because of a problem of the route, or because the VIP has no holder, for example. The gateways write the cause
+// to the route's condition Dropping, which agents see because they watch routes anyway. The agent then writes a warning for that
+// route instead of Steered. It therefore delays Steered until the route's status describes the current spec.
 package conditions
