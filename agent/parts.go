@@ -19,7 +19,7 @@ type part struct {
 	Tasks []task.Task
 	// Problems are called each time that a status is built.
 	Problems []status.ProblemSource
-	// Describe adds to a status that lists the VIPs, the drop counters and the routes of the plan.
+	// Describe adds the feature's state to s, which already has the VIPs, the drop counters and the routes of the plan.
 	Describe func(s *status.Status, plan cluster.Plan)
 }
 
@@ -46,10 +46,11 @@ func (a *Agent) listParts() []part {
 		// These two find leaks: connections that should use a VIP, but bypass it.
 		{Tasks: []task.Task{{Name: "conntrack index", Run: task.Infallible(a.leaks.KeepIndex)}}},
 		{Tasks: []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
+		// Keeps conntrack from expiring idle TCP connections early.
 		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
-		// Makes the pods send an ACK on their TCP connections after a failover.
+		// After a failover, makes the pods send TCP ACKs, from which the new holder learns the connections that were not replicated.
 		{Tasks: []task.Task{{Name: "young connections", Run: a.prompter.Run}}},
-		a.reportsPart(),                // sends this node's hellos and problems to the VIPs' holders
+		a.reportsPart(),                // tells the holders which VIPs this node has rules for, and the node's problems
 		a.hintsPart(),                  // advises pods that connect to a route's destination without being selected
 		{Describe: describeClusterIPs}, // notes rejected connections to a ClusterIP that a route lists
 		{Describe: a.retry.describe},   // shorter TCP retransmission timeouts

@@ -21,7 +21,8 @@ import (
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
-// Segment configures how a node joins the gateways' segment, the VXLAN network through which it reaches cloud VIPs.
+// Segment configures how a node joins the gateways' segment, the VXLAN network through which it reaches cloud VIPs. Those move
+// by a cloud's API, and nodes cannot reach them through the ordinary network.
 type Segment struct {
 	Port uint16
 	// Join lists the gateways as ADDR[:PORT] or by host name. Peers finds more of them, and may be nil.
@@ -91,8 +92,8 @@ func (e *segmentEndpoint) lookUp(ctx context.Context) {
 		if withoutPort, _, err := net.SplitHostPort(name); err == nil {
 			name = withoutPort
 		}
-		// A failed lookup is tolerable. A gateway that was found before keeps its FDB entry, as long as its host is one of the
-		// cluster's nodes.
+		// A failed lookup is tolerable. Segment.Apply keeps the VXLAN device's FDB entries of all the cluster's nodes, so a gateway
+		// on one of them stays reachable if it was found before.
 		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]"))
 		fromJoin = append(fromJoin, addrs...)
 	}

@@ -10,14 +10,15 @@ import (
 const sampleSize = 5
 
 // BlockSampler chooses which addresses of a block (a CIDR of further egress IPs that moves with a VIP) the holder probes next.
-// It goes through them in rotation, a few at a time. An address that has just come into use goes first.
+// The holder pings its routers from them, and looks for other hosts that use them (package gateway/blocks). The sampler goes
+// through the addresses in rotation, a few at a time. An address that has just come into use goes first.
 type BlockSampler struct {
 	used  []netip.Addr // the addresses in use at the last call of Next, sorted
 	queue []netip.Addr // the same addresses, in the order in which they are probed
 }
 
-// Next returns the next addresses to probe out of used, which must be sorted. It adds suspect, an address whose last probe was
-// lost, if that is in use.
+// Next returns the next addresses to probe out of used, which must be sorted. It adds suspect, an address whose last ping got no
+// reply, if that is in use.
 func (s *BlockSampler) Next(used []netip.Addr, suspect netip.Addr) (sample []netip.Addr) {
 	if !slices.Equal(used, s.used) {
 		added := slices.DeleteFunc(slices.Clone(used), func(a netip.Addr) bool { return inSorted(s.used, a) })

@@ -17,15 +17,16 @@
 //
 // A pod that the agent does not know yet may be selected, so its packets to any route's destination are dropped. The drop comes
 // after the conntrack lookup, so that the pod's replies to inbound connections still pass. It comes before conntrack confirms
-// the entry, so that the retransmission counts as a new connection and is classified again. Once the agent knows the pod, a
-// packet that matches one of the pod's own routes goes into the tunnel, regardless of other routes.
+// the entry, so that the retransmission counts as a new connection and is classified again. Once the agent knows the pod, this
+// drop ends, and a packet that matches one of the pod's routes goes into the tunnel.
 //
 // # Other software's marks
 //
 // The ct mark records a connection's VIP. Other software on the host may have a rule with CONNMARK --save-mark, which
-// overwrites the ct mark with the packet's fwmark. So that this does not erase the VIP, a packet for the tunnel gets its fwmark
-// back while it passes the host's mangle rules in postrouting. The two chains for that add CPU time to every connection, so a
-// node gets them only with its first selected pod or callback (an inbound connection to a VIP).
+// overwrites the ct mark with the packet's fwmark. That would erase the VIP, because the fwmark is cleared once the packet has been
+// routed into the tunnel. So in postrouting, one chain sets the fwmark again before the host's mangle rules, and another clears it
+// after them. These two chains add CPU time to every connection, so a node gets them only with its first selected pod or callback
+// (an inbound connection to a VIP).
 //
 // # Hairpin
 //
@@ -34,8 +35,9 @@
 //
 // # DNS responses
 //
-// Responses about FQDN destinations must not pass while no agent inspects them. One chain marks a response before NFQUEUE, and
-// the agent's verdict clears the mark. A second chain therefore sees the mark only while no agent reads the queue. That chain
-// then drops the responses about the routes' hostnames. Its rules are slow, but do not run while an agent is up. The NFQUEUE
-// rule is in a separate table, sally_dns, so that a kernel without NFQUEUE still accepts the steering rules.
+// The agent reads the pods' DNS responses from an NFQUEUE, to learn the addresses of FQDN destinations. Responses about those
+// hostnames must not pass while no agent inspects them. One chain sets a fwmark on a response before the queue, and the agent's
+// verdict clears it. A chain after the queue therefore sees the fwmark only while no agent reads the queue. That chain then drops
+// the responses about the routes' hostnames. Its rules are slow, but do not run while an agent is up. The NFQUEUE rule is in a
+// separate table, sally_dns, so that a kernel without NFQUEUE still accepts the steering rules.
 package steer

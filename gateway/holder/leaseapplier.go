@@ -114,7 +114,7 @@ func (k *leaseApplier) run(ctx context.Context) error {
 			}
 			k.mu.Unlock()
 			for k.reconcile() {
-				<-k.wake // every job wakes the loop when it ends
+				<-k.wake // claim and release each kick the loop when they end
 			}
 			k.jobs.Wait()
 			return nil
@@ -210,7 +210,7 @@ func (k *leaseApplier) release(p *vipState, alreadyWithdrawn bool) {
 }
 
 // withdraw removes the address of a VIP for a handover, but keeps its lease. The fence stays open, so packets in flight still
-// leave, while the handover queues incoming ones.
+// leave. The relay (package vip/relay) queues the packets that arrive meanwhile.
 func (k *leaseApplier) withdraw(v vip.VIP) error {
 	k.mu.Lock()
 	p := k.states[v.Addr.String()]
@@ -229,7 +229,7 @@ func (k *leaseApplier) withdraw(v vip.VIP) error {
 	return err
 }
 
-// restore puts the address of a VIP back if it is still held.
+// restore undoes withdraw after a failed handover. The loop adds the address again if the lease has not ended.
 func (k *leaseApplier) restore(v vip.VIP) {
 	k.mu.Lock()
 	if p := k.states[v.Addr.String()]; p != nil {

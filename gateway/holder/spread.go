@@ -17,9 +17,9 @@ import (
 // handovers.
 
 // spread hands VIPs over, one at a time, until the VIPs that routes use are evenly spread. When stop ends, spread finishes the
-// current handover and returns. Only ctx can interrupt a handover, which loses the packets that are queued for the successor.
+// current handover and returns. Only ctx can interrupt a handover. The packets that are queued for the successor are then lost.
 func (o *Owner) spread(ctx, stop context.Context) {
-	// The gateways take turns to move a VIP. spreadSlot is the length of one turn, or 0 if spreading is off.
+	// The gateways take turns, so that only one VIP moves at a time. spreadSlot is the length of one turn, or 0 if spreading is off.
 	if o.spreadSlot == 0 {
 		<-stop.Done()
 		return

@@ -35,7 +35,8 @@ func (o *Owner) State(addr netip.Addr) election.Status { return o.electionLoop.S
 // States returns the election's state of every VIP.
 func (o *Owner) States() []election.Status { return o.electionLoop.states() }
 
-// Compare returns how this gateway's VIPs differ from those of the holders that started before it.
+// Compare returns how this gateway's VIPs differ from those of the holders that started before it. The readiness check uses that
+// to stop a rollout at the first gateway with a wrong configuration.
 func (o *Owner) Compare() election.Comparison {
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()
@@ -48,7 +49,7 @@ func (o *Owner) CanBeHeld(addr netip.Addr) bool {
 	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
 		state := o.State(addr)
 		// Two signs show that the address may be in use for something else:
-		//   - occupied.of returns a reason.
+		//   - A host or a router is known to have the address already. The VIP is then "occupied" (see occupant).
 		//   - The VIP has a holder, but is still Unannounced. That holder is either probing the address by ARP or NDP, or has
 		//     found that another host has it.
 		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Unannounced || state.Holder == "")
@@ -138,8 +139,8 @@ func (o *Owner) Describe(s *status.Status) {
 
 // Problems returns what keeps this gateway from holding VIPs or from voting.
 func (o *Owner) Problems() []cluster.Problem {
-	// occupied has a problem for each VIP address that this host uses for something else. others has the remaining VIP addresses,
-	// which LeftBehind checks for leftovers of other software. o.listings has the Nodes that list a VIP as their address.
+	// occupied has the problems of the VIP addresses that this host uses for something else. LeftBehind reports those of the
+	// other addresses that software such as keepalived has left here. o.listings reports the Nodes that list a VIP as their address.
 	occupied, others := o.occupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	for _, p := range o.cfg.Gossip.Problems() {

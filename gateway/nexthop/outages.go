@@ -16,7 +16,7 @@ import (
 type routeHops struct {
 	route     string
 	hops      []uplink.Hop
-	fromBlock bool // its egress IP is in the VIP's block
+	fromBlock bool // its egress IP is in the VIP's block, a CIDR of further egress IPs that moves with the VIP
 }
 
 // hopsByRoute returns the next hops of each of the VIP's routes. An on-link destination that is a single address is its own
@@ -63,7 +63,7 @@ func (p path) hop() uplink.Hop { return uplink.Hop{Index: p.index, Router: p.Hop
 type failure struct {
 	path
 	problem    cluster.Problem
-	blockWorks bool // the routes that use the VIP's block are not affected
+	blockWorks bool // connections from the VIP's block have recently passed the path, so the block's routes are not affected
 }
 
 // Outages returns the routes whose next hops have all failed.
@@ -75,6 +75,7 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 	}
 	for _, f := range failures {
 		for _, n := range f.firstHopOf {
+			// A next hop works for this route unless it has a failure that affects the route's egress IP.
 			works := func(hop uplink.Hop) bool {
 				return !slices.ContainsFunc(byVIP[f.vip], func(g failure) bool { return g.hop() == hop && (!n.fromBlock || !g.blockWorks) })
 			}
@@ -89,7 +90,7 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 // isDown reports whether a path with a problem is known to carry no traffic. It returns false in two cases:
 //
 //   - The next hop does not answer ARP or NDP (vip.Silent), but has a static neighbour entry, which needs no answer.
-//   - A TCP connection has worked recently despite the problem. That counts as proof until trustedFor has counted down to 0.
+//   - A TCP connection has worked recently despite the problem. That counts as proof for trustLasts (see traffic.go).
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.trafficProofs[vipLink{p.vip, p.index}]
 	return (p.staticEntryMAC == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)

@@ -11,7 +11,8 @@ import (
 // These checks of `sallyport doctor` find the conditions under which the kernel loses packets. The host cannot see the losses
 // themselves.
 
-// mergedUDP finds a gateway's interfaces on which GRO merges forwarded UDP packets.
+// mergedUDP finds a gateway's interfaces on which GRO merges forwarded UDP packets. Linux cannot forward a merged VXLAN-GPE
+// packet, so such a gateway loses tunnel packets while it relays them to another gateway, as during a handover.
 func mergedUDP(h Host) (out []Finding) {
 	for name, features := range h.Kernel.MergesUDP {
 		out = append(out, finding(Warning, cluster.KindInterface.Named(name),
@@ -21,8 +22,9 @@ func mergedUDP(h Host) (out []Finding) {
 	return out
 }
 
-// podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP. A gateway cannot hold
-// one if it only votes, or if the VIP's node= option excludes it.
+// podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP. While that node holds
+// the VIP, such a pod's checksum offload gives wrong outer UDP checksums, as it does with plain masquerading. A gateway cannot hold
+// a VIP if it only votes, or if the VIP's node= option excludes it.
 func podTunnels(hosts []Host) (out []Finding) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {

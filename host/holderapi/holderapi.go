@@ -75,7 +75,7 @@ type Server struct {
 	// OnNewPod handles a node's report of a new pod, and returns once the gateway allows the pod's traffic. from is the node's
 	// address.
 	OnNewPod func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
-	Nodes    Nodes // handles the agents' hellos and their calls about connections
+	Nodes    Nodes // handles the agents' periodic Hello, and their calls that list or delete their pods' conntrack entries
 	Log      *slog.Logger
 
 	requestLimit    *semaphore.Semaphore // limits concurrent requests
@@ -91,8 +91,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
 	defer listener.Close()
-	// Some calls are only for nodes (onlyNodes), but a masqueraded pod has its node's address. The TTL of the connection's SYN
-	// tells them apart, so the kernel must save the SYNs for withTTL.
+	// Some calls are only for nodes (onlyNodes), but a masqueraded pod has its node's address. Only a SYN that was not forwarded
+	// can arrive with a TTL of 255, and a pod's SYN is forwarded by its node. So the kernel must save the SYNs for withTTL.
 	if err := saveSYNs(listener); err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
@@ -188,7 +188,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
-		if s.refuses(w, vip) { // check again: this gateway may have served the cache only while the VIP had no holder
+		if s.refuses(w, vip) { // this gateway may have stood in for a VIP without a holder, which has got one during the wait
 			return
 		}
 	}

@@ -11,11 +11,12 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// An agent reports a new pod's addresses directly to the VIP's holder, which may not have learnt them from the API server yet.
+// An agent reports a new pod's addresses directly to the VIP's holder, because the kubelet publishes them only after the pod's
+// containers have started. The holder still needs the Pod object from the API server, and finds it by its UID.
 
 const (
 	podsPath = "/pods"
-	// arrivalTimeout is how long a report waits for the pod to appear in the holder's cluster state.
+	// arrivalTimeout is how long a report waits for the Pod object to appear in the holder's cluster state.
 	arrivalTimeout = 2 * time.Second
 )
 

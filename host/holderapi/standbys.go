@@ -14,7 +14,8 @@ import (
 const (
 	// standbyHeader is the HTTP header in which a standby's poll has its name in the election.
 	standbyHeader = "Sallyport-Standby"
-	// standbyTimeout limits the agents' wait. It is well below the time for which an agent holds a DNS response.
+	// standbyTimeout limits how long an agent's poll waits for the standbys. The agent may be delaying a pod's DNS response
+	// meanwhile, so this is well below the limit of that delay (holdTimeout in agent/fqdn/inspector).
 	standbyTimeout = time.Second
 	// standbyRecheck is how often a wait reads the list of standbys again, so that it ends soon after a standby has left.
 	standbyRecheck = 50 * time.Millisecond

@@ -38,11 +38,11 @@ const (
 	lastRoundTimeout = 2 * time.Second
 	// statusBackoff is the wait after a failure. It doubles up to maxStatusBackoff.
 	statusBackoff, maxStatusBackoff = time.Second, 30 * time.Second
-	// refusedRetryAfter is how long a route is skipped after the API server refused its status.
+	// refusedRetryAfter is how long a route is skipped after the API server rejected its status as invalid.
 	refusedRetryAfter = time.Minute
 )
 
-// Status writes what a gateway replica sees into the status of EgressRoutes, and records transitions as events.
+// Status writes what this gateway (one "replica") sees into the status of EgressRoutes, and records state changes as events.
 //
 // It runs in its own goroutine and fetches the newest state whenever it can write, so that nothing waits for it and
 // nothing queues up while the API server is gone. Each write carries the resourceVersion that it is based on: the API
@@ -58,7 +58,7 @@ type Status struct {
 
 	changes   flowcontrol.RateLimiter // limits the writes that change more than the number of pods
 	counts    countBudget             // limits the other writes
-	notBefore map[types.UID]time.Time // when a refused route may be written again
+	notBefore map[types.UID]time.Time // when a route whose status was invalid may be written again
 	written   map[types.UID]time.Time // when each route's status was last written
 }
 
@@ -110,8 +110,8 @@ func (s *Status) repeat(ctx context.Context, writeAll func() error) {
 	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
-// writeAll writes the statuses that differ: transitions first, then the pod counts that have waited longest. An error that
-// concerns one route is only logged. writeAll stops at, and returns, an error that would hit every route.
+// writeAll writes the statuses that differ. Those that differ only in the number of pods come last, the longest unwritten first. An
+// error that concerns one route is only logged. writeAll stops at, and returns, an error that would hit every route.
 func (s *Status) writeAll(ctx context.Context, observe func() conditions.ReplicaState) error {
 	all, _, synced := s.routes.values()
 	if !synced {
@@ -178,6 +178,7 @@ func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change cond
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var after v1alpha1.EgressRoute
+	// The client's rate limit and retries are turned off: writeAll limits the rate, and its next round retries with a newer state.
 	err = s.client.Patch(types.MergePatchType).Resource(v1alpha1.Plural).Name(r.Name).SubResource("status").
 		Body(body).Throttle(flowcontrol.NewFakeAlwaysRateLimiter()).MaxRetries(0).Do(ctx).Into(&after)
 	now := time.Now()

@@ -201,7 +201,8 @@ func appendAddr(addrs []netip.Addr, errs field.ErrorList, path *field.Path, s st
 	return append(addrs, a), errs
 }
 
-// Detail returns the text of an error without the field's name, which a Problem carries separately.
+// Detail returns the text of an error without the field's name, which a Problem carries separately. An empty field path
+// can appear as "[]".
 func Detail(err *field.Error) string {
 	if err.Field == "" || err.Field == "[]" || err.Type == field.ErrorTypeTypeInvalid {
 		return err.Detail

@@ -24,13 +24,13 @@ func difference(t wire.Table, w *wantedTable, have *kernelTable, flags uint32) *
 	return d
 }
 
-// addOperations adds the operations that turn have into w. If have.exists is false, the table is created. have.counters may still
-// have values then, and the new counters start from them.
+// addOperations adds the operations that turn have into w. If have.exists is false, the table is created. The new counters then
+// start from have.counters, by which replace carries over the values of the table that it deletes.
 func (d *change) addOperations(w *wantedTable, have *kernelTable, flags uint32) {
 	tx, counters := d.tx, have.counters
 	if !have.exists {
 		tx.AddTable(d.table, flags)
-		counters = nil
+		counters = nil // a new table has none to keep or delete
 	}
 	wantedCounters := map[string]bool{}
 	for _, name := range w.counters {
