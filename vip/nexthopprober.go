@@ -14,8 +14,8 @@ import (
 // ProbeTick is the interval of NextHopProber.Tick. A tick sends at most one request, however many VIPs and next hops there are.
 const ProbeTick = 250 * time.Millisecond
 
-// RefusalLasts is how long a gateway remembers that a next hop did not answer a VIP. Only the holder can ask from the
-// VIP, so a gateway that forgot this at once would get the VIP back.
+// RefusalLasts is how long a gateway remembers that a next hop did not answer a VIP. That fault can move the VIP to another
+// gateway, and this one can then no longer ask from the VIP. If it forgot the fault at once, it would get the VIP back.
 const RefusalLasts = 5 * time.Minute
 
 // A NextHopProber counts in ticks and has no clock. A host that stalls skips ticks, so a stall does not count as missed

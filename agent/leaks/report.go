@@ -39,7 +39,7 @@ func (r Report) Problem() cluster.Problem {
 }
 
 // report counts a leaked connection, and creates or extends its pod's Report. v.cause is why the connection has leaked, and
-// v.last is when it was last seen.
+// v.last is when it was last seen. v.counted means that an earlier call has counted it.
 func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, agentEndsIt bool) {
 	if !v.counted {
 		d.total++
@@ -75,7 +75,8 @@ func describeCause(c cause, agentEndsIt, failOpen bool) string {
 	switch {
 	case agentEndsIt:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
-	// The connection began while the route applied (beganInGap), or it is older than a route that fails closed.
+	// The connection began while the route applied (beganInGap), or it is older than a route that fails closed. The agent ends such
+	// a connection whenever its rules are in the kernel. It does not end this one, so the rules are missing.
 	case c == beganInGap || (c == predatesRoute && !failOpen):
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:

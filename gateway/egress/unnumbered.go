@@ -30,7 +30,8 @@ func (o *Routes) unnumberedInterfaces(h sourceroute.Host) (names []string) {
 	return names
 }
 
-// podRanges returns the CIDRs in which this node may have a pod that the gateway does not know yet.
+// podRanges returns the CIDRs in which this node may have a pod that the gateway does not know yet. The shared table
+// leaves these CIDRs to the host's own routes, so that it does not route pods through an interface without an address.
 func (o *Routes) podRanges(view cluster.Snapshot) []netip.Prefix {
 	ranges := slices.Clone(view.InternalRanges())
 	for _, n := range view.Nodes {

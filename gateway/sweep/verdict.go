@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// A sweep is one pass over the gateway's conntrack entries after the plan has changed. It ends the connections that the new plan
-// no longer allows. Each entry has its route's ID in its ct mark. A callback is an inbound connection to a VIP.
+// A sweep is one pass over the gateway's conntrack entries after the plan (the routes with their pods' addresses) has changed. It
+// ends the connections that the new plan no longer allows. Each entry has its route's ID in its ct mark. A callback is an inbound
+// connection to a VIP.
 //
 // verdict is what a sweep does to one entry.
 type verdict string
@@ -77,7 +78,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return restart, route
 		case !hasRoute:
 			return orphan, route
-		case c.Owners.OwnershipEnded(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route): // Ended: the pod is gone
+		case c.Owners.OwnershipEnded(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route

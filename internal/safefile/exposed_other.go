@@ -2,5 +2,6 @@
 
 package safefile
 
-// Exposed returns false: only the programs on Linux nodes read secrets from files.
+// Exposed reports, on Linux, whether other users can read a secret's file. Here it returns false, because only the programs on
+// Linux nodes read secrets from files.
 func Exposed(string) bool { return false }

@@ -39,7 +39,7 @@ func restoreAll(attachments ...*attachment) error {
 			err = a.Close()
 			a.Link = again.Link
 		}
-		if !errors.Is(err, unix.ENODEV) { // the program went with its interface
+		if !errors.Is(err, unix.ENODEV) { // ENODEV: the interface was deleted, so there is nothing to restore
 			errs = append(errs, err)
 		}
 	}

@@ -42,13 +42,13 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 type Gateways struct {
 	VIPs   []netip.Addr   // nil if they are not known
 	Blocks cluster.Blocks // each VIP's CIDR of further egress IPs
-	// CheckVIPCount returns an error if there are more VIPs than fwmarks. It may be nil.
+	// CheckVIPCount returns an error if there are too few fwmarks to give each VIP its own. It may be nil.
 	CheckVIPCount func(vips []netip.Addr) error
 	// Guessed means that VIPs and CheckVIPCount are assumptions, which the user has not stated. Findings that depend on them are
 	// notes.
 	Guessed bool
 	// TunnelPort and NamesPort are Sallyport's own ports on a VIP, which callbacks (inbound connections to a VIP) cannot use.
-	// Findings about them are always notes.
+	// Agents ask the holder at NamesPort for the addresses of FQDN destinations. Findings about these ports are always notes.
 	TunnelPort, NamesPort uint16
 }
 

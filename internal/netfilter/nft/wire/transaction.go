@@ -20,7 +20,7 @@ type Transaction struct {
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
 type operation struct {
 	what    string   // describes the operation in an error
-	options []string // kernel options (CONFIG_…) that it uses; if they are missing, it is sent again with substitutes
+	options []string // kernel options (CONFIG_…) that it uses; substitute.go has what is sent if they are missing
 	table   Table
 	encode  func(*encoder)
 }
@@ -143,7 +143,7 @@ func (tx *Transaction) DeleteCounter(t Table, name string) {
 // encoder writes the messages of a batch.
 type encoder struct {
 	netlink.Request
-	missingOptions map[string]bool // the build options that this kernel lacks; statements use substitutes
+	missingOptions map[string]bool // the build options that this kernel lacks; statements then use iptables extensions
 	table          Table           // the current operation's table
 	seq            uint32          // the current operation's sequence number
 	lastSet        uint32          // the ID of the last set that was declared
