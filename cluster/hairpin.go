@@ -41,6 +41,7 @@ func (p Plan) Hairpin(s Snapshot, node string, podRanges UnknownPodRanges) Hairp
 			lists[i].From = intersect(c.From, pods)
 		}
 	}
+	// otherRoutes is cleared because its keys are the CIDRs of the old From.
 	for i, c := range p.Callbacks {
 		if c.From, c.otherRoutes = lists[index[i]].From, nil; len(c.From) > 0 {
 			out.Callbacks = append(out.Callbacks, c)

@@ -83,8 +83,8 @@ func NewPodFilter(s Snapshot, node string) *PodFilter {
 	return c
 }
 
-// maxCachedClasses bounds the caches of PodFilter.sel. A class is the cached result for pods that look the same to the routes. It
-// has their routes. The caches would grow for ever if a selector looks at a label with ever new values, such as a Job's name.
+// maxCachedClasses bounds the caches of PodFilter.sel. Pods that the routes cannot tell apart form a class, and sel caches the
+// routes of each class. The caches would grow for ever if a selector looks at a label with ever new values, such as a Job's name.
 const maxCachedClasses = 1 << 15
 
 // Needs reports whether the gateway must keep the pod for its own sake, and not just as an example of a Fact.

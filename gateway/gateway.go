@@ -77,7 +77,7 @@ type Gateway struct {
 	arp      *arp.Announcer    // announces VIPs by ARP or NDP
 	routed   *routed.Announcer // announces VIPs that the network routes
 	cloud    *cloud.Announcer  // announces VIPs that a cloud's API moves
-	splitter *splitter         // splits GRO-merged packets before they are relayed
+	splitter *splitter         // splits GRO-merged tunnel packets, so that this host can forward them to the holder
 	nextHops *nexthop.Watch    // checks that the VIPs' routers answer
 	// assessLoop runs the health checks, and tells the election which faults this host has. assessMu is held during a run, so
 	// that an older result cannot replace a newer one.
@@ -181,7 +181,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	r.fence.Own() // keeps other software from changing the fence's nftables tables
 	r.fence.SetBlocks(cfg.blocks(), cfg.SNAT.ReplyMark())
-	// Unplanned is called for a replicated connection whose pod the plan lacks. TunnelEndpoint returns this node's VXLAN endpoint.
+	// OnUnplannedPod is called for a replicated connection whose pod the plan lacks.
 	if r.mirror, err = replication.New(replication.Config{
 		Name: cfg.Gossip.Name, ListenAddr: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
 		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
@@ -191,7 +191,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}, log); err != nil {
 		return nil, err
 	}
-	// Examine is called when a holder has found a fault that this host may have too.
+	// RunHealthChecks is called when a holder has reported a fault that this host may have too.
 	if r.owner, err = holder.New(holder.Config{
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
 		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), SlowestLease: election.SlowestLease(cfg.Timing),

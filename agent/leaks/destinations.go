@@ -104,7 +104,8 @@ func routesOf(plan cluster.Plan, pod netip.Addr) []int {
 // mostFormerDestinations limits the destinations that are remembered after they have left a route.
 const mostFormerDestinations = 4096
 
-// withFormerDestinations returns a route's destinations, followed by those that it had before.
+// withFormerDestinations returns a route's destinations, followed by those that it had before. The former ones are kept so that a
+// connection that began while the route had its destination is not taken for one that is older than the route.
 func withFormerDestinations(now, before []cluster.Destination) []cluster.Destination {
 	ports := make(map[netip.Prefix][][]cluster.Port, len(now))
 	for _, d := range now {

@@ -107,8 +107,8 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 // has just confirmed the faults, by calling SetFaults since the previous call of this function. Otherwise it asks for a check,
 // and returns nil.
 //
-// Without that confirmation, a fault of one millisecond could move a VIP. It stays on record until the next routine check, and
-// the election does not tolerate a fault for that long.
+// Without that confirmation, a fault of one millisecond could move a VIP. The fault stays on record until the next routine
+// health check, and the election would ask for a handover before then.
 func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	justChecked := o.faultsRechecked.Swap(false)
 	due := map[string][]string{}

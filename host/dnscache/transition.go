@@ -59,8 +59,8 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 	return next
 }
 
-// maxReplaced limits the replaced destinations of a route that is edited again and again. It is the most destinations that a
-// route can have.
+// maxReplaced limits the replaced destinations that are kept for one route, which may be edited again and again. Beyond the limit,
+// Next drops the first entries of Replaced.
 const maxReplaced = 128
 
 // AddTo returns the routes with the replaced destinations added.

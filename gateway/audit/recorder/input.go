@@ -97,7 +97,7 @@ func (a *Recorder) TookOver() {
 	}
 }
 
-// HolderUnknown records that this gateway knows no holder of the VIP.
+// HolderUnknown records that this gateway knows no holder of the VIP. That produces no record, so the writing goroutine is not woken.
 func (a *Recorder) HolderUnknown(vip netip.Addr) {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: kindHolderUnknown, vip: vip})
