@@ -17,15 +17,18 @@ import (
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
-// View says how far the cluster state can be trusted.
+// View says how far the gateway's cached cluster state can be trusted.
 type View interface {
+	// Live is false while the gateway has only the state that it saved in an earlier run.
 	Live() bool
 	Problems() []cluster.Problem
 }
 
-// Group knows the VIPs of all gateways.
+// Group is what this gateway knows about the election among all gateways.
 type Group interface {
+	// CanBeHeld reports whether a live gateway is configured with the VIP, and no host is known to use it for something else.
 	CanBeHeld(vip netip.Addr) bool
+	// HasQuorum reports whether any VIP has an elected holder.
 	HasQuorum() bool
 }
 
@@ -54,7 +57,7 @@ func New(env part.Env, view View, group Group, listen string) *List {
 	return l
 }
 
-// Part returns what the list adds to the gateway.
+// Part returns the gateway's task that runs the list's own HTTP server. The Part is empty if there is no such server.
 func (l *List) Part() part.Part {
 	if l.listen == "" {
 		return part.Part{}
@@ -69,7 +72,7 @@ func (l *List) Handlers() map[string]http.Handler {
 	return map[string]http.Handler{"GET " + endpoint.Path: l.endpoint}
 }
 
-// Learn sets the plan from which the list is computed, and the cluster state that the plan was built from.
+// Learn sets the inputs of the list: the cluster state, and the plan (the routes with their VIPs and pods) that was built from it.
 func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
 	l.last.Store(new(sync.OnceValue(func() computedList { return listOf(snap, plan) })))
 	l.endpoint.Changed()

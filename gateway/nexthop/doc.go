@@ -22,9 +22,9 @@
 // A gateway asks the next hops of the routes to each VIP's destinations, on the VIP's interface:
 //
 //   - Each router of a multipath route or a nexthop group, up to eight for a VIP.
-//   - For a VIP that no route uses, the router of gateway=, or of the interface's default route.
-//   - For a VIP with via=, also the routers that lead to nodes in other subnets. They are asked from the via= address, to
-//     which the nodes send their tunnel packets.
+//   - For a VIP that no EgressRoute uses, the router in the option gateway= of --vip, or else that of the default route.
+//   - For a VIP with the option via=, also the routers that lead to nodes in other subnets. via= is a second address that moves
+//     with the VIP, and to which the nodes send their tunnel packets. These routers are asked from that address.
 //   - A destination on the link that is a single address, up to four for a VIP.
 //
 // In two cases a router is asked only from the host's own address, and not from the VIP: if the network delivers the VIP by a

@@ -22,8 +22,8 @@ const (
 // Ping pings an IPv4 neighbour from an address of this host, and reports whether a reply reaches the interface with the given
 // index. It listens on a packet socket, before the host's firewall, which may drop a reply to a VIP.
 func (h *Host) Ping(ctx context.Context, index int, from, neighbour netip.Addr) (replied bool, err error) {
-	// The filter passes ICMP (IPv4 header offset 9) with the source neighbour (12) and the destination from (16), if the frame
-	// is addressed to this host's MAC.
+	// The filter passes the ICMP packets that neighbour sends to the pinging address, if the frame is addressed to this host's
+	// MAC. The offsets are those of the IPv4 header: 9 is the protocol, 12 the source and 16 the destination.
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 9, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_ICMP, SkipTrue: 7},

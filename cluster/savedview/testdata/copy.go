@@ -1,4 +1,6 @@
-// This program is compiled with the packages of a release. It restores one view, and saves it as another.
+// This program reads a saved view (cached cluster state) from the file in its first argument, and writes it to the second.
+// TestThePreviousReleaseOpensTheView compiles it against the source of release 0.7.0, to check that a rollback can read the
+// current format. The import path is therefore that release's: there, package savedview is called lastview.
 package main
 
 import (

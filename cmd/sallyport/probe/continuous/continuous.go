@@ -1,8 +1,8 @@
 // Package continuous measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
 //
 // It keeps one connection to a "sallyport reflect" server busy, and opens new connections beside it. It can also keep a UDP
-// flow. Any other server is assumed to be a real partner, and gets only one connection without data: servers ban a source
-// whose connections end before a login.
+// flow. A server that does not run "sallyport reflect" is assumed to be a real partner, and gets only one connection without
+// data: servers ban a source whose connections end before a login.
 //
 // A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
 // which would otherwise hide the loss.
@@ -26,16 +26,17 @@ const (
 // Config configures a measurement.
 type Config struct {
 	To      string        // HOST:PORT
-	For     time.Duration // a gap that is open at the end is followed until it closes, or reaches MaxGap
+	For     time.Duration // how long to measure; a gap that is open at the end is followed until it closes, or exceeds MaxGap
 	Expect  []netip.Addr  // the sources that the server may see; none: any
-	MaxGap  time.Duration
-	MaxLoss float64 // percent of the new connections, apart from the longest series of losses
-	UDP     bool    // also keep a UDP flow to the same port
+	MaxGap  time.Duration // a longer gap fails the measurement
+	MaxLoss float64       // percent of new connections that may be lost, without the longest series of losses, which MaxGap judges
+	UDP     bool          // also keep a UDP flow to the same port
 	// OnEvent receives each event as it happens, with the time since the start.
 	OnEvent func(at time.Duration, event string)
 }
 
-// Run watches until the time is over or the context ends. An error means that the server cannot show what Config asks.
+// Run watches until the time is over or the context ends. It returns an error only if c.UDP or c.Expect is set and the server
+// does not report the source address. Other failures are in the Result.
 func Run(ctx context.Context, c Config) (Result, error) {
 	t := newTally(c, time.Now())
 	first, err := connect(ctx, c.To, firstTimeout)
