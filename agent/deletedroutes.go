@@ -33,6 +33,7 @@ func (v *deletedRoutes) restore(view cluster.Snapshot) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		v.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
 	}
+	// The file has the format of a cluster.Snapshot. In it, a route's Created is when the route was deleted.
 	for i, r := range saved.Routes {
 		if now := time.Now(); r.Created.After(now) { // the clock was set back
 			saved.Routes[i].Created = now

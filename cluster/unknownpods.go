@@ -118,7 +118,7 @@ func describeAddrs(addrs []netip.Addr) string {
 }
 
 // FailClosedClassifier returns a classifier for the packets that a node drops until it knows their pod: all those to a
-// destination of a route that fails closed.
+// destination of a route that fails closed. A classifier maps a packet's addresses and port to a number, here always to value.
 func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classifier {
 	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }

@@ -9,7 +9,8 @@ import (
 
 func sortAddrs(all []netip.Addr) { slices.SortFunc(all, netip.Addr.Compare) }
 
-// nft returns a script for `nft -f` that replaces the set's elements by want, in one transaction. Unless exists is true, the
+// nft implements ReplaceScript for an nftables set, in which a firewall outside the cluster has the addresses that it allows.
+// It returns a script for `nft -f` that replaces the set's elements by want, in one transaction. Unless exists is true, the
 // script first creates the table and the set.
 func (s Set) nft(exists bool, want []Address) string {
 	var b strings.Builder

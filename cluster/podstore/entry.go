@@ -16,11 +16,12 @@ type Entry struct {
 	labels     map[string]string
 	rareFields *rareFields // nil if all of its fields are zero
 
-	name, uid, addrs                uint32 // where each begins in packed
+	name, uid, addrs                uint32 // the offset at which each of them begins in packed
 	hostNetwork, ended, terminating bool
 }
 
-// rareFields has the fields of a cluster.Pod that few unselected pods have.
+// rareFields has the fields of a cluster.Pod that are usually zero if no route selects the pod. They are behind a pointer to keep
+// an Entry small.
 type rareFields struct {
 	annotation, misspeltKey string
 	annotated               bool

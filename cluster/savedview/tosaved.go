@@ -2,7 +2,8 @@ package savedview
 
 import "github.com/sallyport/sallyport/cluster"
 
-// These functions convert the types of package cluster to those of the file format (saved.go).
+// These functions convert the types of package cluster to those of the file format (saved.go). That format is frozen, so
+// newer fields, such as Route.Limits, are not copied here. They are saved by appendix.go.
 
 // each converts the items of a list. A nil list stays nil.
 func each[From, To any](all []From, convert func(From) To) []To {

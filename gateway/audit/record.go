@@ -57,7 +57,7 @@ type Record struct {
 	// Callback says that the partner opened the connection. Source is still the pod and Destination the partner, so that software
 	// written for outbound records understands these too.
 	Callback bool
-	Start    time.Time // zero: before this gateway knew of it
+	Start    time.Time // when the connection began; zero if that was before this gateway knew of it
 	Answered bool      // the side that did not open the connection has answered
 	// TakenOver says that the counters cover only the time since this gateway took the VIP.
 	TakenOver      bool
@@ -67,8 +67,8 @@ type Record struct {
 
 	Holder string       // of a HolderEvent; "": the writer has stopped as the holder, and knows no next one
 	Block  netip.Prefix // of a HolderEvent: the VIP's CIDR of further egress IPs, if it has one
-	// In a LostEvent, Lost is how many lines are missing and Cause says why. Lost is nil if the number is unknown. Few lines are
-	// missing then, or none.
+	// In a LostEvent, Lost is how many lines are missing and Cause says why. Lost is nil if the number is unknown, as after a crash
+	// or a failover. The number may then also be zero.
 	Lost  *uint64
 	Cause string
 }

@@ -15,15 +15,15 @@
 // every batch after that standby's position. A new holder fetches missing entries from a standby that is ahead.
 //
 // Deleting a pod or a route ends its connections on every gateway, except those that another route allows with the same egress
-// IP. Only agents send TCP resets for a deleted route's connections. A gateway whose cached cluster state lags cannot tell a
-// route that was deleted from a new one that it has not seen yet.
+// IP. Only agents send TCP resets for a deleted route's connections. Gateways do not, because a gateway whose cached cluster
+// state lags cannot tell a deleted route from a new one that it has not seen yet.
 //
 // # Cost
 //
 // From 400 conntrack events per second, a batch collects the events of 4 ms. From 1,000 new connections per second, it collects
-// those of 45 ms. The longer interval more than halves the cost of short connections on all gateways. The end of a connection
-// waits up to 25 ms for the next batch. If the holder dies meanwhile, the only harm is that the standbys keep that entry until
-// it expires.
+// those of 45 ms. The longer interval more than halves the cost of short connections on all gateways. A batch that has only
+// ends of connections waits up to 25 ms for another kind of change to join it. If the holder dies meanwhile, the only harm is
+// that the standbys keep those entries until they expire.
 //
 // A conntrack dump delays packets by milliseconds, so replication does not dump the table while a VIP moves.
 //
