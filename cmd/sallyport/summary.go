@@ -87,9 +87,9 @@ func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (
 	return len(shown) == len(faults)
 }
 
-// printHolders prints which VIPs each gateway holds. With few VIPs it normally prints nothing, because the other tables show
-// that. The exception is if some VIPs have a block and others have none: the table of printBlocks would then put only a part of
-// the holders in the summary.
+// printHolders prints which VIPs each gateway holds. With up to fewVIPs VIPs it prints nothing, because the VIP table shows that.
+// There is one exception. The summary also has the table of printBlocks, which shows the holders of the VIPs that have a block.
+// If only some VIPs have one, printHolders prints its table too, so that the summary shows all holders.
 func (s statusSummary) printHolders(t io.Writer) {
 	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return
@@ -157,7 +157,7 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	for _, m := range slices.Concat(o.Gateways, o.Agents) {
 		if m.Problem != "" {
 			subject := fmt.Sprintf("%s %s/%s on %s", m.Program, m.Namespace, m.Pod, cmp.Or(m.Node, "no node"))
-			if m.Outside {
+			if m.Outside { // the gateway runs outside the cluster, so it has no pod
 				subject = "outside gateway " + m.Node
 			}
 			wrong = append(wrong, summary.Fault{Subject: subject, Message: m.Problem, Reason: survey.InstallationCheck, Name: m.Pod})
@@ -177,6 +177,8 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	return append(wrong, summary.Problems(problems)...)
 }
 
+// unreadyRoutes returns the names of the routes that are not ready. A route with Ready=True counts too if it has a Message, as when
+// its status describes an older spec.
 func unreadyRoutes(routes []survey.Route) (names []string) {
 	for _, r := range routes {
 		if r.Ready != "True" || r.Message != "" {

@@ -15,8 +15,8 @@ import (
 )
 
 // Neighbours returns the size limit (gc_thresh3) of each family's neighbour table, and how many of the nodes' addresses are in
-// this host's subnets. It leaves out what it cannot read. It uses netlink, because only the first network namespace has the
-// sysctls.
+// this host's subnets. A holder needs a neighbour entry for each of those, so `sallyport doctor` compares the two numbers.
+// Neighbours leaves out what it cannot read. It uses netlink, because only the initial network namespace has the sysctls.
 func Neighbours(nodes []netip.Addr) (tables []doctor.Neighbours) {
 	const headerSize, thresh3 = 4, 4 // struct ndtmsg and NDTA_THRESH3 (include/uapi/linux/neighbour.h)
 	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE})

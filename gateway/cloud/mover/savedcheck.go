@@ -14,10 +14,10 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// savedCheck is a file in --state-dir that records that a VIP's check has passed. The mover program, which moves the VIP
-// through a cloud's API, makes that check. With it, a gateway that restarts while the cloud's API is down stays eligible for
-// the VIP. The file is valid only while four settings are unchanged: the program, the node, the SNAT address and the uplink
-// interface.
+// savedCheck is a file in --state-dir that records that a VIP's check has passed. The mover program moves a VIP through a
+// cloud's API, and a gateway is eligible for the VIP only after that program's "check" command has succeeded. The file keeps a
+// gateway eligible if it restarts while the cloud's API is down. The file is valid only while four settings are unchanged: the
+// program, the node, the SNAT address and the uplink interface.
 type savedCheck struct {
 	file string // "": nothing is remembered
 	text []byte // the file's expected content, with a hash of the four settings
