@@ -7,7 +7,7 @@ import (
 )
 
 // On a host without Kubernetes, a hand-written Pod can list a subnet in place of an address. It then stands for all Docker or
-// Podman containers in that subnet. This file has the helpers and the checks for such Pods.
+// Podman containers in that subnet, and Pod.Addrs has all of its addresses. This file has the helpers and the checks for such Pods.
 
 // subnetOf returns the Pod's subnet that has the address, or the zero Prefix.
 func (p *Pod) subnetOf(addr netip.Addr) netip.Prefix {
@@ -44,8 +44,8 @@ func sharedAddrs(a, b podAddr) string {
 // pod. Such a Pod was written by hand, so no API server will report a new pod at the address.
 func (p *Pod) isHandWritten() bool { return p.UID == "" || len(p.Subnets) > 0 }
 
-// sampleAddrs returns the Pod's addresses, but of a subnet only the one that Docker and Podman assign first: the third, after
-// the network's address and the bridge's.
+// sampleAddrs returns the Pod's addresses, with only one for each subnet. That is the address which Docker and Podman assign
+// first: the subnet's third, after the network's address and the bridge's.
 func (p *Pod) sampleAddrs() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(p.Addrs), func(addr netip.Addr) bool {
 		subnet := p.subnetOf(addr)

@@ -11,7 +11,7 @@ import (
 
 // A next hop may ignore ARP or NDP requests and still forward packets. So while no next hop of a link answers, the holder samples
 // the partners' TCP segments to the VIP. If their acknowledgement numbers advance, packets pass in both directions. A "path" is
-// one next hop of one VIP, and a tick is one round of requests.
+// one next hop of one VIP, and a tick is one round of requests. A VIP's "block" is a CIDR of further egress IPs that move with it.
 
 // progressLasts is how long, in ticks, a path counts as working after an acknowledgement has advanced.
 const progressLasts = int(2 * time.Second / vip.ProbeTick)
@@ -21,8 +21,9 @@ const progressLasts = int(2 * time.Second / vip.ProbeTick)
 // traffic.
 const trustLasts = int(time.Minute / vip.ProbeTick)
 
-// blockProgressLasts is how long, in ticks, a connection from the VIP's block keeps the block's routes from having an outage while
-// the VIP's own packets are dropped. It is short, because the block stops working when the router's entry of the VIP expires.
+// blockProgressLasts is how long, in ticks, a block counts as working after an acknowledgement to one of its addresses has
+// advanced. Meanwhile the routes that use the block have no outage, even if the VIP's own packets are dropped. The time is short,
+// because the block stops working when the router's neighbour entry for the VIP expires.
 const blockProgressLasts = int(8 * time.Second / vip.ProbeTick)
 
 // trafficProof looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
@@ -73,6 +74,8 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 		for _, a := range t.sample.Read() {
 			// A segment is proof if it has arrived on this link, may have come through one of the paths, and acknowledges more.
 			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
+				// A switch port may pass the block and drop the VIP. So if a route has the VIP itself as its egress IP, a
+				// segment to the block is proof only for the block.
 				if a.To.Addr() != l.vip && paths[0].usesVIPItself {
 					t.blockWorksFor = blockProgressLasts
 					continue

@@ -24,11 +24,12 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 // maxAdvised limits the addresses in one note, because a scan of a subnet finds hundreds that do not answer.
 const maxAdvised = 4
 
-// adviceForNodes advises the user to take possible node addresses out of the route. Those are the silent partners in one of this
-// host's subnets, because such an address may be a floating address of a node.
+// adviceForNodes advises the user to exclude unresponsive partners from the route, if they are in one of this host's subnets.
+// Such an address may belong to a node whose Node object does not list it, as with keepalived. Routes match such an address.
 //
-// If that node runs a gateway, connections from the VIP to its published ports (DNAT) fail. A standby drops all packets of a VIP
-// that it does not hold, and a holder can miss the replies.
+// If that node runs a gateway and serves the address by DNAT, as for a hostPort, connections from the VIP fail. A standby drops
+// them, like all packets of a VIP that it does not hold. They can fail on the holder too: see
+// TestStatusAdvisesExceptForAPublishedPortOfAGatewaysNode in e2e.
 func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
 	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
 	for _, partner := range near[:min(len(near), maxAdvised)] {

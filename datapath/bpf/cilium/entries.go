@@ -8,8 +8,8 @@ import (
 )
 
 // The keys and values of the BPF maps, with the layouts of maps.h. A class is a list of destinations, which all pods with the
-// same routes share. Cilium bypasses netfilter, so our BPF programs must divert the routes' packets to it. They recognize such a
-// packet in three lookups:
+// same routes share. Cilium bypasses netfilter, so Sallyport's BPF programs must divert the routes' packets to netfilter. The
+// programs recognize such a packet in three lookups:
 //  1. The source address gives a class (type source).
 //  2. The class and the destination address give a set of ports (type target).
 //  3. That set must have the packet's protocol and port (type port).
@@ -23,7 +23,7 @@ type (
 	source struct {
 		Owner             uint64 // identifies the pod, to tell it from the next pod with the same address
 		Class             uint32 // 0: the pod has no destination that netfilter must see
-		NoPod, InspectDNS bool   // NoPod: no pod has the address. InspectDNS (C: named): inspect its DNS responses
+		NoPod, InspectDNS bool   // NoPod: no pod has the address. InspectDNS ("named" in C): inspect its DNS responses
 		_                 uint16
 	}
 	// addrRange is the key for a pod CIDR.

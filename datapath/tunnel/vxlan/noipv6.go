@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// ErrNoIPv6 means that this host cannot have a tunnel in IPv6, whatever the plan is.
+// ErrNoIPv6 means that this host cannot have an IPv6 tunnel: IPv6 is disabled, or the host has no IPv6 address to tunnel from.
 var ErrNoIPv6 = errors.New("no IPv6 here")
 
 // withoutIPv6 is an error that matches ErrNoIPv6, but has its own text.
