@@ -3,10 +3,10 @@ package cluster
 import "net/netip"
 
 // TunnelAddrIndex is Snapshot.TunnelAddr for many lookups: it indexes the nodes once. The returned function finds a node's
-// VXLAN endpoint address in the family that v6 selects. That is the address preferred, if it has that family, and otherwise the
-// node's first address of the family.
+// VXLAN endpoint address in the family that v6 selects. If the argument preferred is of that family, it is the result.
+// Otherwise the result is the node's first address of the family, or the zero Addr.
 func (s Snapshot) TunnelAddrIndex() func(node string, preferred netip.Addr, v6 bool) netip.Addr {
-	nodes := s.Nodes // the function must not keep the pods in memory
+	nodes := s.Nodes // capturing s would keep the snapshot's pods in memory
 	byName := make(map[string]int, len(nodes))
 	for i := range nodes {
 		byName[nodes[i].Name] = i

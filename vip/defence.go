@@ -17,13 +17,13 @@ const (
 // holder keeps the VIP, because partners depend on it. It announces at most once per DefendInterval, so that two
 // defending hosts do not flood the segment.
 type Defence struct {
-	last      time.Duration // of the last announcement in defence
-	announced bool          // there has been one, so last is valid
+	last      time.Duration // when this host last announced the VIP to defend it
+	announced bool          // this host has defended the VIP before, so last is valid
 }
 
 // OnConflict judges an ARP or NDP packet, received at now, in which another host uses the VIP. since is when this host became
-// the holder. foreign is true for a real conflict, and false for what may be a late packet of the last holder. announce says
-// whether to announce the VIP now.
+// the holder. Both are times since boot (boottime.Now). foreign is true for a real conflict, and false if the packet may be a late
+// one from the last holder. announce says whether to announce the VIP now.
 func (d *Defence) OnConflict(now, since time.Duration) (foreign, announce bool) {
 	if now-since < TakeoverGrace {
 		return false, false

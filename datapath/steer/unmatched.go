@@ -22,7 +22,7 @@ const (
 type unmatchedDrops struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
-	rules       []nf.Rule // at the end of the steering chain
+	rules       []nf.Rule // for the end of the chain that matches packets to routes
 	chains      []nf.Chain
 }
 
@@ -53,7 +53,7 @@ func newUnmatchedDrops(plan cluster.Plan, podAddrs cluster.UnknownPodRanges) unm
 	if len(notSelected) > 0 {
 		out.rules = append(out.rules, nf.Rule{Match: nf.Match{SrcSet: knownPodSet}, Action: nf.Goto{Chain: "pods"}, Why: "a known pod, also outside the pod CIDRs"})
 	}
-	// Give each of these namespaces its own counter of the packets that exclusive routes drop.
+	// The node's largest namespaces (CountedNamespaces) each get their own counter of the packets that exclusive routes drop.
 	for _, r := range podAddrs.CountedNamespaces {
 		if len(notSelected) == 0 {
 			break

@@ -24,6 +24,8 @@ func (c Config) ShortcutSkips(priority int) bool {
 
 // shortcut returns two rules, or nil if the priorities leave no room for them. The first does nothing, and is only the goto's
 // target. The second is the goto, which matches the packets whose fwmark is zero under the mask.
+//
+// Neither rule looks up table. They have a table only because a Plan recognizes its own rules by their tables.
 func (c Config) shortcut(ipv6 bool, table int) []Rule {
 	if c.shortcutPriority() < 1 || c.ShortcutSkips(c.UnmarkedPriority()) {
 		return nil

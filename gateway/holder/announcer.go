@@ -47,7 +47,8 @@ var ErrWithheld = errors.New("the VIP is withheld")
 type Election interface {
 	State(vip netip.Addr) election.Status
 	Changed() <-chan struct{}
-	// HeldSince reports whether this gateway has a valid lease on the address's VIP, and since when it holds it.
+	// HeldSince reports whether this gateway has a valid lease on the address's VIP, and since when it holds it. since is a
+	// time since boot (boottime.Now).
 	HeldSince(addr netip.Addr) (since time.Duration, held bool)
 	HandOver(ctx context.Context, vip netip.Addr, to string) (status.Handover, error)
 	// OtherGateways returns all addresses of the other gateways' nodes.

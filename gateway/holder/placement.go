@@ -56,8 +56,8 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 	needsFence := map[string]bool{}
 	for _, v := range w.vips() {
 		// A VIP can have three interfaces. Interface has the VIP itself. ViaInterface has the address that nodes tunnel to, if
-		// that is a separate one. Uplink only carries a routed VIP's packets. The first two send announcements, and so need the
-		// fence: nftables rules that stop those without a lease.
+		// that is a separate one. Uplink only carries the packets of a VIP that moves by BGP or a cloud's API. The first two send
+		// ARP or NDP announcements, and so need the fence: nftables rules that drop announcements while this host has no lease.
 		names = append(names, v.Interface, v.ViaInterface, v.Uplink)
 		needsFence[v.Interface] = true
 		needsFence[v.ViaInterface] = true

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// buffers is a pool from which a tunnel, a client's connection through the proxy to its target, borrows only while data passes.
-// Most tunnels are idle most of the time, and two buffers of its own would be most of a tunnel's memory.
+// buffers is the pool of read buffers. A tunnel (a client's connection through the proxy to its target) borrows a buffer only
+// while data passes. Tunnels are mostly idle, and a permanent buffer for each direction would be most of a tunnel's memory.
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
 // copyStream writes early, the bytes that were already read from the connection, and then everything that it reads from the
@@ -41,7 +41,7 @@ func copyStream(to io.Writer, from *tunnelConn, early []byte) error {
 // input reads from one connection of a tunnel, piece by piece.
 type input struct {
 	socket   *socket
-	readFunc func(fd uintptr) bool // receive as a method value, which is allocated only once
+	readFunc func(fd uintptr) bool // the method value in.receive, stored so that it is not allocated for each read
 	buffer   *[64 << 10]byte
 	n        int // with err, the result of the last read(2)
 	err      error
@@ -53,7 +53,7 @@ type input struct {
 
 func newInput(conn *tunnelConn) *input {
 	if conn.secure != nil {
-		return &input{secure: conn.secure, record: make([]byte, 16<<10)} // the most that a record has (RFC 8446, 5.1)
+		return &input{secure: conn.secure, record: make([]byte, 16<<10)} // the largest TLS record (RFC 8446, 5.1)
 	}
 	in := &input{socket: conn.socket}
 	in.readFunc = in.receive

@@ -1,9 +1,9 @@
 // Package sourceroute routes packets by their source address. A packet from a VIP leaves by the VIP's own interface,
 // even if the host's routes would choose another. It goes to the next hop of that interface's default route.
 //
-// Each address family has one routing table that all VIPs share. It has the destinations of all VIPs, and one ip rule sends the
-// packets from the tunnel to it. Where the VIPs need different routes, each also has its own table, which comes first. The
-// host's own packets follow the host's own routes.
+// Each address family has one routing table that all VIPs share. It has the kernel routes to the destinations of the
+// EgressRoutes, and one ip rule sends the packets from the tunnel to it. Where the VIPs need different routes, each also has its
+// own table, which the kernel consults first. The host's own packets follow the host's own routes.
 //
 // # Outward tables
 //
@@ -16,8 +16,9 @@
 //
 // Outward tables have these consequences:
 //
-//   - A packet has the VIP's fwmark only while it is routed, because the host's agent uses the same fwmarks for the tunnel.
-//   - The BPF fast path and the search for next hops do their own route lookups, and must pass the fwmark. In BPF that needs
+//   - A packet has the VIP's fwmark only while it is routed. To the ip rules of an agent on the same host, that fwmark means
+//     "send into the tunnel".
+//   - The BPF fast path and package nexthop do their own route lookups, and must pass the fwmark. In BPF that needs
 //     Linux 6.10, so the fast path passes it only if the shared table cannot serve all VIPs (NeedVIPTables). Otherwise a
 //     lookup without the fwmark can at worst pick a wrong interface, which the fast path detects itself.
 //   - The gateway's ICMP errors to a partner need the same table, or path MTU discovery would fail. A further bit in the fwmark

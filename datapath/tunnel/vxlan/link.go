@@ -31,8 +31,7 @@ type link struct {
 	up         bool
 	loopback   bool
 	vxlan      vxlanInfo
-	// forwarding and rpFilter are the interface's own sysctls of IPv4; -1 when the
-	// kernel does not say.
+	// forwarding and rpFilter are the interface's own IPv4 sysctls; -1 if the kernel does not report them.
 	forwarding, rpFilter int
 	// addrGenMode is the sysctl addr_gen_mode, which says how IPv6 makes link-local addresses; -1 without IPv6.
 	addrGenMode int
@@ -150,6 +149,8 @@ func (l *link) decodeInfo(b []byte) {
 
 // newVXLAN returns the request that creates a VXLAN-GPE device in external mode. Learning must be turned off
 // explicitly, because GPE does not allow it (drivers/net/vxlan/vxlan_core.c, VXLAN_F_ALLOWED_GPE).
+//
+// In external mode, each route gives the remote endpoint. GPE lets the device carry IP packets without an Ethernet header.
 func newVXLAN(name string, port uint16, mtu int) request {
 	return request{
 		typ: unix.RTM_NEWLINK, flags: unix.NLM_F_CREATE | unix.NLM_F_EXCL,
@@ -216,7 +217,7 @@ func (c *conn) addresses(family uint8, index int) ([]address, error) {
 }
 
 // changeAddress returns the request that adds (RTM_NEWADDR) or deletes (RTM_DELADDR) an IPv4 address. what describes it in an
-// error.
+// error. The only address that is added is deviceAddr, which is in 127.0.0.0/8 and so has host scope.
 func changeAddress(typ uint16, a address, what string) request {
 	msg := nl.NewIfAddrmsg(unix.AF_INET)
 	msg.Prefixlen, msg.Index = uint8(a.bits), uint32(a.index)

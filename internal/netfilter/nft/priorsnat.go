@@ -11,8 +11,8 @@ import (
 // EarlierSNATChains returns the names of other software's chains that can SNAT a connection before Sallyport's chain does. The
 // first chain that sets a connection's source wins.
 func EarlierSNATChains() ([]string, error) {
-	// foreignChains calls the last function for each chain of other software, and lists the chain unless the result is "". Its
-	// first two arguments define hasRules: whether the chain itself, not its table, has any rule at all.
+	// With the arguments itself and anything, hasRules means that the chain itself has at least one rule, of any kind.
+	// foreignChains leaves out Sallyport's own chains, and those for which the callback returns "".
 	itself := func(p chainID) chainID { return p }
 	anything := func(string) bool { return true }
 	return foreignChains(itself, anything, func(c chainShape, hasRules bool) string {
