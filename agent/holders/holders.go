@@ -20,7 +20,7 @@ import (
 type Reporter struct {
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *holderapi.Client
-	// Plan returns the plan, or an empty one while the rules are not in the kernel.
+	// Plan returns the routes and pods that the agent's rules implement. It is empty while the rules are not in the kernel.
 	Plan func() cluster.Plan
 	// RulesError returns why an address family's rules do not work, or nil.
 	RulesError func(v6 bool) error
@@ -52,8 +52,8 @@ func (r *Reporter) clientWithTicket(vip netip.Addr) *holderapi.Client {
 const reportEvery = time.Second
 
 // ReportNewPod reports a new pod's addresses to the holders of its VIPs, which have no other source for them yet. It repeats that
-// while unconfirmed returns true, which is until the API server shows the addresses. It calls ready after each round of reports,
-// whether or not the holders have answered.
+// while unconfirmed returns true, which is until the API server shows the addresses. After each round of reports it calls ready,
+// which lets the pod start, whether or not the holders have answered.
 func (r *Reporter) ReportNewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)

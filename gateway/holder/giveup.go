@@ -7,12 +7,13 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// giveUpFunc returns the function by which the leaseApplier gives up a VIP: this gateway has won the lease, but cannot add the
-// address to its host. The function calls setIneligible, which leaves the VIP to the other gateways for the duration pause.
+// giveUpFunc returns the function that gives up a VIP whose lease this gateway has won, but which it cannot use on its host. Its
+// caller is the leaseApplier, which adds the VIPs' addresses to the host. The function calls setIneligible, which leaves the VIP to
+// the other gateways for the duration pause.
 //
-// There is one exception: the kernel has not refused the address, but has not answered yet (hangReason). The other hosts may be
-// just as slow, so the function first asks whether another gateway would take the VIP. If none would, this gateway keeps the VIP,
-// and the leaseApplier calls the function again after claimTimeout.
+// There is one exception: a request to add or remove the address has not failed, but hangs in the kernel (hangReason). The other
+// hosts may be just as slow, so the function first asks whether another gateway would take the VIP. If none would, this gateway
+// keeps the VIP, and the leaseApplier calls the function again after claimTimeout.
 func (e *electionLoop) giveUpFunc(setIneligible func(vip.VIP, string, time.Duration)) func(vip.VIP, string, time.Duration) {
 	return func(v vip.VIP, why string, pause time.Duration) {
 		if why != hangReason {

@@ -12,9 +12,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// Watch calls changed with the table's name whenever other software changes the Filter's nftables table. It also watches
-// iptables' filter table, which has Sallyport's accept rules, and the table that counts the host firewall's drops. After a
-// change to either, it has Filter.Run restore them. Watch returns when ctx is done.
+// Watch reacts when other software changes one of these nftables tables, until ctx is done:
+//   - Sallyport's own table, which the Filter maintains. Watch calls changed with the table's name.
+//   - iptables' filter table, which has Sallyport's accept rules. Watch wakes Filter.Run, which restores those rules.
+//   - The table that counts the host firewall's drops. Filter.Run restores that too.
 func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 	return f.applier.Watch(ctx, func(t wire.Table) {
 		if t.Name == f.table {

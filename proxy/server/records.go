@@ -12,8 +12,9 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// record is one JSON line about a tunnel. Its fields are named as in the gateways' audit log, so that the two can be
-// joined by source, sourcePort and destination.
+// record is one JSON line about a tunnel: a client's connection through the proxy to a partner. Its fields are named as in the
+// gateways' audit log, so that the two can be joined by source, sourcePort and destination. Client and Target say who asked for
+// what. Source and Destination are the two ends of the proxy's own connection to the partner.
 type record struct {
 	Time            time.Time `json:"time"`
 	Event           string    `json:"event"` // start or end

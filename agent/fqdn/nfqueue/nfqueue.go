@@ -1,4 +1,6 @@
-// Package nfqueue receives the DNS responses for pods from an NFQUEUE, and gives the kernel an inspector's verdict on each.
+// Package nfqueue receives the DNS responses for pods from an NFQUEUE, and tells the kernel to deliver, replace or drop each.
+// Package inspector decides which. It holds back a response about a route's hostname until the node's rules send connections to
+// the response's addresses through the VIP.
 package nfqueue
 
 import (

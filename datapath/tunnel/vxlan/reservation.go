@@ -15,7 +15,8 @@ import (
 // record the slots in the kernel. Each slot is reserved by an ip rule that routes nothing, and has the slot as its fwmark and the
 // VIP as its destination (Rule.ReservedFor).
 
-// Reserve reserves a fwmark slot for each VIP. It returns marks, whose map Given then has the slot of every VIP on this host.
+// Reserve reserves a fwmark slot for each VIP of the caller's plan. A plan lists the ip rules and routes that the caller wants, and
+// planFor computes it from an assignment of slots (Marks.Given). The returned Marks has the slot of every VIP on this host.
 // A reserved slot must not change, because a connection keeps its mark for life. If the agent and the gateway reserve one slot at
 // once, the rule that comes first in the kernel wins.
 //
@@ -66,8 +67,8 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(
 	return marks, errors.New("the slots of VIPs keep changing while they are claimed")
 }
 
-// Reserved returns the marks with all slots that are reserved on this host. It also returns the VIPs whose reservation rules
-// point to the plan's tables, and so belong to the caller.
+// Reserved returns a copy of marks whose Given includes all slots that are reserved on this host. It also returns the caller's own
+// VIPs: those whose reservation rules point to the plan's routing tables.
 func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
