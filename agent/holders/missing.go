@@ -14,7 +14,8 @@ import (
 const firstRetry = 100 * time.Millisecond
 
 // MissingAtHolder asks the VIP's holder which of this node's connections are missing from its conntrack table, and returns their
-// tuples. It returns none if the holder does not answer.
+// tuples. It retries a failed request until compareTimeout has passed or ctx ends, and then returns none. The caller, package
+// sweep, decides whether to reset or to recover each missing connection.
 func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
 	retryCtx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()

@@ -114,7 +114,8 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 	c.keepDestination = nf.Chain{Name: "keep-called", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
 		{Match: nf.Match{In: b.cfg.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
 	}}
-	// Replies on other inbound connections are not steered.
+	// The chain "any-reply" gets the replies that have no fwmark. It picks out those that may answer a callback: they have a ct
+	// mark, and do not come from the tunnel. It leaves all other replies alone.
 	c.anyReply = nf.Chain{Name: "any-reply", Rules: []nf.Rule{
 		{Match: nf.Match{NotIn: b.cfg.Device, NotConnMark: &b.noMark}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
 	}}

@@ -5,8 +5,9 @@
 // expression "ct count" is not used: it would forget the connections when the VIP moves, and gets slower with each open one.
 // The package adds nftables rules only once a namespace or pod has to be restricted.
 //
-// A share belongs to a namespace, because all replicas of an application that leaks connections have the same bug. At the
-// share, new connections of all of the namespace's pods are rejected. Otherwise new replicas would take the remaining ports.
+// A share belongs to a namespace, because all replicas of an application that leaks connections have the same bug. Once a
+// namespace has used up its share, new connections of all its pods are rejected. Otherwise new replicas would take the remaining
+// ports.
 //
 // A fast leak could use up ports or conntrack entries between two counts. A gateway therefore counts early once the table has
 // grown by an eighth of the room that was left at the last count. That room is the free ports or the free entries, whichever are
