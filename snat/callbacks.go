@@ -49,8 +49,8 @@ type callbacks struct {
 //     those are. So a connection survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
-	// The variable toPod matches the reply mark. Every packet that arrives at a VIP from outside has that fwmark at first. noMark
-	// matches a mark in which Sallyport's bits are zero.
+	// The variable toPod (not the rules c.toPod) matches the reply mark. The chain "reply" in paths.go gives that fwmark to the
+	// packets that arrive at a VIP from outside. noMark matches a mark in which Sallyport's bits are zero.
 	noMark, toPod := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.ReplySlot()), Mask: mask}
 	planned := slices.DeleteFunc(slices.Clone(plan.Callbacks), func(b cluster.PlannedCallback) bool { return marks[b.VIP] == 0 })
 	if len(planned) == 0 {
@@ -102,6 +102,7 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	}
 	// Packets for an endpoint pod leave by the same chain as the partners' replies.
 	c.intoTunnel = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
+	// The first rule matches a callback that enters the tunnel. The second matches one that comes out of it, for a pod on this node.
 	c.keepSource = []nf.Rule{
 		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
 		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},

@@ -10,7 +10,7 @@ import (
 )
 
 // Table returns a gateway's nftables table for one address family. plan has only that family's addresses. vips are the VIPs that
-// the gateway may hold, each with its mark.
+// the gateway may hold, each with its mark: the value that identifies the VIP in a packet's fwmark and a connection's ct mark.
 //
 // A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
 func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf.Table {
@@ -51,7 +51,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 		AddrMaps:      b.blocks.maps,
 		// The first classifier maps a pod and a destination to a route. It leaves out the addresses that two pods claim.
 		Classifiers: append([]nf.Classifier{cluster.LayeredClassifier(classifier, plan.WithoutDisputed(), b.connMarkOf)}, b.callbackRules.classifiers...),
-		// The kernel gets the chains in this order.
+		// The kernel gets the chains in this order. outwardChains is for the VIPs that have their own routing table for packets
+		// to partners.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
 			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}}}},
@@ -117,6 +118,7 @@ func (b *builder) mark(value uint32) nf.Masked { return nf.Masked{Value: value, 
 
 // connMarkOf returns the ct mark that the classifier gives to a route's new connections: the route's ID in the upper 16 bits
 // (RouteMask), and the VIP's mark in the lower. A route with several VIPs (a pool) gets a placeholder for the VIP's mark.
+// The rules of admitPools replace it with the mark of the VIP to which the node has tunnelled the packet.
 func (b *builder) connMarkOf(r cluster.PlannedRoute) uint32 {
 	if len(r.VIPs) > 1 {
 		return poolMark(r, b.replyMark)

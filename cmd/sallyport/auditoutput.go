@@ -15,7 +15,7 @@ import (
 // sortedUpTo is the number of connections up to which the output is sorted by time. A longer result is printed as it is read.
 const sortedUpTo = 10_000
 
-// auditOutput prints the matching connections while the search runs.
+// auditOutput prints the connections that `sallyport audit` finds in the gateways' audit logs, while the search runs.
 type auditOutput struct {
 	w       *bufio.Writer // keeps its first error for Flush
 	stderr  io.Writer

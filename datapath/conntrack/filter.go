@@ -69,8 +69,8 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian
 	// This loads nlmsg_type, for a comparison with deleted.
 	loadType := bpf.LoadAbsolute{Off: 4, Size: 2}
-	// Of the changes that this process requested, only deletions are accepted. For any other event, ifOwn skips these 3
-	// instructions.
+	// Of the changes that this process requested, only deletions are accepted. Its updates, such as a new timeout, are not
+	// replicated. If this process did not request the change, ifOwn skips the 3 instructions after it.
 	program = slices.Concat(program, ifOwn(3), []bpf.Instruction{
 		loadType, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Probe returns an error if the kernel would refuse the rules of a RoutedRelay for the VIP. Those rules pass a routed VIP's
-// packets from any gateway to the holder. Probe changes nothing.
+// Probe returns an error if the kernel would refuse the rules of a RoutedRelay for the VIP. The packets of a routed VIP, which
+// moves by BGP or a cloud's API, may arrive at any gateway. Those rules pass them on to the holder. Probe changes nothing.
 func Probe(v vip.VIP) error {
 	nft, err := wire.Open()
 	if err != nil {
@@ -21,7 +21,8 @@ func Probe(v vip.VIP) error {
 	mac := make(net.HardwareAddr, 6)
 	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", SegmentIndex: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
 	if v.Cloud {
-		// A cloud VIP has further rules, which send packets to partners by an Exit. Any address will do as its router.
+		// A cloud VIP has further rules, which send packets to partners by the interface and the router in Exit. Any address
+		// will do as the router.
 		l.VIPs[0].Exit = &Exit{Interface: "lo", Index: lo, Router: v.Addr.Next()}
 	}
 	var tx wire.Transaction

@@ -1,7 +1,7 @@
 // Package inspector inspects the DNS responses that pods receive. A response about a route's hostname waits until the node's
 // rules send connections to its addresses through the VIP ("steer" them), and is then normally delivered unchanged. The VIP's
-// holder looks the name up too, and an address that it does not find is replaced. Otherwise a pod could add destinations to the
-// route by choosing its own DNS server.
+// holder looks the name up too, and the agent replaces an address that the holder does not find with one that it has found.
+// Otherwise a pod could add destinations to the route by choosing its own DNS server.
 //
 // The agent inspects responses instead of proxying queries. A query therefore keeps its source address, its server and
 // its NetworkPolicy, and aliases and DNS over TCP need no special case.

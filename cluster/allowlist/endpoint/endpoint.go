@@ -1,5 +1,5 @@
 // Package endpoint serves an allowlist over HTTP, with an ETag and long polling: a request can wait until the list
-// changes.
+// changes. An allowlist has the addresses that a firewall outside the cluster must allow, such as the routes' VIPs.
 package endpoint
 
 import (

@@ -20,6 +20,9 @@ import (
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
+// A prompt is a SYN-ACK outside the window, which makes a pod send an ACK on an idle connection. If a failover has lost the
+// connection's conntrack entry, the new holder creates it again from that ACK.
+
 const (
 	// Prompts are sent in batches. The rate is limited, because the ACKs from all nodes arrive at one holder.
 	batchSize     = 10
@@ -34,9 +37,8 @@ func batchEvery(limit int) time.Duration {
 	return batchSize * time.Second / time.Duration(perSecond)
 }
 
-// Send prompts the local pods that have opened the connections, and returns how many prompts it has sent. A prompt is a SYN-ACK
-// outside the window, which makes the pod send an ACK. From that ACK, a new holder creates the conntrack entry that it lacks.
-// Send skips a pod that is no neighbour of this host.
+// Send prompts the local pods that have opened the connections, and returns how many prompts it has sent. It skips a pod whose
+// MAC is not in this host's neighbour table.
 func Send(ctx context.Context, connections []conntrack.Entry) (sent int, err error) {
 	kernel, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {

@@ -12,12 +12,13 @@ import (
 )
 
 // routeOnlyPlan is a plan that was passed to ApplyRoutes: ip rules and kernel routes that do not lead into the tunnel.
+// Examples are a gateway's routes to partners (package sourceroute), and an agent's blocking routes (package prohibit).
 type routeOnlyPlan struct {
 	tunnel.Plan
 	needsRepair bool // the kernel may lack a part of it
 }
 
-// ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel end.
+// ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs no VXLAN device and no tunnel address.
 // Routes through an interface that is missing or down are left out. The Applier keeps the plan until ApplyRoutes gets another
 // one for the same tables, so that Watch, Repair and Pending can check it too.
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
