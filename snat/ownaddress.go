@@ -26,7 +26,7 @@ func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (
 		// reply would not be delivered locally. Such a VIP gets a second chain, which always SNATs to the VIP itself.
 		if _, hasBlock := plan.Blocks[v.VIP]; hasBlock {
 			toSNAT.To[v.Mark] = "own-as-" + v.VIP.String()
-			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks)
+			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks) // keeps SNAT from using the ports of the VIP's Services
 			chains = append(chains, nf.Chain{Name: toSNAT.To[v.Mark], Rules: slices.Concat(reserve, snatRules(cfg, v.Source()))})
 		}
 	}
@@ -37,6 +37,7 @@ func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (
 			// The host's own echo requests and tunnel packets to a VIP are no replies.
 			{Match: nf.Match{Ping: nf.Original}, Action: nf.Return{}},
 			{Match: nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Tunnel.Port}, Action: nf.Return{}},
+			// The chain "reply" (paths.go) sets the gateway's conntrack zone and the replies' fwmark, as for a partner's packet.
 			{Match: nf.Match{NotSrcSet: vipSet}, Action: nf.Goto{Chain: "reply"}},
 		}},
 	)

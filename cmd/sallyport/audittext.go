@@ -179,6 +179,7 @@ func printGaps(w io.Writer, a auditCoverage) {
 			case g.Gateway != "":
 				why = fmt.Sprintf("%s held %s, and its log of that time was not read or is gone", g.Gateway, g.VIP)
 			}
+			// formatTime drops fractions of a second, so round the gap's end up.
 			printWrapped(w, "  %s to %s: %s", formatTime(g.From), formatTime(g.To.Add(time.Second-1)), why)
 		}
 	}

@@ -20,7 +20,7 @@ type Status struct {
 	Node      string    `json:"node"`
 	Version   string    `json:"version"`
 	Started   time.Time `json:"started"`
-	Netfilter string    `json:"netfilter"`
+	Netfilter string    `json:"netfilter"` // the packet filter in use; always "nftables"
 	// Priority is a gateway's CPU scheduling priority, and Timing the name of its election timing profile.
 	Priority string `json:"priority,omitempty"`
 	Timing   string `json:"timing,omitempty"`
@@ -51,9 +51,10 @@ type Status struct {
 	// since the agent's start.
 	WrongSources           []WrongSource `json:"wrongSources,omitempty"`
 	WrongSourceConnections uint64        `json:"wrongSourceConnections,omitempty"`
-	// SYNRetry is the state of an agent's --syn-retry; nil: it is off, or not possible.
+	// SYNRetry is the state of an agent's --syn-retry, which makes pods retransmit a SYN sooner; nil: it is off, or not possible.
 	SYNRetry *Retry `json:"synRetry,omitempty"`
-	// RequestRetry is the state of an agent's --request-retry; nil: it is off, or not possible.
+	// RequestRetry is the state of an agent's --request-retry, which lowers the pods' minimum TCP retransmission timeout; nil: it is
+	// off, or not possible.
 	RequestRetry *Retry `json:"requestRetry,omitempty"`
 	// FastPath of an agent or a gateway; nil: it is off.
 	FastPath *FastPath `json:"fastPath,omitempty"`

@@ -9,8 +9,8 @@ import (
 	"github.com/cilium/ebpf/ringbuf"
 )
 
-// Stale reports a TCP connection on the fast path whose conntrack entry is out of date. Flow is one of the entry's two
-// tuples.
+// Stale reports a TCP connection on the fast path whose conntrack entry is out of date, because conntrack has not seen its
+// packets. The agent or gateway must correct the entry. Flow is one of the entry's two tuples.
 type Stale struct {
 	Flow
 	// Reset means that an RST has passed. Otherwise conntrack's idea of the TCP window is out of date: the sequence numbers have
@@ -33,7 +33,7 @@ func readStale(ring *ringbuf.Reader) (Stale, error) {
 		return Stale{}, err
 	}
 	f := event.Key.flow()
-	if event.Reply != 0 {
+	if event.Reply != 0 { // conntrack knows the flow by the opposite direction
 		f.Src, f.Dst = f.Dst, f.Src
 	}
 	return Stale{Flow: f, Reset: event.Reset != 0}, nil
