@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Attached lists the programs at a hook of an interface. The library counts them before it reads them, and fails with
-// ENOSPC if another process attaches one in between. Attached then asks again.
+// Attached lists the BPF programs at a hook of an interface. link.QueryPrograms counts them before it reads them, and fails
+// with ENOSPC if another process attaches one in between. Attached then asks again.
 func Attached(index int, hook ebpf.AttachType) (found *link.QueryResult, err error) {
 	const attempts = 10
 	for range attempts {

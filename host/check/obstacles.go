@@ -20,7 +20,8 @@ func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	return doctor.Obstacles(h)
 }
 
-// readObstacles reads conntrack's fill level and the fwmark_reflect sysctls. A value that cannot be read stays zero.
+// readObstacles reads conntrack's fill level and the fwmark_reflect sysctls. With fwmark_reflect=1, selected pods miss
+// the ICMP errors about oversized packets. A value that cannot be read stays zero.
 func readObstacles(k *doctor.Kernel) {
 	k.ConntrackCount, _ = sysctl.Int(conntrackSysctl + "count")
 	k.ConntrackMax, _ = sysctl.Int(conntrackSysctl + "max")

@@ -200,7 +200,7 @@ func (b *Block) answer(l *layer2.BlockListener) {
 				_ = b.announcer.host.Learn(*interfaceAddr, q) // fails if there is no entry
 			}
 			_ = b.announcer.host.Answer(*interfaceAddr, q) // if it fails, the neighbour asks again
-			// b.vip.NeighboursAsk is the option onlink of --vip: this host has no address in the asker's subnet. The kernel then sends
+			// b.vip.OnLink is the option onlink of --vip: this host has no address in the asker's subnet. The kernel then sends
 			// the answer through a router, and the asker discards it (RFC 4861, section 7.1.2). So announce the address as well,
 			// which reaches the asker directly.
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {

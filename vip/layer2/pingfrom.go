@@ -20,7 +20,8 @@ import (
 // UnansweredPings tests whether a router delivers packets for some egress IPs to this host. It pings the router from each of
 // the sources, which need not be addresses of this host, and returns those whose reply has not arrived within the timeout.
 func (h *Host) UnansweredPings(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
-	// The filter passes ICMP echo replies. Its offsets count from the 14-byte Ethernet header, and the ICMP type is 0 or 129.
+	// The filter passes ICMP echo replies. Their type is 0 in IPv4, and 129 in IPv6. The offsets count from the start of the
+	// frame, which has a 14-byte Ethernet header. The IPv4 header is assumed to have no options, and so 20 bytes.
 	const ipv4Protocol, echoReply6 = 14 + 9, 129
 	etherType := unix.ETH_P_IP
 	program := slices.Concat(requireByte(ipv4Protocol, unix.IPPROTO_ICMP), requireByte(14+20, 0))
