@@ -36,7 +36,7 @@ func (s Snapshot) ZoneOf(addr netip.Addr) string {
 	return ""
 }
 
-// zone returns the node's zone. A pod's node may be missing from the view.
+// zone returns the node's zone, or "" for a nil Node: a pod's node may be missing from the cached cluster state.
 func (n *Node) zone() string {
 	if n == nil {
 		return ""

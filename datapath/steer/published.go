@@ -7,9 +7,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// ExemptPublishedPorts adds rules to the agent's table t that keep connections to a published container port on this host.
-// Docker DNATs such a connection to the container's address, such as 172.17.0.2. A route to 0.0.0.0/0 would then send it to a
-// gateway, which cannot reach that container. networks are this host's container networks.
+// ExemptPublishedPorts adds rules to the agent's table t, so that connections to a container port that this host publishes
+// are not sent to a gateway. Docker DNATs such a connection to the container's address, such as 172.17.0.2. An EgressRoute to
+// 0.0.0.0/0 would then match it, but a gateway cannot reach that container. networks are this host's container networks.
 func ExemptPublishedPorts(t *nf.Table, networks []netip.Prefix) {
 	// The rules go into the prerouting chain that runs after DNAT, just before its rule that exempts local destinations.
 	c := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Hook == nf.PreroutingTranslated })]

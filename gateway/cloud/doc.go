@@ -4,9 +4,12 @@
 // and the gateway to which the cloud still delivers the VIP.
 //
 // The gateways share a VXLAN network, the "segment". The nodes join it too, because they cannot reach a public address inside a
-// VPC. Each host's MAC follows from its address, so the holder can send to a node without ARP. The outbound relay copies frames
-// at the uplink's egress to a multicast address of the gateways. It comes after the fence, the rules that drop a VIP's packets
-// on a host without the lease. A relayed frame has its own source MAC, which tells a partner's packet from a node's.
+// VPC. Each host's MAC follows from its address, so the holder can send to a node without ARP.
+//
+// A new holder does not know from which gateway the cloud accepts the VIP's packets. So it copies each outgoing frame, at its
+// uplink's egress, to the gateways' multicast MAC on the segment, and each other gateway sends the copy on. The copying comes
+// after the fence, the rules that drop a VIP's packets on a host without the lease. Inbound, a partner's packet that another
+// gateway has relayed has a special source MAC. By that MAC the holder tells it from a packet of a node.
 //
 // Some clouds map the VIP to a private address of each gateway, its anchor. An anchor stands for the VIP only in one host's
 // kernel: in SNAT, conntrack and the fast path. Replication carries the VIP, and each standby puts in its own anchor. The

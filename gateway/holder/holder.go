@@ -231,7 +231,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			if o.cfg.VoteOnly {
 				return nil
 			}
-			return o.cfg.Host.Prepare(ctx, o.cfg.VIPs, o.log) // keeps the device that gets the VIPs' addresses
+			return o.cfg.Host.Prepare(ctx, o.cfg.VIPs, o.log) // creates and repairs the device that gets the VIPs' addresses
 		}},
 		{Name: "election", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 			defer endElection()
@@ -245,7 +245,9 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) {
 			o.electionLoop.follow(ctx, func() {
-				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
+				// A VIP that a Node lists counts as that Node's own address, unless the VIP has been held there. A new holder can
+				// therefore change whether this gateway is eligible.
+				o.watch.changed()
 				o.updateExclusions(nil)
 				o.cfg.OnHolderChange()
 			})

@@ -16,8 +16,9 @@
 //     restart while the API is down.
 //   - A new holder moves the address at once. It then checks after 1, 2, 4, 4, … seconds, and repeats the move while
 //     the address is elsewhere.
-//   - After 10 seconds in which the checks pass and no packet is relayed to the holder, the VIP is settled. The
-//     holder stops sending copies of its outgoing packets through the other gateways, and may use the BPF fast path.
+//   - After 10 seconds in which the checks pass and no packet is relayed to the holder, the VIP is "settled". Until then,
+//     the cloud may accept the VIP's packets only from another gateway, so the holder also sends copies of them through the
+//     other gateways. A settled holder stops that, and may use the BPF fast path.
 //   - A settled holder checks every 30 seconds, multiplied by the number of VIPs. A relayed packet makes it check at
 //     once, and outweighs the API's answer, because reads can be stale.
 //   - A holder hands the VIP over if the cloud has not followed for 30 seconds. It judges by the API's answers, not

@@ -46,6 +46,7 @@ func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
+	// If this run times out, the VIP's next run uses one of the slots for slow runs, so that it does not hold up other VIPs.
 	defer func() { free(errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	var out output
 	cmd := exec.CommandContext(ctx, p.command[0], append(slices.Clone(p.command[1:]), string(verb))...)

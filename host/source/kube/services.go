@@ -43,8 +43,9 @@ func (s *Source) followServices(ctx context.Context) {
 	}
 }
 
-// followAPIServers follows the endpoints of the API server's own Service until the context ends. The Source does not wait for
-// these either, and stops the watch if it lacks the RBAC permission.
+// followAPIServers follows the endpoints of the API server's own Service until the context ends. They are needed to keep the
+// API servers reachable for pods, and to report a route that covers one. The Source delivers the cluster state without waiting
+// for them, and stops the watch if it lacks the RBAC permission.
 func (s *Source) followAPIServers(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
