@@ -58,8 +58,10 @@ func (m Marked) IsSender(addr netip.Addr) bool {
 }
 
 // IsCallee reports whether the agent can have marked inbound connections to the address. The caller must exclude the
-// connections that this host has DNATed. An address in Senders always counts as a callee too. Such a pod may still have an
-// inbound connection from a callback that the agent no longer knows of, and its replies must not bypass the VIP.
+// connections that this node has DNATed: they are not callbacks, because only the gateway DNATs a callback.
+//
+// An address in Senders always counts as a callee too. Such a pod may still have an inbound connection from a callback that the
+// agent no longer knows of, and its replies must not bypass the VIP.
 func (m Marked) IsCallee(addr netip.Addr) bool {
 	_, is := slices.BinarySearchFunc(m.Callees, addr, netip.Addr.Compare)
 	return is || m.IsSender(addr) || slices.ContainsFunc(m.CalleeRanges, func(r netip.Prefix) bool { return r.Contains(addr) })

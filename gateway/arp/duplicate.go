@@ -97,8 +97,8 @@ func (s *duplicateDetector) release(v vip.VIP) {
 	}
 }
 
-// setRouteVIPs records the VIPs that routes use, and has a held VIP checked again if it has gained or lost its use. Callbacks,
-// FQDN destinations and proxies all belong to a route.
+// setRouteVIPs records the VIPs that routes use, and has a held VIP checked again if it has gained its first route or lost
+// its last. Inbound connections, FQDN destinations and proxies need no list of their own, because each belongs to a route.
 func (s *duplicateDetector) setRouteVIPs(routeVIPs []netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

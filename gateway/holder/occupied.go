@@ -119,8 +119,8 @@ func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
 		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
 		switch {
 		case slices.Contains(own, addr), slices.Contains(floating, addr):
-		// The node's IP is the host's own. So is a via= address (i < 0), because software such as keepalived would have left
-		// behind only a VIP itself.
+		// The node's IP is the host's own. An address that is no VIP (i < 0) is a VIP's via= address, and counts as own too. The
+		// floating kind is for software such as keepalived, which is expected to have added only the VIP itself.
 		case addr == o.cfg.NodeIP, i < 0:
 			own = append(own, addr)
 		case o.cfg.VIPs[i].Cloud: // neither kind: a cloud's guest agent adds the VIPs that the cloud routes to the host

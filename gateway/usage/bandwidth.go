@@ -65,9 +65,9 @@ func (c *Census) checkBandwidthDrops() (problems, notes []cluster.Problem) {
 	})
 }
 
-// bandwidthProblems returns the routes whose dropped traffic exceeds their bandwidth limit. It must be listed in
-// Part.HealthChecks. Those are called periodically, so the drops are averaged over seconds, and not since the last request for
-// the status.
+// bandwidthProblems returns a problem for each route whose dropped traffic exceeds its bandwidth limit. It must be listed in
+// part.Part.HealthChecks, which the gateway calls every few seconds. review averages the drops since it last read the counters.
+// Without those calls, the average would span the whole time since the last request for the status.
 func (c *Census) bandwidthProblems() []cluster.Problem {
 	problems, _ := c.checkBandwidthDrops()
 	return problems

@@ -13,7 +13,7 @@ import (
 
 // This file lets the holder tell an agent's request from a pod's. A masqueraded pod has its node's source address, but the node
 // lowers the TTL of a packet that it forwards. A SYN with the highest TTL therefore comes from the node itself (RFC 5082). A node
-// behind a router cannot give that proof.
+// behind a router cannot give that proof, and presents a ticket instead (see Server.onlyNodes).
 
 const highestTTL = 255
 

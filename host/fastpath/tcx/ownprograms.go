@@ -63,8 +63,8 @@ func (o ownPrograms) close() error {
 var directions = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
 
 // hasForeign reports whether other software, such as a network policy, has programs at an interface. The fast path
-// would bypass such a program. The program would then see only one packet a second of each flow, the one that takes the slow
-// path.
+// would bypass such a program. The program would see only one packet a second of each flow: the packet that still passes
+// netfilter, to renew the flow's permission to use the fast path.
 func (o ownPrograms) hasForeign(index int) (bool, error) {
 	for _, direction := range directions {
 		attached, err := bpf.Attached(index, direction)
