@@ -38,7 +38,7 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 }
 
 // replyProblems reports the EgressRoutes to whose destinations this node has no kernel route. The pods' outbound packets need
-// none, but without one even a loose reverse-path filter drops the replies.
+// none, but without one even a loose reverse-path filter drops the replies. Only IPv4 is checked: IPv6 has no rp_filter.
 func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (problems []cluster.Problem) {
 	for _, r := range plan.Routes {
 		i := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })

@@ -72,7 +72,8 @@ func tunnelRemotes(vips []vip.VIP) []tunnel.Remote {
 // blocks returns the block of each VIP that has one: a CIDR of further egress IPs that moves with the VIP.
 func (c *Config) blocks() cluster.Blocks { return vip.Blocks(c.VIPs) }
 
-// checkBlocks rejects a block whose rules would cut this host off.
+// checkBlocks rejects a block that contains an address of this host or of its routers. It also rejects one that overlaps a subnet
+// of this host in which the block's VIP is not announced.
 func (c *Config) checkBlocks(host *layer2.Host) error {
 	if len(c.blocks()) == 0 {
 		return nil

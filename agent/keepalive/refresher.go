@@ -28,10 +28,10 @@ const maxRefreshed = 32_768
 //   - Callers register them with Add.
 //   - The agent's first sweep passes its entries to Observe, which finds the connections that an earlier agent has left. A sweep
 //     is the pass over conntrack that follows each update of the rules (package sweep).
-//   - Package leaks/search samples conntrack entries, and passes them to Observe too. That finds the timeouts that other repeated
-//     ACKs have shortened.
+//   - Package leaks/search samples conntrack entries, and passes them to Observe too. That finds the connections whose timeout
+//     was shortened by repeated ACKs that the agent did not cause.
 type TimeoutRefresher struct {
-	mask           uint32        // of the VIPs' marks
+	mask           uint32        // the ct mark bits that hold a VIP's mark
 	markOf         ctmark.Reader // returns 0 for a connection that does not go through a VIP
 	log            *slog.Logger
 	firstSweepDone chan struct{} // closed after the first sweep

@@ -9,12 +9,13 @@
 // route gains the destination 203.0.113.0/24. The first search after that finds the pod's connections to this CIDR that bypass
 // the VIP, and counts them as older than the route. If a later search finds another one, that one began in a gap.
 //
-// The detector thus needs no list of the causes of gaps. It reads conntrack because a rule cannot report that it is
-// missing, and because conntrack also has the connections from before the agent started.
+// The Detector thus needs no list of the causes of gaps. It relies on conntrack and not on nftables rules, because the cause of
+// a leak may be that the rules are missing. Conntrack also has the connections from before the agent started.
 //
 // For an FQDN destination, a pod learns a new address only after the agent's rules have that address. So if a connection to the
-// address is older than the rule, the pod opened it for another hostname with the same address, and it is no leak. It does count
-// as a leak if it is even older than the pod's route for the FQDN.
+// address is older than the rule, the pod opened it for another hostname with the same address, and it is no leak. The exception
+// is a connection that was already open when the pod's routes gained the FQDN. The pod may have opened that one for the FQDN
+// itself, so it counts as older than its route (see existing.go).
 //
 // The agent ends a leaked TCP connection by a ct mark that makes the node reset it. Deleting the conntrack entry would
 // leave the reset to the partner, whose firewall may send none.

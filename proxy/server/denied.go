@@ -38,6 +38,7 @@ func (s *Server) Problems() (problems []cluster.Problem) {
 	s.denied.mu.Lock()
 	defer s.denied.mu.Unlock()
 	maps.DeleteFunc(s.denied.last, func(_ string, at time.Time) bool { return time.Since(at) > deniedReportedFor })
+	// DeniedPods maps each pod's address to its namespace, so a namespace can repeat. SortProblems removes the duplicates.
 	for _, namespace := range allowed.DeniedPods {
 		if _, tried := s.denied.last[namespace]; tried {
 			problems = append(problems, cluster.Problem{

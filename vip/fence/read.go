@@ -11,9 +11,9 @@ import (
 // Held returns the addresses for which the kernel's fence is open, each with its remaining time. The fence is the nftables
 // filter that lets a VIP's packets pass only while this host has the lease. Without a fence the map is empty.
 //
-// The kernel has two timers for each address, in two sets, and the fence is open while both run. A renewal restarts one after the
-// other, and Held reads only the second. So Held can overstate the time, but only while a gateway is paused between those two
-// steps, and by less than a lease.
+// Each address has an expiring element in two sets, and the fence is open while both exist (timerSets says why two). The holder
+// renews one element after the other, and Held reads only the second. So Held can overstate the time, but only if the gateway
+// was paused between those two steps, and by less than a lease.
 func (f *Fence) Held() (map[netip.Addr]time.Duration, error) {
 	held := map[netip.Addr]time.Duration{}
 	return held, f.readSet(heldSet, func(a netip.Addr, left time.Duration) { held[a] = left })

@@ -19,14 +19,14 @@ import (
 // The fence is the nftables rules that block a VIP on this host unless the VIP is in their sets. The set elements expire, so the
 // holder has to keep renewing them. The fence is "open" for a VIP while its elements exist, and "closed" otherwise.
 
-// Follow keeps the fence intact until ctx is done. It repairs the fence when other software changes it, when a renewal finds no
-// rule, and when the interfaces that use ARP change.
+// Follow keeps the fence intact until ctx is done. It repairs the fence when other software changes it, and when the interfaces
+// that use ARP change. It also does so when no rule matches a renewal, the packet that restarts an element's timeout.
 func (f *Fence) Follow(ctx context.Context, log *slog.Logger) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	f.loop.Log = log
 	watchers.Go(func() {
-		priority.Ordinary(func() { // a service proxy causes thousands of events
+		priority.Ordinary(func() { // at normal priority, because a service proxy causes thousands of nftables events
 			_ = f.host.InNamespace(func() error { return f.nft.Watch(ctx, log, f.loop.Repair) })
 		})
 	})
@@ -91,7 +91,7 @@ func (f *Fence) Repair(context.Context) error {
 		f.mu.Lock()
 		if err == nil {
 			delete(f.installErrs, family)
-		} else if f.installErrs[family] == nil { // otherwise renewals report why the family has no fence
+		} else if f.installErrs[family] == nil { // if Install failed for the family, each renewal already returns that error
 			errs = append(errs, err)
 		}
 		f.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 // Otherwise, if the VIP is public and the node's own addresses are private, Cilium would choose the VIP as the address to
 // masquerade all pods to.
 //
-// Cilium is recognized by its own device. After a boot that is missing until Cilium starts, so the special name that Sallyport's
-// tunnel device has beside Cilium counts too.
+// Cilium is recognized by its device cilium_host. After a boot, that device is missing until Cilium starts. So a device cnisally0
+// counts too: Sallyport's tunnel device has that name on a node with Cilium.
 func (h *Host) scopeForCilium(scope uint8) uint8 {
 	for _, name := range []string{tunnel.CiliumHost, tunnel.CiliumIgnoredPrefix + "0"} {
 		if _, err := h.links.LinkByName(name); err == nil && scope == unix.RT_SCOPE_HOST {

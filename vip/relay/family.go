@@ -32,9 +32,9 @@ const leavingTimeout = time.Minute
 type familyRelay struct {
 	host   *layer2.Host
 	family *layer2.Family
-	name   string // of its table, of the netdev family
+	name   string // the name of the nftables table, which is of family netdev
 	vips   []vip.VIP
-	port   uint16 // UDP, of the tunnel
+	port   uint16 // the tunnel's UDP port
 	log    *slog.Logger
 
 	mu            sync.Mutex
@@ -99,11 +99,11 @@ func (f *familyRelay) install(addr netip.Addr, otherGateways []netip.Addr) error
 // send that VIP's tunnel packets (the option via= of --vip).
 type movingAddr struct {
 	layer2.InterfaceAddr
-	source netip.Addr // this host's own address there; only in IPv4
+	source netip.Addr // this host's own address on that interface; set only for IPv4
 }
 
 // movingAddrs returns the addresses of the family's VIPs, with their interfaces. It leaves out a VIP whose interface is missing
-// or has no address. That is an error only for the VIP handedOver.
+// or has no address. That is an error only if the VIP is handedOver, the one that is about to move.
 func (f *familyRelay) movingAddrs(handedOver netip.Addr) (all []movingAddr, err error) {
 	ifaces, err := f.host.Interfaces()
 	if err != nil {

@@ -32,7 +32,7 @@ type PodRoute struct {
 }
 
 // podRoute returns the pod and route of h, which must be a half for replies. Such a half DNATs to the pod (Addr), and tunnels to
-// the pod's node (Far). The route with index i has the counters 2i and 2i+1, one for each direction.
+// the pod's node (RemoteEnd). The route with index i has the counters 2i and 2i+1, one for each direction.
 func (h half) podRoute() PodRoute {
 	return PodRoute{Pod: addrOf(h.Addr), Node: addrOf(h.RemoteEnd), Counter: int(h.Counter / 2)}
 }
