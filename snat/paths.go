@@ -129,8 +129,8 @@ func (b *builder) replies() []nf.Chain {
 			b.callbackRules.hairpin,
 			[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "reply"}}},
 		)},
-		// A rule that sets the zone has a chain that never changes. Recent kernels empty all NFQUEUEs when such a rule is
-		// replaced, and with them the DNS responses that an agent on this host holds.
+		// The rules that set the zone are in chains whose content never changes, so that no update replaces them. When such a
+		// rule is replaced, recent kernels empty all NFQUEUEs. That drops the DNS responses that an agent on this host has queued.
 		{Name: intoZone, Rules: []nf.Rule{{Action: nf.Zone{ID: b.cfg.Zone}}}},
 		{Name: "ping", Rules: []nf.Rule{
 			{Action: nf.NoTrack{}, Why: "untracked, or a firewall would see the reply as invalid"},

@@ -7,8 +7,9 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// SyncMap makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
-// adds before it deletes. The argument what is a plural noun for the entries, for error messages.
+// SyncMap makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. A caller
+// must then discard what it has derived from the old entries, so a new entry does not count. If the map cannot be listed, changed
+// is true. SyncMap adds before it deletes. The argument what is a plural noun for the entries, for error messages.
 func SyncMap[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := make(map[K]V, len(want))
 	if err := Each(m, func(k K, v V) { have[k] = v }); err != nil {

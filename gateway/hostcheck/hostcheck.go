@@ -19,13 +19,14 @@ import (
 // New returns the checks as a part (a feature) of the gateway. They cover rp_filter, arp_ignore, forwarding, and the general
 // checks of check.Obstacles. egressMark returns the fwmark with which a VIP's packets to partners are routed.
 func New(env part.Env, egressMark func(vip netip.Addr) uint32) part.Part {
+	// rpFilter includes podRouteProblems, because the reverse-path filter also drops the packets of a pod without a kernel route.
 	rpFilter := func() []cluster.Problem {
 		plan, vips := env.Plan(), env.Owner.VIPs()
 		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.ExcludedByNodeSelector(v.Addr) })
 		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, egressMark)...)
 	}
-	// A nearly full conntrack table is always reported, but moves the VIPs away only once the kernel has dropped packets for
-	// it.
+	// A nearly full conntrack table is always reported. But the gateway gives up its VIPs for that reason only once the kernel
+	// has dropped packets.
 	conntrackTable := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return conntrackTable.ignoreUnlessDropping(check.Obstacles("gateway", nil)) }
 	arpIgnored := func() []cluster.Problem { return arpIgnoreProblems(env) }

@@ -64,7 +64,8 @@ func (c ApplyResult) MustStop() bool {
 }
 
 // Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
-// including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place.
+// including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place. It does not
+// call applied for a family that has no tunnel by design (Wanted.NoTunnel), or because the host lacks IPv6.
 func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) ApplyResult {
 	// This is the first Apply.
 	if c.removed == nil {

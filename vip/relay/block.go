@@ -10,7 +10,7 @@ import (
 )
 
 // A block is a CIDR of further egress IPs that moves with a VIP. When a gateway that does not hold the VIP gets packets for the
-// block, it relays them to the holder like the VIP's own: at the same times, and to the same neighbour.
+// block, it relays them to the holder like the VIP's own: at the same times, and to the MAC that ARP or NDP finds for the VIP.
 
 // toBlock matches the packets to the block that are addressed to this host's MAC.
 func toBlock(block netip.Prefix) wire.Statement {
@@ -21,8 +21,8 @@ func toBlock(block netip.Prefix) wire.Statement {
 // relayBlock adds the rule that forwards the packets of e's block, if it has one, to the next holder during a handover.
 func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e movingAddr) {
 	if block, has := vip.Blocks(f.vips)[e.Addr]; has {
-		// The set has the VIPs that this host is handing over. Constant makes the rule look up the VIP, not the packet's
-		// address.
+		// The set has the VIPs that this host is handing over. It does not have their blocks' addresses, so Constant makes
+		// the rule look up the VIP instead of the packet's destination.
 		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Constant(e.Addr))
 		tx.AddRule(f.table(), chain, "", toBlock(block), leaving, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
 	}
