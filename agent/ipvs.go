@@ -7,8 +7,11 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// isIPVSLoaded reports whether the kernel has loaded IPVS. The agent calls it whenever it rebuilds its rules, and need not watch
-// for the module. If IPVS is loaded later, the address of its first Service is then added to the node, which causes a rebuild.
+// isIPVSLoaded reports whether the kernel has loaded IPVS. Such a node needs extra rules (steer.DropFromIPVS), because IPVS DNATs a
+// packet too late for it to enter the tunnel.
+//
+// The agent checks whenever it rebuilds its rules, and need not watch for the module. If IPVS is loaded later, the node gets the
+// address of the first IPVS Service, and that new address causes a rebuild.
 func isIPVSLoaded() bool {
 	_, err := os.Stat("/proc/net/ip_vs")
 	return err == nil

@@ -24,8 +24,9 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	return a.formerVIPs.UpdateNeeded(plan, a.marks)
 }
 
-// followMarks tells a.ctMarks which connections the rules of this apply will give a ct mark. Other software may set the same
-// bits, so the agent trusts a ct mark only on those connections. inherited has each VIP's fwmark value from before the apply.
+// followMarks runs in each apply, a pass in which the agent updates the kernel. It tells a.ctMarks which connections the new rules
+// will give a ct mark. Other software may set the same bits, so the agent trusts a ct mark only on those connections. inherited
+// says which fwmark stood for each VIP before the apply.
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
 	if !a.ctMarks.Initialized() {

@@ -12,7 +12,8 @@ import (
 // A stream normally opens with a snapshot of the holder's table: Begin, any number of Snapshot messages, and End. If the local
 // table is already up to date, it opens with Resume instead. Numbered batches (Changes) follow, and a Beat is a keepalive.
 //
-// A message's Seq is a batch number. In Begin and Resume, it is that of the first batch to follow.
+// A message's Seq is a batch number. In Begin and Resume, it is that of the first batch to follow. In the holder's End, it is that
+// of the first batch whose changes cannot be in the snapshot (see Exact).
 type Standby struct {
 	term                    uint64   // the highest known election term
 	startPosition           Position // the last term and batch that the local table had before this stream
@@ -31,7 +32,7 @@ const (
 	inBatches                  // receiving batches
 )
 
-// ErrStale means that the stream's term is over: another member has held the VIP since.
+// ErrStale means that the stream's term is over: another gateway has held the VIP since.
 var ErrStale = errors.New("the stream is of an earlier holder")
 
 // NewStandby returns a Standby that accepts the holder of term or of a later one. startPosition and startedExact are the last

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// InterfaceAddr is one address of a VIP, and the interface that carries its packets.
+// InterfaceAddr is one address of a VIP, and the interface that carries its packets. For a VIP that moves by BGP or a cloud's API,
+// that interface is a VXLAN network which joins the gateways, and with a cloud VIP the nodes too (package vip/segment).
 type InterfaceAddr struct {
 	Addr      netip.Addr
 	Interface string

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// KeepOpen is the line by which a client asks the server to keep a TCP connection open. The server echoes it, and the client may
-// then repeat it. A client sends the first one as soon as it has connected.
+// KeepOpen is the line by which a client asks the server to keep a TCP connection open. Without it, the server only tells the
+// client its source address, and closes the connection. The server echoes the line, and the client may then repeat it. A client
+// sends the first one as soon as it has connected.
 const KeepOpen = "keep\n"
 
 const (

@@ -27,9 +27,10 @@
 //
 // # DNS responses
 //
-// While a route has FQDN destinations, a DNS response makes a detour through netfilter, by the device cnisallydns,
-// before Cilium sees it. For the detour it gets port 53 and its pod's address. It then returns to the interface where
-// it came in, because delivering it directly would skip its sender's policy.
+// While a route has FQDN destinations, the agent inspects the pods' DNS responses in netfilter, which Cilium would bypass. So a
+// response makes a detour through netfilter, by the device cnisallydns, before Cilium sees it. Cilium has not undone its NAT by
+// then, so for the detour the response gets the source port 53 and the pod's address as its destination. It then returns to the
+// interface where it came in, because delivering it directly would skip its sender's policy.
 //
 // With socket load balancing, pods send their queries straight to a Service's target port, such as Consul's 8600. UDP
 // responses are therefore inspected on any port. TCP on such a port is inspected only after the server has answered

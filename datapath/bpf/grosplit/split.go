@@ -14,6 +14,8 @@ import (
 //go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types
 //go:generate bpf2go split split.c -- -mcpu=v2 -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu
 
+// Linux cannot forward a tunnel packet that GRO has merged from several, so a gateway must segment such a packet to relay it.
+//
 // To have a tunnel packet segmented, send it out of Device with Priority as its skb priority. Its segments then arrive at
 // Device's ingress, with the same priority. This needs two BPF programs. SallyDisguise, at the egress, makes the packet look
 // like plain TCP, which the kernel can segment. SallyRestore, at the ingress, restores the tunnel's headers. Without the
