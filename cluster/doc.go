@@ -33,7 +33,8 @@
 //
 // A Pod that has no UID, or that stands for a subnet, never loses an address. It was written by hand, so no API server would
 // report the address's next pod. A subnet is expanded into its addresses, so that rules and protocols need no second kind of
-// source. The agent does not probe these addresses, because the unused ones would fill the neighbour table.
+// source. To find the interface of a pod behind a bridge, the agent normally triggers ARP or NDP for the pod's address. It does
+// not do that for a subnet's addresses, because the unused ones would fill the neighbour table.
 //
 // # Problems
 //

@@ -44,7 +44,8 @@ type vipState struct {
 func (p *vipState) noteRenewal(now, leaseEnd time.Duration, err error) (newError bool) {
 	switch {
 	case err == nil:
-		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
+		// While the fence was closed, another gateway may have announced the VIP. This host's agent may also have removed the
+		// address, because it takes a closed fence for the sign of a dead gateway (layer2.Reaper).
 		wasClosed := p.renewErr != nil || p.fenceOpenUntil <= now
 		p.mustReclaim = p.mustReclaim || (p.claimed && wasClosed)
 		p.fenceOpenUntil, p.renewErr, p.renewFailures = leaseEnd, nil, claimBackoff{}

@@ -122,7 +122,7 @@ func (w *Watch) RunProbes(ctx context.Context) error {
 }
 
 // Claim sends each next hop a request with the VIP as its source, and keeps doing so until Release. Call it when the VIP was
-// just added to this host.
+// just added to this host. Such a request also teaches this host's MAC to a router that ignores gratuitous ARP.
 func (w *Watch) Claim(v vip.VIP) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -182,8 +182,8 @@ func (w *Watch) setPaths(paths []path) {
 	w.searched = true
 	maps.DeleteFunc(w.replyMACs, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
 	// Each next hop gets two requests: one from the VIP (p.Request), and one from the host's own address (a Request without
-	// From). A working router may ignore some requests, such as ARP from outside its subnet. So a request's value in the map says
-	// whether an answer is certain.
+	// From). A working router may ignore some requests, such as ARP from outside its subnet. A request's value in the map is true
+	// only if a working router is certain to answer that request.
 	requests := map[link]map[vip.Request]bool{}
 	// These next hops pass no traffic unless they answer at least one of their two requests.
 	hopsThatMustAnswer := map[link][]netip.Addr{}

@@ -178,6 +178,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 	if err := errors.Join(errInterfaces, errRouters); err != nil {
 		return err
 	}
+	// LeftBehind reports the VIPs that other software, such as keepalived, has put on this host.
 	p.agent.Problems = append(p.agent.Problems, LeftBehind(h, vip.Addrs(vips))...)
 	// ResolveAnchors concerns only cloud VIPs: it finds the private address of this host that the cloud maps each to.
 	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {

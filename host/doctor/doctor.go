@@ -33,13 +33,13 @@ type Finding struct {
 
 // Host is what one agent or gateway reports about the machine that it runs on.
 type Host struct {
-	Program         string            `json:"program"`
-	Name            string            `json:"name,omitempty"` // a gateway's
+	Program         string            `json:"program"`        // "agent" or "gateway"
+	Name            string            `json:"name,omitempty"` // the gateway's name; "" for an agent
 	Node            string            `json:"node"`
 	Outside         bool              `json:"outside,omitempty"` // the gateway's host has no Node, and needs no agent
 	Version         string            `json:"version"`
 	Netfilter       string            `json:"netfilter"`           // the backend of the rules: nftables
-	Priority        string            `json:"priority,omitempty"`  // a gateway's
+	Priority        string            `json:"priority,omitempty"`  // a gateway's CPU scheduling priority
 	PriorityRefused bool              `json:"unraised,omitempty"`  // the gateway did not get the priority that it asked for
 	NoView          bool              `json:"viewless,omitempty"`  // it has no cluster state (view) yet, not even a saved one
 	Live            bool              `json:"live"`                // false while the view is the one saved by an earlier run
@@ -48,10 +48,10 @@ type Host struct {
 	Problems        []cluster.Problem `json:"problems"`
 	VIPs            []VIP             `json:"vips"`
 	Kernel          Kernel            `json:"kernel"`
-	Paths           []Path            `json:"paths,omitempty"`    // an agent's, to the VIPs
+	Paths           []Path            `json:"paths,omitempty"`    // the results of an agent's pings to the VIPs
 	Firewall        []Dropped         `json:"firewall,omitempty"` // packets that other software's rules have dropped
 	Audits          []string          `json:"audits,omitempty"`   // a gateway's routes whose connections are recorded
-	Size            Size              `json:"size,omitzero"`      // of the cluster
+	Size            Size              `json:"size,omitzero"`      // how many nodes, pods and routes the cluster has
 	Now             time.Time         `json:"now"`
 
 	// ClockAhead is how far the host's clock is ahead of the caller's, give or take ClockUncertainty. The caller fills in both.

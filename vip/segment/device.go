@@ -46,8 +46,8 @@ func (s *Segment) ensureDevice(mtu int) (netlink.Link, error) {
 		}
 	}
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		// The device has two possible names. If the other program has recreated it under the other one, do not create a second
-		// device.
+		// The device is named vip.SegmentDevice or, to hide it from Cilium, vip.HiddenSegmentDevice. If the other program has
+		// recreated it under the name that this process does not use, do not create a second device.
 		if Replaced(s.cfg.VIPs) {
 			return nil, fmt.Errorf("the host's other Sallyport program has replaced %s: restart this one", s.name())
 		}

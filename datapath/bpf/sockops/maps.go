@@ -8,8 +8,9 @@ import (
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-// The BPF program in retry.c shortens a TCP connection's retransmission timeouts only if two BPF maps match it. The first maps
-// a pod's address to its class, which pods with the same routes share. The second maps class and destination to port ranges.
+// The BPF program in retry.c shortens a TCP connection's retransmission timeouts, so that packets lost in a failover are resent
+// sooner. It does so only if two BPF maps match the connection. The first maps a pod's address to its class, a number that pods
+// with the same routes share. The second maps class and destination to port ranges.
 
 // portRanges is how many ranges of ports a destination has room for.
 const portRanges = 8

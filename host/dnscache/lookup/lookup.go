@@ -98,7 +98,8 @@ func (r Resolver) records(ctx context.Context, name string, queryType uint16) (o
 	return out
 }
 
-// AddressOf returns the address of an A or AAAA record. A connection to an IPv4-mapped address is an IPv4 connection.
+// AddressOf returns the address of an A or AAAA record. It converts an IPv4-mapped address (::ffff:192.0.2.1) to IPv4, because a
+// client that connects to such an address sends IPv4 packets.
 func AddressOf(rr dns.RR) (netip.Addr, bool) {
 	var ip net.IP
 	switch rr := rr.(type) {

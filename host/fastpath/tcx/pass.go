@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LeaseMap is a BPF map that holds the expiry time of each VIP's lease. A gateway's programs forward a VIP's packets only until
-// then. They need the map because their packets bypass the fence, the nftables rules that silence a VIP without a lease.
+// LeaseMap is a BPF map that holds the expiry time of each VIP's lease. A gateway's BPF programs forward a VIP's packets only
+// until then. They need the map because their packets bypass the fence, the nftables rules that silence a VIP without a lease.
 type LeaseMap struct {
 	until   *ebpf.Map             // an array of expiry times, in nanoseconds of CLOCK_BOOTTIME
 	indexOf map[netip.Addr]uint32 // each VIP's index in the array
@@ -34,7 +34,8 @@ func OpenLeaseMap(vips []netip.Addr) (*LeaseMap, error) {
 	for i, v := range vips {
 		p.indexOf[v] = uint32(i + 1)
 	}
-	spec, err := loadTurn() // the object of turn.c, loaded here only for its definition of the map
+	// loadTurn parses the compiled turn.c, one of the BPF programs that use the map. Only its definition of the map is needed.
+	spec, err := loadTurn()
 	if err == nil {
 		spec.Maps[leaseMapName].MaxEntries = uint32(len(vips) + 1)
 		spec.Maps[leaseMapName].Flags |= unix.BPF_F_MMAPABLE

@@ -14,7 +14,8 @@ import (
 )
 
 // Fault is something that is wrong, ready for display. It comes from a problem, which an agent or gateway reports itself, or from
-// a finding of the checks of `sallyport doctor`. A note is a problem that need not be a fault of the host that reports it.
+// a finding of the checks of `sallyport doctor`. Notes are displayed as Faults too. A note is like a problem, but it may be
+// intended, or have its cause on another host.
 type Fault struct {
 	Subject string `json:"subject"` // the object, with its file, field or node
 	Message string `json:"message"`
