@@ -33,6 +33,7 @@ func (t Table) Validate() error {
 	for _, s := range t.SenderSets {
 		sets[s.Name] = true
 	}
+	// A Classifier maps each source address to a "class", which is a list of destinations ("targets").
 	classifiers, hasDefault := map[string]bool{}, map[string]bool{}
 	for _, c := range t.Classifiers {
 		classifiers[c.Name], hasDefault[c.Name] = true, len(c.DefaultTargets) > 0
@@ -78,7 +79,7 @@ func (t Table) Validate() error {
 			if r.Match.Unselected != "" && !classifiers[r.Match.Unselected] {
 				bad("%s: there is no classifier %s", at, r.Match.Unselected)
 			}
-			// Unselected matches the sources without a class, and a classifier with default targets has none.
+			// Unselected matches the sources without a class. It could never match here: default targets give every source a class.
 			if hasDefault[r.Match.Unselected] {
 				bad("%s: classifier %s has a class for every source", at, r.Match.Unselected)
 			}

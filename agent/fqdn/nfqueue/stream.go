@@ -17,8 +17,9 @@ import (
 // each message to the inspector. The inspector may return a replacement, which is written in place, so that no sequence number
 // shifts.
 //
-// The inspector marks a message "unsafe" if the pod must not get the original. For example, the node may not send one of its
-// addresses through the VIP yet. A connection is reset if its messages cannot be inspected, or an unsafe one cannot be replaced.
+// The inspector marks a message "unsafe" if the pod must not get the original. For example, the message has an address whose
+// traffic the node does not send through the VIP yet. A connection is reset if its messages cannot be inspected, or if an unsafe
+// message cannot be replaced.
 
 const (
 	// mostStreamsOfPod is how many connections of a pod are tracked, each for streamIdle after its last segment. A stream

@@ -11,7 +11,8 @@ import (
 )
 
 // publicSuffixWildcards returns an error for each wildcard hostname directly under a public suffix, such as *.co.uk. The API
-// server cannot check this: it has no list of public suffixes.
+// server cannot check this: it has no list of public suffixes. Only the list's ICANN section counts, so a wildcard under a
+// company's suffix, such as *.github.io, is allowed.
 func publicSuffixWildcards(all []v1alpha1.Destination) (errs field.ErrorList) {
 	for i, d := range all {
 		domain, depth := cluster.CutWildcard(d.Host)

@@ -65,6 +65,7 @@ func (f *flattenCache) flatten(targets []netfilter.Target) []netfilter.Box {
 	return cached.boxes
 }
 
+// hash leaves out Except and Tier. That is safe, because flatten compares the targets in full before it uses a cached result.
 func (f *flattenCache) hash(targets []netfilter.Target) uint64 {
 	var h maphash.Hash
 	h.SetSeed(f.seed)
