@@ -33,6 +33,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 		endpoints.Name = "" // no set exists for a rule to name
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP, cluster.SCTP} {
+		// ranges are the source ports that SNAT may choose. nil means that Sallyport sets no limit, so the kernel's own apply.
 		ranges := cfg.portRangesOf(protocol)
 		if ranges == nil {
 			ranges = kernelPortRanges

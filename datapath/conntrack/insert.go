@@ -38,6 +38,7 @@ func (e *Entry) insertion(r *netlink.Request, seq uint32) error {
 	}
 	untranslated := e.Original.Inverse()
 	e.begin(r, newEntry, unix.NLM_F_CREATE|unix.NLM_F_EXCL, seq)
+	// The entry comes without its TCP windows, so conntrack must not check them. It would call valid packets invalid.
 	e.putState(r, liberal)
 	// Send the reply tuple as it is before NAT, and let NAT attributes change it. The kernel would accept the translated tuple
 	// too. But it sets IPS_SRC_NAT and IPS_DST_NAT only if a translation changes the tuple (nf_nat_setup_info), and without those

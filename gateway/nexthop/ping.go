@@ -10,12 +10,14 @@ import (
 )
 
 // PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds.
-// A router with a frozen ARP entry does that, although it answers the VIP's ARP requests. IPv6 needs no ping: a router sends
-// its answer to a neighbour solicitation to the MAC in its entry, so with a frozen entry the regular solicitations go
-// unanswered too. PingProblems takes up to two seconds.
+// A router does that if its ARP entry for the VIP is frozen at another MAC, as EVPN does after too many moves. Such a router
+// still answers the VIP's ARP requests, so only a ping shows the fault.
+//
+// IPv6 needs no ping: a router sends its answer to a neighbour solicitation to the MAC in its entry, so with a frozen entry the
+// regular solicitations go unanswered too. PingProblems takes up to two seconds.
 func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
-	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and own is this host's own address
+	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and ownAddr is this host's own address
 	// there.
 	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.ownAddr.IsValid() || !w.holds(p.From) })
 	w.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 )
 
 // When a node starts, the holder may have known a hostname's addresses for hours. Until the node has received them, it cannot
-// tell which of a pod's connections go to that hostname. Such a hostname is "awaited".
+// tell which of a pod's connections go to that hostname. Such a hostname is "awaited". So that none of those connections
+// bypasses the VIP, the node blocks the pods of a fail-closed route meanwhile (see cluster.MissingAddrs).
 
 // Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it only while it
 // starts, each time before SetRoutes. The first call has the routes that were saved before the restart. The last call has the

@@ -5,7 +5,8 @@ import (
 	"log/slog"
 )
 
-// debugLog is a slog.Handler that lowers a library's records to debug level.
+// debugLog is a slog.Handler that lowers client-go's log records to debug level, because client-go logs every attempt of
+// every watch.
 type debugLog struct{ slog.Handler }
 
 func (d debugLog) Enabled(ctx context.Context, _ slog.Level) bool {
@@ -13,7 +14,7 @@ func (d debugLog) Enabled(ctx context.Context, _ slog.Level) bool {
 }
 
 func (d debugLog) Handle(ctx context.Context, r slog.Record) error {
-	if !d.Enabled(ctx, r.Level) { // the library logs errors without asking Enabled first
+	if !d.Enabled(ctx, r.Level) { // client-go logs errors without asking Enabled first
 		return nil
 	}
 	r.Level = slog.LevelDebug
