@@ -17,7 +17,8 @@ func (a *Agent) removeLeftovers(ctx context.Context) {
 	var logged string
 	reconcile.Every(ctx, leftoversEvery, func(ctx context.Context) {
 		if !a.wanted.Load().planned {
-			// The agent has no cluster state yet, and so no rules. The gateway's may be the only ones that guard the tunnel.
+			// The agent has no cluster state yet, and so no rules of its own. Keep the former gateway's rules, which may be the
+			// only ones that guard the tunnel.
 			return
 		}
 		if err := remover.Check(ctx, time.Now()); err != nil && err.Error() != logged {

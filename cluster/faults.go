@@ -56,7 +56,7 @@ const subjectBits Faults = 0xffff << 16
 // route to 203.0.113.0/24, and one also lacks a route to 198.51.100.0/24. All have the fault Routing, but that one must rank
 // lower.
 //
-// A hash of the subject sets two of the upper 16 bits. Two subjects get the same bits in only one case of sixty.
+// A hash of the subject sets two of the upper 16 bits. In about one case of 67, a second subject sets no further bit.
 func (f Faults) WithSubject(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)

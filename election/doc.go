@@ -1,5 +1,5 @@
-// Package election decides which member of a group holds each VIP. Two members never hold one VIP at the same instant,
-// whatever is lost, delayed, paused or partitioned.
+// Package election decides which gateway, called a member here, holds each VIP. Two members never hold one VIP at the same
+// instant, whatever is lost, delayed, paused or partitioned.
 //
 // A holder has a lease: a quorum of voters has promised to support no other member for some time. The holder uses the VIP for a
 // slightly shorter time, counted from when it asked for the promises. Safety rests on those promises, and on clocks that run at
@@ -56,8 +56,8 @@
 // mistake costs only a handover, which keeps the connections.
 //
 // A member rejects a message with a field that it does not know, so a new field would break a group of mixed releases. That is
-// why faults, a holder's uptime and a digest of its settings travel in fields that have another meaning in other messages. CBOR
-// key 12 of a message is reserved for further facts that safety does not depend on.
+// why faults, a holder's uptime and a digest of its settings travel in fields that have another meaning in other messages. The
+// exception is CBOR key 12, which a member accepts and ignores. It is reserved for further facts that safety does not depend on.
 //
 // # Spreading
 //

@@ -14,7 +14,8 @@ type nameRules struct {
 }
 
 // nameRulesOf returns the rules for the agents' queries, which go to the same addresses as their tunnel packets. The queries
-// bypass conntrack. If they were tracked, the host's firewall would take them for other traffic to the VIP.
+// bypass conntrack, because Sallyport's rules in the host's firewall accept only untracked packets at this port (package
+// hostfirewall).
 func nameRulesOf(cfg Config, plan cluster.Plan) (t nameRules) {
 	if cfg.NamesPort == 0 || len(plan.Routes) == 0 {
 		return t

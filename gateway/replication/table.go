@@ -42,7 +42,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 		if changes[i].Op != flows.Delete {
-			m.OnReplicated(t.replicator.scope.VIP, changes[i].Flow) // Config.OnReplicated
+			m.OnReplicated(t.replicator.scope.VIP, changes[i].Flow) // tells package partners that this destination answers
 		}
 	}
 	m.reportUnplanned(changes)
@@ -83,8 +83,8 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	return nil
 }
 
-// reportUnplanned calls Config.OnUnplannedPod for each flow whose pod is not in this gateway's current plan. The caller holds
-// the lock of the tombstones.
+// reportUnplanned calls Config.OnUnplannedPod for each flow whose pod is missing from this gateway's plan (its routes with their
+// pods), so that the gateway can add that pod. The caller holds the lock of the tombstones.
 func (m *Mirror) reportUnplanned(changes []flows.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Op != flows.Delete {
