@@ -60,8 +60,8 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 }
 
 // maxReplaced limits the replaced destinations that are kept for one route, which may be edited again and again. Beyond the limit,
-// Next drops the first entries of Replaced.
-const maxReplaced = 128
+// Next drops the first entries of Replaced. The API allows a route 512 destinations, so an edit and its correction always fit.
+const maxReplaced = 2 * 512
 
 // AddTo returns the routes with the replaced destinations added.
 func (ts Transitions) AddTo(routes []cluster.Route) []cluster.Route {

@@ -2,6 +2,7 @@ package dnscache
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -51,6 +52,25 @@ func TestReplacedDestinationsStayUntilTheNewHostsAreKnown(t *testing.T) {
 			if strings.Join(got, " ") != s.inEffect || len(ts.Notes()) > 0 != (s.inEffect != s.written) {
 				t.Errorf("%s, step %d: %v are in effect, want %s; notes %v", name, i+1, got, s.inEffect, ts.Notes())
 			}
+		}
+	}
+}
+
+// The API allows 512 destinations. The first edit has a typo in every hostname, and the second corrects it.
+func TestAllDestinationsOfTheLargestRouteStay(t *testing.T) {
+	var cidrs, mistyped, corrected []cluster.Destination
+	for i := range 512 {
+		cidrs = append(cidrs, cluster.Destination{CIDR: netip.MustParsePrefix(fmt.Sprintf("10.%d.%d.0/24", i/256, i%256))})
+		mistyped = append(mistyped, cluster.Destination{Host: fmt.Sprintf("h%d.partenr.example", i)})
+		corrected = append(corrected, cluster.Destination{Host: fmt.Sprintf("h%d.partner.example", i)})
+	}
+	var ts Transitions
+	before := []cluster.Route{{Name: "payments", Destinations: cidrs}}
+	for edit, hosts := range [][]cluster.Destination{mistyped, corrected} {
+		routes := []cluster.Route{{Name: "payments", Destinations: hosts}}
+		ts, before = ts.Next(before, routes, func(cluster.Route, string) bool { return false }, time.Now()), routes
+		if lost := withoutDestinations(cidrs, ts.AddTo(routes)[0].Destinations); len(lost) > 0 {
+			t.Errorf("after edit %d, pods reach %d of the replaced CIDRs from the node's IP", edit+1, len(lost))
 		}
 	}
 }
