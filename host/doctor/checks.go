@@ -380,14 +380,14 @@ func (d Dropped) describe() (found, cure string) {
 }
 
 // kernel finds missing nftables features. It goes by the features that were probed, not by the version: distributions backport
-// features to old kernels and leave them out of new ones. The advice names Linux 5.6 because maps of concatenated ranges came
-// with that version.
+// features to old kernels and leave them out of new ones. The advice names Linux 5.9 because an agent rejects packets at the
+// prerouting hook, which older kernels do not allow.
 func kernel(h Host) []Finding {
 	if len(h.Kernel.Missing) == 0 {
 		return nil
 	}
 	return finding(Error, cluster.Object{Name: "Linux " + h.Kernel.Release}, "lacks nftables features that Sallyport needs: "+strings.Join(h.Kernel.Missing, ", "),
-		"load or build the missing nf_tables modules, or upgrade to Linux 5.6 or later")
+		"load or build the missing nf_tables modules, or upgrade to Linux 5.9 or later")
 }
 
 // conntrack finds disabled conntrack events, a (nearly) full table, and unanswered traffic of protocols without ports.

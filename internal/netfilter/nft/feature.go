@@ -56,6 +56,7 @@ func features(f family) []feature {
 		{optionNAT, false, tables, nat, f.SNAT(wire.Value(wire.Addr(addr)))},
 		{"CONFIG_NFT_REJECT" + suffix, false, tables, filter, f.Reject()},
 		{"CONFIG_NFT_FIB" + suffix + " (or CONFIG_NFT_COMPAT with CONFIG_NETFILTER_XT_MATCH_ADDRTYPE)", false, tables, filter, wire.DstLocal},
+		{"reject at the prerouting hook (Linux 5.9, for agents)", true, "CONFIG_NFT_REJECT" + suffix, netfilter.PreroutingTranslated, f.Reject()},
 		{"CONFIG_NFT_MASQ (for callbacks)", true, optionNAT, nat, wire.Masquerade},
 		{"CONFIG_NFT_NUMGEN (for callbacks)", true, tables, filter, wire.RandomBelow(2).Is(wire.Native(0))},
 		{"CONFIG_NFT_HASH (for session affinity)", true, tables, filter, f.Src().Hash(2, 1).Is(wire.Native(0))},
