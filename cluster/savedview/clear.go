@@ -14,10 +14,10 @@ const MoversDir = "gateway-mover"
 // Clear removes the files that any version of gateway and agent saved in the directory, and the directory if it is then empty.
 // The patterns that begin with a dot match the temporary files of interrupted writes.
 func Clear(dir string) error {
-	var errs []error
-	if dir != "" {
-		errs = append(errs, os.RemoveAll(filepath.Join(dir, MoversDir)))
+	if dir == "" { // --state-dir "" saves nothing
+		return nil
 	}
+	errs := []error{os.RemoveAll(filepath.Join(dir, MoversDir))}
 	for _, pattern := range []string{"agent-*.json", "gateway-*.json", ".agent-*.json.*", ".gateway-*.json.*"} {
 		files, err := filepath.Glob(filepath.Join(dir, pattern))
 		errs = append(errs, err)

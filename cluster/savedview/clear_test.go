@@ -51,3 +51,16 @@ func TestClearTakesWhatWasSavedAndNothingElse(t *testing.T) {
 		t.Errorf("the folder is left: %v", err)
 	}
 }
+
+func TestClearWithoutADirectoryLeavesTheWorkingDirectoryAlone(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("agent-notes.json", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := Clear(""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat("agent-notes.json"); err != nil {
+		t.Errorf("a user's file is gone: %v", err)
+	}
+}
