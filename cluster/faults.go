@@ -67,15 +67,12 @@ var faultNames = [...]string{
 	"credentials", "stale view",
 }
 
-// Names returns the names of the faults. Those that only a later release knows are called "other".
+// Names returns the names of the faults.
 func (f Faults) Names() (names []string) {
 	for i, name := range faultNames {
 		if f&(1<<i) != 0 {
 			names = append(names, name)
 		}
-	}
-	if (f&^subjectBits)>>len(faultNames) != 0 {
-		names = append(names, "other")
 	}
 	return names
 }

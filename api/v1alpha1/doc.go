@@ -18,12 +18,11 @@ const (
 	Kind    = "EgressRoute"
 	Plural  = "egressroutes"
 
-	// RoutesAnnotation names, separated by commas, the routes of a pod; on a
-	// namespace those of its pods that have no such annotation themselves.
+	// RoutesAnnotation lists a pod's routes, separated by commas. On a namespace, it applies to each pod that lacks the annotation.
 	RoutesAnnotation = Group + "/egress-routes"
 
-	// LoadBalancerClass is that of Services that answer at the VIPs of the routes in
-	// their RoutesAnnotation.
+	// LoadBalancerClass is the spec.loadBalancerClass of a Service that partners reach at a VIP (a callback). The Service's
+	// RoutesAnnotation names the routes whose VIPs it uses.
 	LoadBalancerClass = Group + "/vip"
 )
 

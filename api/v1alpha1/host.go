@@ -12,7 +12,7 @@ import (
 
 const maxHost = 253 // RFC 1035, 2.3.4
 
-// host is the rule of the CRD's schema.
+// host matches a valid hostname. The CRD's schema has the same pattern.
 var host = regexp.MustCompile(`^([*]{1,2}[.][a-z0-9_-]{1,63}[.])?([a-z0-9_-]{1,63}[.])*[a-z0-9_-]{0,62}[a-z][a-z0-9_-]{0,62}$`)
 
 func validHost(s string) bool {

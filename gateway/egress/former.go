@@ -174,7 +174,7 @@ func (o *Routes) recoverFormerPartners(ctx context.Context) {
 func (o *Routes) recoverFromConntrack(interfaces map[netip.Addr]string) {
 	connectedPartners, err := o.connectedPartners()
 	if err != nil {
-		o.env.Log.Warn("cannot keep the ways to removed destinations", "error", err)
+		o.env.Log.Warn("cannot keep the routes to removed destinations", "error", err)
 	}
 	plan, _ := o.env.Planned()
 	found := 0

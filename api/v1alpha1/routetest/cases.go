@@ -10,9 +10,9 @@ import (
 // Case is one route.
 type Case struct {
 	Name string
-	// Wrong is part of what Validate says, "" of a valid route.
+	// Wrong is a part of the error that Validate must return. It is empty for a valid route.
 	Wrong string
-	// OursOnly is a mistake that the CRD lets pass. It cannot judge label syntax: a
+	// OursOnly marks a mistake that only Validate finds. The CRD cannot check label syntax: a
 	// LabelSelector's strings have no bounds, and a rule over them exceeds the cost budget
 	// by a factor of 100.
 	OursOnly bool
@@ -56,7 +56,7 @@ func many(n int, format string) string {
 	return "[" + strings.Join(all, ", ") + "]"
 }
 
-// Cases are all there are.
+// Cases returns the routes with which both Validate and the CRD are tested.
 func Cases() []Case {
 	return []Case{
 		{Name: "valid"},

@@ -36,9 +36,6 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	if l := r.Spec.Limits; l != nil {
 		route.Limits = cluster.Limits{Megabits: l.Megabits(), ConnectionsPerPod: int(ptr.Deref(l.ConnectionsPerPod, 0))}
 	}
-	if r.CreationTimestamp.IsZero() {
-		route.Created = r.CreationTimestamp.Time
-	}
 	if r.Spec.PodSelector != nil {
 		s := selector(r.Spec.PodSelector)
 		route.PodSelector = &s

@@ -44,10 +44,6 @@ func Service(s *corev1.Service) (CallbackService, bool) {
 		Namespace: s.Namespace, Name: s.Name, UID: string(s.UID), Created: s.CreationTimestamp.Time.UTC(), Annotation: s.Annotations[v1alpha1.RoutesAnnotation],
 		Requested: s.Spec.LoadBalancerIP,
 	}}
-	// A manifest has no creation time. Keep exactly the zero Time then.
-	if s.CreationTimestamp.IsZero() {
-		out.Created = s.CreationTimestamp.Time
-	}
 	labels := map[string]string(nil) // clearOversized also checks labels, but no selector looks at a Service's
 	out.Ignored = clearOversized(&labels, &out.Annotation)
 	spec := field.NewPath("spec")
