@@ -128,6 +128,7 @@ func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges
 	if d.bpfLoaded {
 		d.toCatch.Add(t.IPv6, plan, h, hairpin, r)
 		d.toCatch.AddRouteless(routeless)
+		// In tunnel mode, Cilium also masquerades packets to partners inside the CNI's range of pod addresses (the pool).
 		if routeless.Any() && slices.ContainsFunc(tunnel.CiliumOverlays, HasDevice) {
 			steer.DropRoutelessInPool(t, d.toCatch, routeless)
 		}

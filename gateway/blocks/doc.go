@@ -17,11 +17,15 @@
 // # The test of delivery
 //
 // Every 5 seconds, the holder pings its routers from the VIP, from the first and the last used address of the block, and from
-// five other used addresses in turn. A newly used address is tested first. A router that answers only the VIP may just filter
-// pings. So the status shows that as a note, and as a problem only once the block's TCP connections get no reply either. It
-// stays a note if this holder has seen those connections make progress while the pings were lost. Progress is proof that a
-// partner receives the holder's packets, such as an ACK for new data. The router is then known to filter pings, and a partner that
-// is down would look the same as a fault.
+// five other used addresses in turn. A newly used address is tested first.
+//
+// A connection makes "progress" when a partner proves that it receives the holder's packets, as by an ACK for new data. If a
+// router answers only the VIP, the status depends on the block's TCP connections:
+//
+//   - They have made progress while the pings were lost: a note. The router is then known to filter pings. Later silence
+//     changes nothing, because the partner may be down.
+//   - They get no reply either: a problem.
+//   - There is no evidence yet: a note.
 //
 // The holder gives up a VIP whose own packets are dropped only if all of this is true in two tests in a row:
 //

@@ -9,8 +9,9 @@ package blocks
 // may merely filter those pings. It becomes a fault of this gateway (deliveryTest.isGatewayFault) if the VIP's real traffic
 // gets no reply either. Three signs show that the VIP works in spite of the lost pings:
 //   - The router answers a UDP datagram from the VIP with an ICMP error, as at the end of a traceroute.
-//   - A TCP connection of the VIP makes progress. The pings then count as "filtered", and their loss proves nothing from then on.
-//   - A partner replies. That counts only until the next segment that gets no reply.
+//   - A TCP connection of the VIP makes progress: the partner acknowledges new data. The pings then count as "filtered", and their
+//     loss proves nothing from then on.
+//   - A partner replies. That is weaker evidence, and counts only until the next segment that gets no reply.
 //
 // nftables rules count the sent packets and the replies, but only for a VIP in doubt. So a healthy VIP's packets pass no further
 // rule. A TCP segment counts as a reply only if it differs from the connection's last one, because a partner's retransmissions

@@ -12,7 +12,8 @@ import (
 // first chain that sets a connection's source wins.
 func EarlierSNATChains() ([]string, error) {
 	// With the arguments itself and anything, hasRules means that the chain itself has at least one rule, of any kind.
-	// foreignChains leaves out Sallyport's own chains, and those for which the callback returns "".
+	// foreignChains leaves out Sallyport's own chains, and those for which the callback returns "". Any other result is
+	// the callback's description of the chain.
 	itself := func(p chainID) chainID { return p }
 	anything := func(string) bool { return true }
 	return foreignChains(itself, anything, func(c chainShape, hasRules bool) string {
