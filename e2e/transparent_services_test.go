@@ -213,7 +213,9 @@ func askBackend(conn net.Conn, patience time.Duration) string {
 	buf, end := make([]byte, 128), time.Now().Add(patience)
 	for sent := false; time.Now().Before(end); sent = true {
 		if !sent || nonce != "" {
-			if _, err := conn.Write([]byte(nonce + "\n")); err != nil {
+			if _, err := conn.Write([]byte(nonce + "\n")); silent(err) { // TCP keepalives got no answer
+				return noAnswer
+			} else if err != nil {
 				return err.Error()
 			}
 		}
