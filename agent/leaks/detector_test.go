@@ -139,11 +139,11 @@ func published(n *node) {
 
 func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 	const ended, open, silent = "has ended it", "still open", ""
-	const never, atOnce, afterGrace = 0, 1, 2 // the search that ends the connection
+	const never, atOnce, afterGrace = "never", "at once", "after the grace period"
 	for _, c := range []struct {
 		name string
 		past []step
-		ends int
+		ends string
 		says string
 	}{
 		{"a node that booted after the route", []step{oldRoute}, atOnce, ended},
@@ -224,7 +224,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 			ends = afterGrace
 		}
 		if ends != c.ends {
-			t.Errorf("%s: search %d ends the connection, want %d", c.name, ends, c.ends)
+			t.Errorf("%s: the connection ends %s, want %s", c.name, ends, c.ends)
 		}
 		reports, total := n.Reports()
 		if (len(reports) == 0) != (c.says == silent) || int(total) != len(reports) || (len(reports) > 0 && !strings.Contains(reports[0].Message, c.says)) {
