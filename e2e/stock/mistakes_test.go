@@ -129,7 +129,7 @@ var laterMistakes = []mistake{
 	{
 		name:  "the gateways deleted",
 		make:  func(u *user) { u.run("kubectl -n sallyport delete statefulset sallyport-gateway --cascade=foreground") },
-		named: []string{"problems: [Misconfigured] Sallyport: no gateway runs", "Unknown no gateway is known to update its status"},
+		named: []string{"problems: [Misconfigured] Sallyport: no gateway runs", "Unknown - payments: no gateway is known to update its status"},
 	},
 	{
 		name:    "the namespace deleted",
