@@ -67,6 +67,9 @@ func (h *handovers) isActive(addr netip.Addr) bool {
 	return h.active[addr]
 }
 
+// HandingOver reports whether this gateway is handing the VIP over.
+func (o *Owner) HandingOver(addr netip.Addr) bool { return o.handovers.isActive(addr) }
+
 // HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
 // the name of a gateway or of its node; "" means any eligible gateway.
 //
@@ -114,7 +117,10 @@ func (o *Owner) checkAndHandOver(ctx context.Context, addr netip.Addr, choice su
 	if !ok {
 		return fail(errors.New("it is being handed over already"))
 	}
+	// This gateway's faults depend on HandingOver, so they are checked at the start and after the end.
+	defer o.cfg.Reassess()
 	defer end()
+	o.cfg.Reassess()
 	if result, err = o.handOver(ctx, v, choice); err != nil {
 		return fail(err)
 	}
