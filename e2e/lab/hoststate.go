@@ -195,7 +195,8 @@ func eachTCXProgram(do func(func() error) error, visit func(device string, at eb
 		for _, i := range interfaces {
 			for _, at := range []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress} {
 				found, err := bpf.Attached(i.Index, at)
-				if errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENODEV) {
+				// A kernel without tcx answers EINVAL.
+				if errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENODEV) {
 					continue
 				}
 				if err != nil {
