@@ -64,7 +64,7 @@ nfpms:
       - {src: "packaging/linux/*.service", dst: /usr/lib/systemd/system/, file_info: &text {mode: 0644}}
       # postinstall.sh copies the settings. As a conffile, each change to them would make dpkg ask on every host.
       - {src: packaging/linux/env, dst: /usr/share/sallyport/env, file_info: *text}
-      # Packages up to 0.5.0 own this file, and rpm would remove it with them.
+      # The installed package owns this file, and rpm would remove it in an upgrade to a package that does not.
       - {dst: /etc/sallyport/env, type: ghost, packager: rpm, file_info: *text}
       - {dst: /etc/sallyport, type: dir, file_info: &directory {mode: 0755}}
       - {dst: /etc/sallyport/cluster, type: dir, file_info: *directory}

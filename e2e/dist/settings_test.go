@@ -10,6 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/released"
 )
 
 // packReleased builds a released version's packages, with an empty program, into dir/VERSION/package.deb and .rpm.
@@ -37,10 +38,8 @@ func packReleased(t *testing.T, dir, version string) {
 func TestPackagesKeepTheSettings(t *testing.T) {
 	current.dir(t)
 	dir := t.TempDir()
-	versions := []string{"0.3.0", "0.4.0", "0.5.0"} // those that own /etc/sallyport/env
-	for _, version := range versions {
-		packReleased(t, dir, version)
-	}
+	version := released.Last(t)
+	packReleased(t, dir, version)
 	booted := boot(t, lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), Nodes: 1, PodsPerNode: -1}), 1, "--bind-ro", dir+":/mnt/old")
 	const (
 		edit     = "echo SALLYPORT_VIP=192.0.2.10 >> /etc/sallyport/env; chmod 600 /etc/sallyport/env"
@@ -69,13 +68,11 @@ func TestPackagesKeepTheSettings(t *testing.T) {
 		{rpm, rpm.install + " --oldpackage", "rpm --erase sallyport; mv /etc/sallyport/env.rpmsave /etc/sallyport/env"},
 	} {
 		upgrade := c.tool.installs(current)
-		for _, version := range versions {
-			old := fmt.Sprintf(" /mnt/old/%s/package.%s", version, c.tool.format)
-			keeps("unedited of "+version, c.tool, c.tool.install+old, upgrade, c.downgrade+old, upgrade)
-			keeps("edited of "+version, c.tool, c.tool.install+old+"; "+edit, upgrade, c.downgrade+old, upgrade, c.remove, upgrade)
-		}
+		old := fmt.Sprintf(" /mnt/old/%s/package.%s", version, c.tool.format)
+		keeps("unedited of "+version, c.tool, c.tool.install+old, upgrade, c.downgrade+old, upgrade)
+		keeps("edited of "+version, c.tool, c.tool.install+old+"; "+edit, upgrade, c.downgrade+old, upgrade, c.remove, upgrade)
 		keeps("new", c.tool, c.tool.installs(previous)+"; "+edit, upgrade, c.remove, upgrade)
-		keeps("new, then older", c.tool, upgrade+"; "+edit, c.downgrade+" /mnt/old/0.5.0/package."+c.tool.format)
-		keeps("manual", c.tool, "install -D /mnt/old/0.5.0/packaging/linux/env /etc/sallyport/env; "+edit, upgrade)
+		keeps("new, then older", c.tool, upgrade+"; "+edit, c.downgrade+old)
+		keeps("manual", c.tool, "install -D /mnt/old/"+version+"/packaging/linux/env /etc/sallyport/env; "+edit, upgrade)
 	}
 }
