@@ -213,6 +213,25 @@ func (w *world) restartAgents(meanwhile func(j int)) {
 	w.awaitReady()
 }
 
+func (w *world) aliveFile(j int) string {
+	return filepath.Join(w.StateDir(lab.Agent, j), "agent-alive.json")
+}
+
+// awaitCatchUp waits until each agent has acted on the notices that came before its start. It touches its file only then.
+func (w *world) awaitCatchUp() {
+	w.t.Helper()
+	now := time.Now()
+	for j := 1; j <= w.Options.Nodes; j++ {
+		w.await(func() error {
+			alive, err := os.Stat(w.aliveFile(j))
+			if err == nil && !alive.ModTime().After(now) {
+				return fmt.Errorf("the agent on n%d has not caught up on the notices", j)
+			}
+			return err
+		})
+	}
+}
+
 func (w *world) forget(j int, match func(*conntrack.Entry) bool) {
 	w.t.Helper()
 	w.in(lab.NodeName(j), func() error {
@@ -270,7 +289,7 @@ func idleConnections(t *testing.T, s side, failovers int) {
 	t.Log("an agent that was down for long cannot rule out a failover")
 	w.arePrompted(active, 1, func() {
 		w.restartAgents(func(j int) {
-			w.must(os.Chtimes(filepath.Join(w.StateDir(lab.Agent, j), "agent-alive.json"), time.Time{}, time.Now().Add(-time.Hour)))
+			w.must(os.Chtimes(w.aliveFile(j), time.Time{}, time.Now().Add(-time.Hour)))
 		})
 	})
 	w.keeps(lab.NodeName(w.holder()), idle)
@@ -309,7 +328,7 @@ func idleConnections(t *testing.T, s side, failovers int) {
 	restartLongAfter() // the running agents began soon after a failover, and may be about to prompt for it
 	count := w.prompts(active)
 	restartLongAfter()
-	restartLongAfter()
+	w.awaitCatchUp()
 	if most := slices.Max(count()); most > 0 {
 		t.Errorf("restarts without a failover have prompted a connection %d times", most)
 	}
