@@ -45,6 +45,9 @@ type blow struct {
 	strike func(*world, side, int) (time.Time, error)
 	// repair undoes it; nil: nothing does, and the lab has had its day.
 	repair func(*world, side, int) error
+	// silences says that the holder falls silent and returns. The default timing then stretches the lease for 10 to 20 minutes,
+	// so the next fault needs a new lab.
+	silences bool
 }
 
 func acting(act func(side, int) error) func(*world, side, int) (time.Time, error) {
@@ -58,13 +61,13 @@ func repairing(act func(side, int) error) func(*world, side, int) error {
 	return func(_ *world, s side, holder int) error { return act(s, holder) }
 }
 
-// blows are struck in this order in one lab.
+// blows are struck in this order.
 var blows = []blow{
 	{name: "stop", title: "graceful stop (`SIGTERM`)", strike: acting(side.stop), repair: repairing(side.start)},
-	{name: "pause", title: "`SIGSTOP`", strike: acting(side.pause), repair: repairing(side.resume)},
 	{name: "kill", title: "`kill -9`", strike: acting(side.kill), repair: repairing(side.start)},
+	{name: "pause", title: "`SIGSTOP`", strike: acting(side.pause), repair: repairing(side.resume), silences: true},
 	{
-		name: "silence", title: "silent death, carrier kept",
+		name: "silence", title: "silent death, carrier kept", silences: true,
 		strike: func(w *world, _ side, holder int) (time.Time, error) {
 			at := time.Now()
 			return at, w.CutOutsideSilently(holder)
@@ -106,19 +109,37 @@ func (b *bench) peers(ctx context.Context) (string, error) {
 			if !b.wantsOf(p.name, peerNames()) || !p.here() || (p.beside && b.beside == "") {
 				continue
 			}
-			trial := func(w *world, s side) error { return b.strikeAll(ctx, w, s, n, p, results) }
-			err := b.inLabOf(p, trial)
-			for try := 1; err != nil && p.theirs() && ctx.Err() == nil && try < 3; try++ {
-				progress("peers %d/%d %s gets a new lab: %v", n+1, b.trials, p.name, err)
-				anew[p.title]++
-				err = b.inLabOf(p, trial)
-			}
-			if err != nil {
-				return "", fmt.Errorf("trial %d of %s: %w", n+1, p.name, err)
+			for _, faults := range b.faultsByLab(p) {
+				trial := func(w *world, s side) error { return b.strikeAll(ctx, w, s, n, p, faults, results) }
+				err := b.inLabOf(p, trial)
+				for try := 1; err != nil && p.theirs() && ctx.Err() == nil && try < 3; try++ {
+					progress("peers %d/%d %s gets a new lab: %v", n+1, b.trials, p.name, err)
+					anew[p.title]++
+					err = b.inLabOf(p, trial)
+				}
+				if err != nil {
+					return "", fmt.Errorf("trial %d of %s: %w", n+1, p.name, err)
+				}
 			}
 		}
 	}
 	return peersText(results, anew), nil
+}
+
+// faultsByLab returns the wanted faults, in groups that can share a lab.
+func (b *bench) faultsByLab(p peer) (labs [][]blow) {
+	needsLab := true
+	for _, f := range blows {
+		if !b.wantsOf(f.name, blowNames()) {
+			continue
+		}
+		if needsLab {
+			labs = append(labs, nil)
+		}
+		labs[len(labs)-1] = append(labs[len(labs)-1], f)
+		needsLab = f.silences && !p.theirs()
+	}
+	return labs
 }
 
 // theirs says that it is no fault of ours if the contender does not work.
@@ -157,12 +178,9 @@ func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
 	return measure(w, s)
 }
 
-// strikeAll is one trial of a contender: every fault that it has not had yet.
-func (b *bench) strikeAll(ctx context.Context, w *world, s side, n int, p peer, results map[cell]*suffered) error {
-	for _, f := range blows {
-		if !b.wantsOf(f.name, blowNames()) {
-			continue
-		}
+// strikeAll strikes a contender with each of the faults that it has not had in trial n.
+func (b *bench) strikeAll(ctx context.Context, w *world, s side, n int, p peer, faults []blow, results map[cell]*suffered) error {
+	for _, f := range faults {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
