@@ -83,15 +83,16 @@ func (w *world) coldStart(ctx context.Context, role lab.Role, r *burden) error {
 	if err != nil {
 		return err
 	}
+	// A gateway applies again before it is ready, so the first apply is read as soon as it has ended.
+	took, err := w.applied(role, began)
+	if err != nil {
+		return errors.Join(err, p.Kill())
+	}
+	r.apply.add(took)
 	if err := lab.Await(patience, w.ready(role, 1)); err != nil {
 		return errors.Join(err, p.Kill())
 	}
 	r.ready.add(time.Since(began))
-	s, err := w.status(role, 1)
-	if err != nil {
-		return errors.Join(err, p.Kill())
-	}
-	r.apply = append(r.apply, s.Apply.Seconds)
 	if err := wait(ctx, settling); err != nil {
 		return errors.Join(err, p.Kill())
 	}
