@@ -183,7 +183,7 @@ func slabBytes() float64 {
 
 // join starts a standby with an empty kernel beside a holder with all connections.
 func (b *bench) join(ctx context.Context, c *crowd, r *replicated) error {
-	if err := c.change(c.holder, puts(flows.Put, 0, flowAll)); err != nil {
+	if err := c.gather(ctx, flowAll); err != nil {
 		return err
 	}
 	if err := c.inStep(ctx); err != nil {
