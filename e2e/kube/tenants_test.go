@@ -81,7 +81,8 @@ func TestTenants(t *testing.T) {
 		{"crm", add(`{"host":"api.bank.example"}`), "an exclusive route reserves"},
 		{"crm", add(`{"cidr":"198.51.100.64/27"}`, `{"host":"api.partner.example"}`, `{"cidr":"2001:db8:5::/48"}`), ""},
 		{"crm", add(many...), ""},
-		{"crm", add(`{"cidr":"0.0.0.0/0"}`), "wider than /16"},
+		{"crm", add(`{"cidr":"0.0.0.0/0"}`), "denied request"}, // by two policies, of which the API server names either
+		{"crm", add(`{"cidr":"64.0.0.0/15"}`), "wider than /16"},
 		{"crm", add(`{"cidr":"2000::/3"}`), "wider than /16"},
 		{"crm", add(`{"host":"**.partner.example"}`), "wildcards"},
 		{"crm", `{"spec":{"podSelector":{}},"metadata":{"annotations":{"a":"b"}}}`, ""},
