@@ -25,6 +25,9 @@ func (t Table) Listing() string {
 	for _, s := range t.SenderSets {
 		fmt.Fprintf(&b, "set %s: %s\n", s.Name, join(s.Senders))
 	}
+	for _, s := range t.InterfaceSets {
+		fmt.Fprintf(&b, "set %s: interfaces %v\n", s.Name, s.Indexes)
+	}
 	// A classifier gives each source a class. A class is a list of destinations (targets), each with its result.
 	for _, c := range t.Classifiers {
 		fmt.Fprintf(&b, "classifier %s", c.Name)
@@ -143,6 +146,10 @@ func (m Match) String() string {
 	}
 	add(m.In != "", "in %s", m.In)
 	add(m.NotIn != "", "in not %s", m.NotIn)
+	add(m.InSet != "", "in one of %s", m.InSet)
+	add(m.WrongInterface, "in by the wrong interface")
+	add(m.Unprivileged, "not by root")
+	add(m.SrcNotLocal, "from another host's address")
 	add(m.Out != "", "out %s", m.Out)
 	add(m.NotOut != "", "out not %s", m.NotOut)
 	add(m.Src.IsValid(), "from %s", m.Src)

@@ -33,6 +33,9 @@ func (t Table) Validate() error {
 	for _, s := range t.SenderSets {
 		sets[s.Name] = true
 	}
+	for _, s := range t.InterfaceSets {
+		sets[s.Name] = true
+	}
 	// A Classifier maps each source address to a "class", which is a list of destinations ("targets").
 	classifiers, hasDefault := map[string]bool{}, map[string]bool{}
 	for _, c := range t.Classifiers {
@@ -71,7 +74,7 @@ func (t Table) Validate() error {
 		for i, r := range c.Rules {
 			at := fmt.Sprintf("chain %s rule %d", c.Name, i+1)
 			m := r.Match
-			for _, s := range []string{m.SrcSet, m.NotSrcSet, m.DstSet, m.OriginalSrcSet, m.OriginalDstSet, m.NotSrcSocket, m.NotSenders, m.InnerSrcSet, m.InnerDstSet} {
+			for _, s := range []string{m.InSet, m.SrcSet, m.NotSrcSet, m.DstSet, m.OriginalSrcSet, m.OriginalDstSet, m.NotSrcSocket, m.NotSenders, m.InnerSrcSet, m.InnerDstSet} {
 				if s != "" && !sets[s] {
 					bad("%s: there is no set %s", at, s)
 				}

@@ -159,7 +159,7 @@ func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
 
 // Cleanup deletes all of Sallyport's tables, whatever version made them, except those that are named.
 func (a *Applier) Cleanup(_ context.Context, except ...string) error {
-	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Netdev)
+	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Bridge, wire.Netdev)
 }
 
 func (a *Applier) remove(which func(string) bool, families ...family) error {

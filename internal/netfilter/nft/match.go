@@ -221,8 +221,18 @@ func (w *wantedTable) matchLookups(m netfilter.Match) (s wire.Statement) {
 	lookUp(m.OriginalSrcSet, wire.Set.Has, w.family.OriginalSrc())
 	lookUp(m.OriginalDstSet, wire.Set.Has, w.family.OriginalDst())
 	lookUp(m.NotSrcSocket, wire.Set.Lacks, src, wire.Protocol, wire.SrcPort)
+	lookUp(m.InSet, wire.Set.Has, wire.InIndex)
+	if m.Unprivileged {
+		s = append(s, wire.Unprivileged...)
+	}
 	if m.DstLocal {
 		s = append(s, wire.DstLocal...)
+	}
+	if m.SrcNotLocal {
+		s = append(s, wire.SrcNotLocal...)
+	}
+	if m.WrongInterface {
+		s = append(s, wire.WrongInterface...)
 	}
 	return s
 }

@@ -45,6 +45,7 @@ var (
 	EtherType  = meta(expr.MetaKeyPROTOCOL, bytesType(2))
 	PacketType = meta(expr.MetaKeyPKTTYPE, bytesType(1))
 	Random     = meta(expr.MetaKeyPRANDOM, numberType)
+	InIndex    = meta(expr.MetaKeyIIF, IndexType)
 	inName     = meta(expr.MetaKeyIIFNAME, bytesType(unix.IFNAMSIZ))
 	outName    = meta(expr.MetaKeyOIFNAME, bytesType(unix.IFNAMSIZ))
 

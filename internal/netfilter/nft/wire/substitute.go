@@ -24,6 +24,13 @@ var (
 		addrType(xt.AddrTypeV1{Source: uint16(xt.AddrTypeLocal), Flags: invertSource}))
 )
 
+// WrongInterface matches a packet if no route to its source leaves by its input interface. The lookup ignores the fwmark. Before
+// Linux 5.19, the kernel accepts it only at the prerouting hook. iptables' rpfilter works only in iptables' own tables, so the
+// substitute matches no packet: none has the input interface 0 at that hook.
+var WrongInterface = substituted("NFT_FIB",
+	All(fromExprs(&expr.Fib{Register: firstRegister, FlagSADDR: true, FlagIIF: true, ResultOIF: true}), compare(expr.CmpOpEq, Native(0))),
+	InIndex.Is(Native(0)))
+
 // invertSource is XT_ADDRTYPE_INVERT_SOURCE.
 const invertSource = 1
 
