@@ -62,7 +62,7 @@ func TestCheckFindsEveryProblem(t *testing.T) {
 		file("broken.yaml") + ":2: not YAML",
 		file("old.yaml") + `:1: EgressRoute payments: apiVersion: "sallyport.dev/v1" is not the version of EgressRoute: write sallyport.dev/v1alpha1`,
 		file("bool.yaml") + ":7: EgressRoute bool: spec.namespaceSelector.matchLabels.team: is true or false where a string is expected: write it in quotes",
-		file("spaced.yaml") + ":4: EgressRoute Payments: metadata.namespace: EgressRoute is cluster-scoped",
+		file("spaced.yaml") + ":4: EgressRoute Payments: metadata.name: \"Payments\" is not a name",
 	}
 	left := map[string]bool{}
 	for _, p := range found.Problems {

@@ -38,3 +38,20 @@ func TestWhatCanBeReadOfAnInvalidRoute(t *testing.T) {
 		}
 	}
 }
+
+func TestARouteWithAnOddHeaderIsUsedOrFailsClosed(t *testing.T) {
+	const spec = "spec: {vip: 192.0.2.10, namespaceSelector: {}, podSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}"
+	for header, valid := range map[string]bool{
+		"apiVersion: sallyport.dev/v1alpha1, metadata: {name: a, namespace: shop}": true,
+		"apiVersion: sallyport.dev/v1alpha1, metadata: {name: Not_A_Name}":         false,
+		"apiVersion: sallyport.dev/v1alpha1, metadata: {}":                         false,
+		"apiVersion: sallyport.dev/v1, metadata: {name: a}":                        false,
+	} {
+		s := newStore()
+		s.put("a.yaml", parse("a.yaml", []byte("{kind: EgressRoute, "+header+", "+spec+"}"), objects.Intern{}))
+		snap := s.snapshot()
+		if len(snap.Routes)+len(snap.Invalid) != 1 || (len(snap.Routes) == 1) != valid || (len(snap.Problems) == 0) != valid {
+			t.Errorf("%s gives %d routes and %d that block, with the problems %v", header, len(snap.Routes), len(snap.Invalid), snap.Problems)
+		}
+	}
+}
