@@ -23,8 +23,21 @@ func matchQueryName(q netfilter.QueryName) (matches wire.Statement) {
 			}
 			part[i] &= mask[i]
 		}
-		matches = append(matches, wire.Transport(at, len(part)).Masked(string(mask)).Is(string(part))...)
+		matches = append(matches, compareAt(at, mask, part)...)
 		at += len(part)
 	}
 	return matches
+}
+
+// compareAt compares the bytes at an offset of the transport header with value, under mask. A read cannot begin after
+// wire.MaxOffset, so it begins there, and the mask hides the bytes in between. The last three bytes of the longest names are
+// beyond its reach, and match anything.
+func compareAt(offset int, mask, value []byte) wire.Statement {
+	hidden := max(0, offset-wire.MaxOffset)
+	if hidden >= maxCompareBytes {
+		return nil
+	}
+	size := min(hidden+len(value), maxCompareBytes)
+	shifted := func(b []byte) string { return string(append(make([]byte, hidden), b...)[:size]) }
+	return wire.Transport(offset-hidden, size).Masked(shifted(mask)).Is(shifted(value))
 }

@@ -3,6 +3,7 @@ package wire
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,6 +17,10 @@ import (
 // Statement is a part of an nftables rule: a match, or an action. A rule ends at the first match that fails. The nil
 // Statement does nothing.
 type Statement []step
+
+// MaxOffset is the largest offset in a header at which a rule can begin to read before Linux 6.18 (net/netfilter/nft_payload.c).
+// The encoder refuses a larger one on every kernel, so that all tests see the limit.
+const MaxOffset = 255
 
 // step is one of the kernel's expressions. Exactly one field is set.
 type step struct {
@@ -110,6 +115,9 @@ func (e *encoder) expressions(s Statement) []byte {
 			list.Close(data)
 			list.Close(element)
 		default:
+			if read, is := step.library.(*expr.Payload); is && read.Offset > MaxOffset {
+				e.fail(fmt.Errorf("a rule reads a packet at offset %d, and the limit is %d", read.Offset, MaxOffset))
+			}
 			encoded, err := expr.Marshal(byte(e.table.Family), step.library)
 			e.fail(err)
 			list.Put(unix.NFTA_LIST_ELEM|unix.NLA_F_NESTED, encoded...)
