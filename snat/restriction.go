@@ -96,7 +96,7 @@ func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint3
 		{Name: "restrictions", Rules: append([]nf.Rule{
 			{Match: nf.Match{State: nf.MidStream}, Action: nf.Return{}, Why: "an open connection that was not replicated"},
 		}, rules...)},
-		{Name: "rejection", Rules: []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp"}}, Action: nf.Reset{}}, {Action: nf.Reject{}}}},
+		{Name: "rejection", Rules: []nf.Rule{{Action: nf.Reject{}}}},
 		// The kernel answers a rejected packet with a reset or an ICMP error. These two chains send that answer to the pod
 		// through the tunnel, by setting replyMark and clearing it after routing.
 		{Name: "rejection-back", Hook: nf.OutputRoute, Rules: []nf.Rule{

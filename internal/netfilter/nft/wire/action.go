@@ -47,6 +47,24 @@ func (f Family) Reject() Statement {
 	return fromExprs(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: map[Family]uint8{IPv4: 3, IPv6: 4}[f]})
 }
 
+// UndoDNAT gives a TCP packet the destination address and port that its connection had before DNAT, and corrects the checksums.
+func (f Family) UndoDNAT() Statement {
+	const ipv4Checksum, tcpChecksum = 10, 16 // offsets in their headers
+	address := &expr.Payload{
+		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseNetworkHeader,
+		Offset: 24, Len: 16, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+	}
+	if f == IPv4 {
+		address.Offset, address.Len = 16, 4
+		address.CsumType, address.CsumOffset = expr.CsumTypeInet, ipv4Checksum
+	}
+	port := &expr.Payload{
+		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader,
+		Offset: 2, Len: 2, CsumType: expr.CsumTypeInet, CsumOffset: tcpChecksum,
+	}
+	return All(f.OriginalDst().load(firstRegister), fromExprs(address), f.original(unix.NFT_CT_PROTO_DST).load(firstRegister), fromExprs(port))
+}
+
 // The registers for the ports of a NAT statement. A register has 4 bytes, so the first port comes after the 16 bytes that an
 // address may need.
 const firstPortRegister, lastPortRegister = firstRegister + 4, firstRegister + 8
