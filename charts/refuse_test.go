@@ -138,7 +138,10 @@ func TestRefusals(t *testing.T) {
 		{"constraints that cannot be", []string{"--set", "securityContextConstraints=The_One"}, []string{"/securityContextConstraints", "The_One"}},
 		{"negative rotation", []string{"--set", "gossip.rotation=-1"}, []string{"/gossip/rotation", "minimum"}},
 		{"audit log to where none is", []string{"--set", "gateway.audit.output=syslog"}, []string{"/gateway/audit/output", "'stdout'"}},
-		{"no replication", []string{"--set", "replication.enabled=false"}, []string{"replication.enabled", "allow TCP 7965 between the gateways, and remove this value"}},
+		{"removed strict", []string{"--set", "strict=false"}, []string{"strict: the value was removed", "--set strict=null"}},
+		{"removed lockMemory", []string{"--set", "gateway.lockMemory=true"}, []string{"gateway.lockMemory: the value was removed"}},
+		{"removed dacOverride", []string{"--set", "agent.cni.dacOverride=true"}, []string{"agent.cni.dacOverride: the value was removed"}},
+		{"removed replication", []string{"--set", "replication.enabled=true"}, []string{"replication.enabled: the value was removed"}},
 		{"room without a unit", []string{"--set-string", "gateway.audit.keep=1000"}, []string{"/gateway/audit/keep", "1000"}},
 		{"days, which are no unit", []string{"--set", "gateway.audit.keepFor=30d"}, []string{"/gateway/audit/keepFor", "30d"}},
 		{"audit queue of none", []string{"--set", "gateway.audit.queue=0"}, []string{"/gateway/audit/queue", "minimum"}},
@@ -335,7 +338,7 @@ func TestAccepted(t *testing.T) {
 		{"--set", "crds.install=false,gossip.existingSecret=theirs"},
 		{"--set", "agent.maxUnavailable=3"},
 		{"--set", "gateway.audit.output=stdout,gateway.audit.keep=500Mi,gateway.audit.keepFor=720h,gateway.audit.starts=true"},
-		{"--set", "replication.enabled=true,strict=true,gateway.lockMemory=true,gateway.timing=auto,agent.cni.dacOverride=true"},
+		{"--set", "replication.enabled=null,strict=null,gateway.lockMemory=null,gateway.timing=auto,agent.cni.dacOverride=null"},
 		{"--set", "allowlist.expose=true,allowlist.port=80,allowlist.serviceType=LoadBalancer,allowlist.serviceAnnotations.a=b"},
 	} {
 		t.Run(options[1], func(t *testing.T) {

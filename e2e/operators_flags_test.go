@@ -99,7 +99,6 @@ func TestABadFlagIsNamed(t *testing.T) {
 		{"agent", "--mark-mask", "0x1f00zz", []string{"0x1f00zz", "0x1f00"}},
 		{"agent", "--mark-mask", "0", []string{"0x1f00"}},
 		{"agent", "--mark-mask", "0x101", []string{"0x101", "contiguous", "0x1f00"}},
-		{"gateway", "--replicate", "false", []string{"remove it", "TCP 7965"}},
 		{"agent", "--tunnel-device", "eth0", []string{"eth0", "begin with sally"}},
 		{"agent", "--tunnel-port", "0", []string{"UDP port"}},
 		{"agent", "--tunnel-port", "70000", []string{"70000"}},

@@ -49,8 +49,17 @@ func fromEnvironment(cmd *cobra.Command) error {
 // valueHints says what a flag of each type accepts, where the parser's own error does not.
 var valueHints = map[string]string{"bool": "true or false", "duration": "a number with a unit, such as 500ms or 30s"}
 
-// explainValue rewords the error of a flag's value.
+// removedFlags says what to do about each flag that the previous release accepted.
+var removedFlags = map[string]string{
+	"strict":    "was removed, because its protections are always on: delete it",
+	"replicate": "was removed, because gateways always replicate: delete it",
+}
+
+// explainValue rewords the error of a flag's value, or of a removed flag.
 func explainValue(_ *cobra.Command, err error) error {
+	if unknown, is := errors.AsType[*pflag.NotExistError](err); is && removedFlags[unknown.GetSpecifiedName()] != "" {
+		return fmt.Errorf("--%s %s", unknown.GetSpecifiedName(), removedFlags[unknown.GetSpecifiedName()])
+	}
 	bad, is := errors.AsType[*pflag.InvalidValueError](err)
 	if !is || valueHints[bad.GetFlag().Value.Type()] == "" {
 		return err
@@ -99,8 +108,8 @@ func onCommandLine(flags *pflag.FlagSet, name string) bool {
 // have our prefix.
 var serviceLinks = regexp.MustCompile(`_(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// misspeltVariables returns a warning for each variable that no command reads but that resembles one that is read. It considers
-// the flags of all commands, because several commands may share one environment.
+// misspeltVariables returns a warning for each variable that no command reads but that resembles one that is read, or that was
+// removed. It considers the flags of all commands, because several commands may share one environment.
 func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string) {
 	known := map[string]bool{}
 	var visit func(c *cobra.Command)
@@ -126,7 +135,9 @@ func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string)
 		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
 			continue
 		}
-		if meant := spelling.Nearest(short, names); meant != "" {
+		if fix := removedFlags[strings.ToLower(short)]; fix != "" {
+			warnings = append(warnings, name+" "+fix)
+		} else if meant := spelling.Nearest(short, names); meant != "" {
 			warnings = append(warnings, fmt.Sprintf("%s is not a known variable: did you mean %s%s?", name, envPrefix, meant))
 		}
 	}

@@ -103,7 +103,7 @@ func TestMisspeltVariablesAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := misspeltVariables(cmd, []string{
-		"SALLYPORT_NODENAME=n1", "SALLYPORT_TUNEL_PORT=4793", "SALLYPORT_REPLICA=3",
+		"SALLYPORT_NODENAME=n1", "SALLYPORT_TUNEL_PORT=4793", "SALLYPORT_REPLICA=3", "SALLYPORT_REPLICATE=true",
 		// Set, of another command, of Kubernetes, of others.
 		"SALLYPORT_NODE_NAME=n1", "SALLYPORT_REPLICAS=3", "SALLYPORT_SERVICE_HOST=10.0.0.1", "SALLYPORT_GATEWAY_SERVICE_PORT_HTTP=80", "SALLYPORT_PORT=tcp://10.0.0.1:80",
 		"SALLYPORT_PORT_80_TCP_ADDR=10.0.0.1", "SALLYPORT_GOSIP_PORT=udp://10.0.0.1:80", "SALLYPORT_BIN=bin", "SALLYPORT_CLUSTER_BIN=bin", "HOME=/root", "NODE_NAM=n1",
@@ -111,6 +111,7 @@ func TestMisspeltVariablesAreNamed(t *testing.T) {
 	want := []string{
 		"SALLYPORT_NODENAME is not a known variable: did you mean SALLYPORT_NODE_NAME?", "SALLYPORT_TUNEL_PORT is not a known variable: did you mean SALLYPORT_TUNNEL_PORT?",
 		"SALLYPORT_REPLICA is not a known variable: did you mean SALLYPORT_REPLICAS?",
+		"SALLYPORT_REPLICATE was removed, because gateways always replicate: delete it",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)

@@ -133,17 +133,12 @@ func (s policyAPI) holdsNewNodes(t *testing.T) {
 	}
 }
 
-// kubectl apply of the last release deletes no policy, and the agents of that release annotate nothing.
+// The deletion of the namespace removes the agents, and leaves the policy.
 func (s policyAPI) letsGoWithoutAgents(t *testing.T) {
-	apply := func(chart string) {
-		objects, err := s.Helm(t.Context(), "template", "sallyport", chart, "-n", namespace, "--no-hooks", "--kube-version=1.31",
-			"--set", "strict=true,gateway.vips={192.0.2.10},gossip.existingSecret=theirs,crds.install=false")
-		must(t, err)
-		s.do(t, objects, "apply", "-f-")
-	}
-	apply(filepath.Join(cluster.ReleasedCheckout(t), "charts/sallyport"))
-	s.holds(t, false, "plain", notReady)
-	apply(chartFolder)
+	objects, err := s.Helm(t.Context(), "template", "sallyport", chartFolder, "-n", namespace, "--no-hooks", "--kube-version=1.31",
+		"--set", "gateway.vips={192.0.2.10},gossip.existingSecret=theirs,crds.install=false")
+	must(t, err)
+	s.do(t, objects, "apply", "-f-")
 	s.holds(t, true, "plain", notReady)
 	s.do(t, "", "delete", "rolebindings", "--all", "-n", namespace) // as the deletion of the namespace does
 	s.holds(t, false, "plain", notReady)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// TestUpgradeAndRollback installs the last release by its own README, which sets strict.
+// TestUpgradeAndRollback installs the last release by its own README.
 func TestUpgradeAndRollback(t *testing.T) {
 	w := start(t, Options{CNI: Flannel})
 	w.deploy(bystander, shop)
@@ -34,32 +34,17 @@ func TestUpgradeAndRollback(t *testing.T) {
 		w.deploy(bank)
 		w.healthy()
 	})
-	w.step("an upgrade with strict", func() { upgrade("--reset-then-reuse-values") })
+	w.step("an upgrade", func() { upgrade("--reset-then-reuse-values") })
 	w.step("helm rollback while a node waits", func() {
 		u.breakAgents()
 		w.taintAsAfterABoot(3)
 		u.waits(3, "cannot pull the image")
 		u.run("helm rollback sallyport -n sallyport")
-		u.runPrinted(`kubectl annotate --overwrite node n3 \S+`)
 		w.getsPods(3)
 		u.run(rolledOut)
 		w.healthy()
 	})
-	var manifest string
-	w.step("an upgrade without strict", func() {
-		u.run("helm upgrade sallyport " + checkout + "/charts/sallyport -n sallyport --wait --reuse-values --set strict=false")
-		manifest = u.run("helm get manifest sallyport -n sallyport")
-		upgrade("--reuse-values")
-	})
-	w.step("a rollback by kubectl apply leaves a policy that holds no node", func() {
-		_, err := w.Kubectl(w.ctx, manifest, "apply", "-f-")
-		w.must(err)
-		u.run(rolledOut)
-		w.kubectl("get", "validatingadmissionpolicybinding/sallyport-new-nodes")
-		w.taintAsAfterABoot(3)
-		w.getsPods(3)
-		w.healthy()
-	})
+	w.step("an upgrade with reused values", func() { upgrade("--reuse-values") })
 }
 
 const rolledOut = "kubectl -n sallyport rollout status daemonset/sallyport-agent && kubectl -n sallyport rollout status statefulset/sallyport-gateway"
