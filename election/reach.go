@@ -16,7 +16,7 @@ const (
 )
 
 // reachTexts encode a Reach as a string. A heartbeat carries it in Entry.Successor, which it does not otherwise use, because
-// Sallyport 0.7.0 rejects a message with a new field. That version leaves the field empty, which means Announced.
+// the previous release reads it only there.
 var reachTexts = [...]string{Unannounced: "-", Announced: "", Answered: "+"}
 
 // SetReach sets the VIP's Reach. Call it on the holder, whose heartbeats overwrite the value on the other members.

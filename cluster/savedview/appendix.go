@@ -8,9 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// appendix is the second JSON value in the file of a saved cluster.Snapshot. New fields go here, and not into the first value
-// (type saved). The previous release ignores the appendix, but rejects an unknown field in the first value. After a rollback,
-// its agents could then not load the file, and would steer nothing.
+// appendix is the second JSON value in the file of a saved cluster.Snapshot. Stored views have these fields only here,
+// and the previous release reads them only here. New fields go into the first value (type saved).
 type appendix struct {
 	Limits map[string]limits `json:"Limits"` // by route
 	// MisspeltKeys has the annotation keys that look like typos of Sallyport's. The map's key is a Namespace's name, or a Pod's

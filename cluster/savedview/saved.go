@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// These types are the format of a cluster.Snapshot on disk, which is the first JSON value of the file. They are frozen, so that
-// no change of package cluster changes stored data. After a rollback, the previous release would reject a file with an unknown
-// field here. So put a new field into the file's second JSON value (see appendix.go).
+// These types are the format of a cluster.Snapshot on disk, which is the first JSON value of the file. They are copies, so that
+// no change of package cluster changes stored data. A field may be added, because readers ignore the fields that they do not know.
 type saved struct {
 	Routes     []route        `json:"Routes"`
 	Pods       []pod          `json:"Pods"`

@@ -141,10 +141,10 @@ func TestThePreviousReleaseOpensTheView(t *testing.T) {
 	s.Routes[1].VIPs[1] = netip.MustParseAddr("2001:db8::10") // one route has a pool, and one both families
 	file := save(t, s)
 	copied := file + ".copy"
-	if out, err := exec.Command(released.Program(t, "0.7.0", "testdata/copy.go"), file, copied).CombinedOutput(); err != nil {
+	if out, err := exec.Command(released.Program(t, released.Last(t), "testdata/copy.go"), file, copied).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	// The copy has what the stored views of that release have. Later fields of the appendix are lost.
+	// The copy has what the stored views of that release have. Later fields are lost.
 	got, err := Restore(copied)
 	if err != nil {
 		t.Fatal(err)

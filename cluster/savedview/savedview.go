@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Save(file string, s cluster.Snapshot) error {
 	body, err := json.Marshal(toSaved(s))
 	if err == nil {
-		body, err = withAppendix(body, s) // a second JSON value, with the fields that the previous release would reject
+		body, err = withAppendix(body, s) // a second JSON value
 	}
 	if err != nil {
 		return fmt.Errorf("encode the cluster state: %w", err)

@@ -105,7 +105,7 @@ func doJSONRequest(gateway string, do func(*http.Request) (*http.Response, error
 	case err != nil:
 		return fmt.Errorf("read the answer of %s: %w", gateway, err)
 	case resp.StatusCode == http.StatusNotFound:
-		return fmt.Errorf("%s does not support %s: it is an agent, or a gateway of an earlier version", gateway, command)
+		return fmt.Errorf("%s does not support %s: it is not a gateway", gateway, command)
 	case resp.StatusCode != http.StatusOK:
 		return errors.New(strings.TrimSpace(string(body)))
 	case json.Unmarshal(body, result) != nil:

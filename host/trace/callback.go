@@ -61,7 +61,7 @@ func (w *walk) callbackFacts() (gw Gateway, known bool) {
 	gw = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
 	w.beginStep("gateway", gw.Node)
 	if gw.Inbound == nil {
-		w.add(Unknown, "it reports no information about callbacks", "a gateway that supports callbacks", "check that it has loaded the cluster state, and upgrade it if it runs an older version")
+		w.add(Unknown, "it reports no information about callbacks", "a gateway with a cluster state", "check that it has loaded the cluster state")
 		return gw, false
 	}
 	w.applied(gw.Common)

@@ -71,7 +71,7 @@ func TestACallIsAnsweredOrItIsSaidWhyNot(t *testing.T) {
 
 func TestACallThatNobodyTellsOfIsNotWell(t *testing.T) {
 	f := wellCall()
-	f.Gateways[1].Inbound = nil // of an older version
+	f.Gateways[1].Inbound = nil // it has no cluster state yet
 	none := wellCall()
 	none.Gateways, none.Silent = nil, []Silent{{"gateway", "n1", "refused"}}
 	for _, f := range []Facts{f, none} {

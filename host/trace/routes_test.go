@@ -35,7 +35,6 @@ func TestNoAdviceLeadsToAnotherTeamsRoute(t *testing.T) {
 	q := Question{Namespace: "shop", Pod: "web", Packet: cluster.Packet{Dst: netip.MustParseAddr("203.0.113.9"), Protocol: cluster.TCP, Port: 443}}
 	for _, annotation := range []string{"", "batch", "ledger"} {
 		view := cluster.Explain(twoTeams(annotation), q.Namespace, q.Pod, q.Packet)
-		view.Candidates = append(view.Candidates, cluster.RouteVerdict{Route: "batch of an older agent", SelectedBy: cluster.BySelector, Exists: true})
 		r := Walk(Facts{Question: q, Agent: &Agent{Common: Common{Live: true, View: view}}})
 		wrong := r.Steps[r.FirstWrong-1]
 		if !strings.HasSuffix(wrong.Cure, "the destination: payments") || strings.Contains(wrong.Cure, "label") ||

@@ -206,8 +206,7 @@ func (w *walk) selection() bool {
 		switch {
 		case c.SelectedBy != "" && c.Exists && c.AdmitsNamespace:
 			selecting = append(selecting, c)
-		// Older agents report a matching podSelector even if the route is for another namespace. Ignore those routes.
-		case c.SelectedBy != "" && c.SelectedBy != cluster.BySelector:
+		case c.SelectedBy != "":
 			badlyAnnotated = append(badlyAnnotated, c)
 		case c.AdmitsNamespace:
 			alternatives = append(alternatives, c.Route)

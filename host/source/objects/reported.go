@@ -10,8 +10,7 @@ import (
 // Reported converts the two facts that agents need from a route's status. Pending says that the status does not describe the
 // current spec yet. Problems has the condition Dropping, by which the gateways say that the route's traffic is dropped.
 //
-// A condition is ignored if it was written for an earlier generation of the spec. A gateway of an older release leaves such a
-// condition in place.
+// A condition is ignored if it was written for an earlier generation of the spec.
 func Reported(r *v1alpha1.EgressRoute) cluster.Reported {
 	out := cluster.Reported{Pending: r.Status.ObservedGeneration != r.Generation}
 	for _, c := range r.Status.Conditions {
