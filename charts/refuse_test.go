@@ -275,7 +275,7 @@ func (s schema) rules(t *testing.T, at string, definitions map[string]schema) (r
 				t.Fatalf("%s: %s leads nowhere", at, text)
 			}
 			rules = append(rules, definitions[name].rules(t, at, definitions)...)
-		case "type", "title", "description", "default", "$schema", "definitions":
+		case "type", "title", "description", "default", "$schema", "definitions", "patternProperties":
 		default:
 			t.Errorf("%s: say here how Helm tells of %s", at, key)
 		}
