@@ -8,7 +8,7 @@ import (
 // MissingAddrs describes the addresses of the routes' hostnames that a node's rules lack, although pods may have resolved them.
 // A connection to such an address would bypass the VIP.
 type MissingAddrs struct {
-	// Awaited are the hostnames whose addresses no holder has sent to the node yet, sorted.
+	// Awaited are the hostnames for which neither a holder nor DNS has given the node a result yet, sorted.
 	Awaited []string
 	// Evicted has, for each hostname, the addresses that the DNS cache (package dnscache) has dropped to stay within its
 	// limits.
@@ -68,8 +68,9 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	for _, r := range plan.Routes {
 		if hosts := m.awaitedBy(r); len(hosts) > 0 && r.Pods > 0 {
 			found.drop(routeObject(r.Name), "spec.destinations", NotResolved,
-				"Node %s has no addresses for %s from the holder of %s yet, so it blocks the route's pods outside their known destinations: "+
-					"check that the VIP has a holder, and that the node reaches its --names-port", node, hosts[0], r.VIP())
+				"Node %s has no addresses for %s from the holder of %s or from DNS yet, "+
+					"so it blocks the route's pods outside their known destinations: "+
+					"check that the VIP has a holder, and that the node reaches its --names-port and the --names-server", node, hosts[0], r.VIP())
 		}
 	}
 	return found

@@ -164,6 +164,7 @@ func (s *Service) Serve(ctx context.Context, repair func(what string)) error {
 	case <-ctx.Done():
 	case <-s.firstHostname:
 		g.Go(func() error { return s.listening.RunNow(ctx) })
+		g.Go(func() error { s.ResolveUnsent(ctx, s.cfg.Resolver); return nil })
 		g.Go(func() error { return s.cfg.Tables.Watch(ctx, s.Log, repair) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.listener.Seen) })
 	}

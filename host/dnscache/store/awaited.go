@@ -1,6 +1,7 @@
 package store
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -10,7 +11,8 @@ import (
 
 // When a node starts, the holder may have known a hostname's addresses for hours. Until the node has received them, it cannot
 // tell which of a pod's connections go to that hostname. Such a hostname is "awaited". So that none of those connections
-// bypasses the VIP, the node blocks the pods of a fail-closed route meanwhile (see cluster.MissingAddrs).
+// bypasses the VIP, the node blocks the pods of a fail-closed route meanwhile (see cluster.MissingAddrs). If no holder sends the
+// addresses, the agent's own lookup ends the wait (see unsent.go).
 
 // Await marks the hostnames of fail-closed routes for which this node has no lookup result yet. An agent calls it only while it
 // starts, each time before SetRoutes. The first call has the routes that were saved before the restart. The last call has the
@@ -26,6 +28,9 @@ func (s *Store) Await(routes []cluster.Route) {
 	}
 	for _, r := range routes {
 		for _, d := range r.Destinations {
+			if _, hasOwn := s.own[d.Host]; hasOwn {
+				continue
+			}
 			cache := s.caches[r.VIP()]
 			// A result is missing if the VIP has no cache, if the hostname is new to the store, or if the cache has nothing for
 			// it.
@@ -43,16 +48,17 @@ func hasResult(cache dnscache.Cache, host string) bool {
 	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Failure != ""))
 }
 
-// endWaits unmarks the awaited hostnames that the holder's cache has a result for. It reports whether there were any.
-// The caller holds s.mu.
+// endWaits unmarks the awaited hostnames that the holder's cache has a result for, and drops the agent's own results for them. It
+// reports whether there were any. The caller holds s.mu.
 func (s *Store) endWaits(vip netip.Addr, ofHolder dnscache.Cache) (changed bool) {
-	for host := range s.awaited {
-		if _, ofVIP := slices.BinarySearch(s.hosts[vip], host); ofVIP && hasResult(ofHolder, host) {
-			delete(s.awaited, host)
-			changed = true
-		}
+	sent := func(host string) bool {
+		_, ofVIP := slices.BinarySearch(s.hosts[vip], host)
+		return ofVIP && hasResult(ofHolder, host)
 	}
-	return changed
+	before := len(s.awaited) + len(s.own)
+	maps.DeleteFunc(s.awaited, func(host string, _ bool) bool { return sent(host) })
+	maps.DeleteFunc(s.own, func(host string, _ ownResult) bool { return sent(host) })
+	return len(s.awaited)+len(s.own) < before
 }
 
 // Missing returns the gaps in the addresses that are being written to nftables (see BeginApply): the awaited hostnames, and the

@@ -40,6 +40,7 @@ type stored struct {
 	Retired     dnscache.Retired               `json:"retired,omitempty"`
 	Evicted     dnscache.Evicted               `json:"evicted,omitempty"`
 	Awaited     []string                       `json:"awaited,omitempty"`
+	Own         map[string]ownResult           `json:"own,omitempty"`
 }
 
 // Config of a Store.
@@ -83,6 +84,9 @@ type Store struct {
 	awaited                       map[string]bool  // the hostnames of fail-closed routes that have no lookup result yet
 	applyingAwaited, savedAwaited []string         // awaited as of the last BeginApply, and as last saved
 
+	// own has the results of an agent's own lookups, by hostname (see unsent.go). savedOwn are those in the file.
+	own, savedOwn map[string]ownResult
+
 	// If an edit replaces a route's CIDR with a hostname, pods may still use addresses that they resolved earlier. So the CIDR
 	// stays in effect for a while: a "transition". savedTransitions are those in the file.
 	transitions, savedTransitions dnscache.Transitions
@@ -104,6 +108,8 @@ func New(cfg Config) *Store {
 	s.transitions, s.savedTransitions = before.Transitions, before.Transitions
 	s.retired, s.evicted = before.Retired, before.Evicted
 	s.awaited, s.savedAwaited = map[string]bool{}, before.Awaited
+	s.own, s.savedOwn = map[string]ownResult{}, before.Own
+	maps.Copy(s.own, before.Own)
 	for _, host := range before.Awaited {
 		s.awaited[host] = true
 	}
@@ -246,6 +252,7 @@ func (s *Store) BeginApply() cluster.Names {
 		hosts := slices.Concat(slices.Collect(maps.Values(s.hosts))...)
 		s.evicted = s.evicted.Next(before, s.applying, hosts, time.Now()) // records the addresses evicted since the last apply
 		s.applyingAwaited = slices.Sorted(maps.Keys(s.awaited))
+		s.addOwn(all)
 	}
 	return all
 }
@@ -256,8 +263,10 @@ func (s *Store) Applied() {
 	applying, transitions := s.applying, s.transitions
 	// The file's content, apart from the caches.
 	fileContent := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
-	// Compare the caches, the awaited hostnames and the transitions with those that were saved last.
+	fileContent.Own = maps.Clone(s.own)
+	// Compare the caches, the awaited hostnames, the agent's own results and the transitions with those that were saved last.
 	unchanged := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(fileContent.Awaited, s.savedAwaited) &&
+		maps.EqualFunc(fileContent.Own, s.savedOwn, func(a, b ownResult) bool { return slices.Equal(a.Addrs, b.Addrs) }) &&
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
 	if unchanged {
@@ -281,7 +290,7 @@ func (s *Store) Applied() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.appliedCaches, s.hostsByCNAMETarget, s.savedTransitions = applying, hostsByCNAMETarget, transitions
-	s.savedAwaited = fileContent.Awaited
+	s.savedAwaited, s.savedOwn = fileContent.Awaited, fileContent.Own
 	s.version++
 	s.wakeWaiters()
 }
