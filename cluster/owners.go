@@ -141,6 +141,17 @@ func (s Owners) OwnershipEnded(before Owners, addr netip.Addr) bool {
 	return owner != Owner{} && owner != s[addr]
 }
 
+// Replaced returns the addresses that had an owner in before, and have another now.
+func (s Owners) Replaced(before Owners) map[netip.Addr]bool {
+	replaced := map[netip.Addr]bool{}
+	for _, addr := range s.EndedAddrs(before) {
+		if s[addr] != (Owner{}) {
+			replaced[addr] = true
+		}
+	}
+	return replaced
+}
+
 // EndedAddrs returns the addresses for which OwnershipEnded is true. It returns none if before is nil.
 func (s Owners) EndedAddrs(before Owners) []netip.Addr {
 	var over []netip.Addr

@@ -5,8 +5,8 @@ import (
 	"reflect"
 )
 
-// Permissions says which namespaces each route's namespaceSelector excludes. An open connection survives when its pod is no
-// longer selected, but not when the route no longer allows its namespace.
+// Permissions says which namespaces each route's namespaceSelector excludes. An open connection ends at once when its route
+// no longer allows its namespace, without the DeselectionGrace.
 type Permissions struct {
 	routes     []Route
 	namespaces []Namespace

@@ -37,7 +37,7 @@ func TestForeignCTMarksOpenNoLeak(t *testing.T) {
 		w.survive(streams)
 	}
 
-	t.Log("the next agent finds the connections of a pod that no view selects")
+	t.Log("the next agent finds the connections of a pod that no view selects, which are in their grace")
 	w.must(w.Annotate(pod, ""))
 	w.awaitSelected(2, pod, false)
 	for range 2 { // the second agent's saved view is newer than the edit

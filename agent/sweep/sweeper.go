@@ -12,6 +12,7 @@
 //   - No route gives the connection its VIP, and the holder has no conntrack entry for it. The holder is asked twice, because a
 //     new holder may still be fetching its entries. Once is enough if the pod has just lost a route.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
+//   - No route that may have given the connection its VIP has selected the pod for 20 s.
 //   - It is a TCP connection attempt (a "connect"), and an edit of the routes has given it another VIP or none. It is ended if it
 //     still has no reply half a second later. If the partner was only slow, the client gets an error and can connect again.
 //   - It is a flow without a reply, and its route or VIP has changed. One-way UDP then continues as a new flow.
@@ -26,6 +27,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -63,7 +65,9 @@ type Config struct {
 	MissingAtHolder func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
-	Log     *slog.Logger
+	// SavedPods are the node's pods in the view that the previous agent has saved. Their addresses may have other pods by now.
+	SavedPods []cluster.Pod
+	Log       *slog.Logger
 }
 
 // View is what an apply has written to the kernel.
@@ -104,6 +108,7 @@ const answerWithin = 500 * time.Millisecond
 func New(cfg Config, saved cluster.Plan) *Sweeper {
 	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.KnownMark, ResetMark: steer.ResetMark(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
 	s.change.Routes.RecordPlan(saved, time.Now())
+	s.change.Routes.RecordDeselections(saved)
 	return s
 }
 
@@ -120,7 +125,7 @@ func (s *Sweeper) Sweep(v View) error {
 	//   - The 5 s wait after a route's deletion is over (Due).
 	scope := Scope{
 		Everything: c.FormerOwners == nil || s.mayHaveRevoked || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
-		Pods:       append(c.AffectedPods(), endedAddrs...),
+		Pods:       slices.Concat(c.AffectedPods(), endedAddrs, c.Routes.DuePods()),
 		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}
 	if v.RulesWereMissing {
@@ -134,7 +139,7 @@ func (s *Sweeper) Sweep(v View) error {
 		}
 		switch f := verdict.Of(c, e); {
 		case f == verdict.Keep:
-		case isConnect(e) && !c.PodGone(e): // its SYN-ACK may be on the way, so it is judged after answerWithin
+		case isConnect(e) && !c.PodGone(e) && !c.Replaced[e.Original.Src]: // its SYN-ACK may be on the way, so it is judged after answerWithin
 			unansweredConnects = append(unansweredConnects, e.Original)
 		case f == verdict.Delete:
 			return true
@@ -161,6 +166,7 @@ func (s *Sweeper) Sweep(v View) error {
 	}
 	c.Before = v.Plan
 	c.FormerOwners = cluster.Owners{}
+	c.Replaced = nil
 	s.policyRoutes, s.mayHaveRevoked = c.PolicyRoutes, false
 	return nil
 }
@@ -177,6 +183,10 @@ func (s *Sweeper) recordView(v View) {
 	c := &s.change
 	if c.Owners == nil {
 		c.Owners = cluster.OwnersOf(v.Pods)
+		c.Replaced = c.Owners.Replaced(cluster.OwnersOf(s.cfg.SavedPods))
+		for addr := range c.Replaced {
+			c.Routes.ForgetPod(addr)
+		}
 	} else {
 		former := c.Owners.Update(s.pods, v.Pods)
 		c.FormerOwners.AddMissing(former)
@@ -194,6 +204,9 @@ func (s *Sweeper) recordView(v View) {
 	}
 	if c.Routes.RecordPlan(v.Plan, time.Now()) { // a route was deleted or has returned
 		time.AfterFunc(verdict.DeletionGrace, s.cfg.Reapply)
+	}
+	if c.Routes.RecordDeselections(v.Plan) {
+		time.AfterFunc(cluster.DeselectionGrace, s.cfg.Reapply)
 	}
 }
 

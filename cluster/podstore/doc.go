@@ -2,7 +2,7 @@
 // cluster state from which it builds its rules (see cluster.PodFilter). An event of any other pod then costs no update of the
 // rules, no kernel route and no write to disk.
 //
-// A pod that has entered the view stays until it is deleted, because its connections continue when no route selects it any more.
+// A pod that has entered the view stays until it is deleted, because its connections outlast its selection by a grace.
 // A pod that leaves the view is therefore gone, and the gateway may end its connections.
 //
 // The view has these pods:

@@ -59,6 +59,7 @@
 //   - A connection has a source that no version of the routes gives it.
 //   - A connection whose source stays the same gets an error, or pauses.
 //   - A connection has neither an answer nor an error 20 seconds after an edit.
+//   - A connection keeps its VIP for 40 seconds after its pod is no longer selected.
 //   - After the last edit, sources or status differ from those of a new installation with the same routes.
 //
 // # Leaks

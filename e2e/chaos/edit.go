@@ -87,12 +87,17 @@ func firstSetup() Setup {
 	}
 }
 
+func (s Setup) selects(route, pod int) bool {
+	r := s.routes[route]
+	return !r.deleted && !r.barred && (s.pods[pod].routes[route] || r.team == s.pods[pod].team)
+}
+
 // vipsOf returns the IPv4 VIPs of the route that has a pod's new connections, if any.
 func (s Setup) vipsOf(pod int, to netip.Addr, protocol string) (vips []netip.Addr) {
 	var best destination
 	var bestName string
 	for i, r := range s.routes {
-		if r.deleted || r.barred || !(s.pods[pod].routes[i] || r.team == s.pods[pod].team) {
+		if !s.selects(i, pod) {
 			continue
 		}
 		name := routeName(i, r.renamed && !r.doubled) // the earlier name wins

@@ -75,6 +75,8 @@ type call struct {
 	habit  habit
 	began  time.Time
 	hangUp context.CancelFunc
+	// routes are those that may have given the call its VIP. Only the judge of edits uses them.
+	routes [editedRoutes]bool
 
 	mu   sync.Mutex
 	seen callState

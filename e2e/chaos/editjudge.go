@@ -67,6 +67,42 @@ func noneHangs(calls []*call, since time.Time) error {
 	return firstOf(errs)
 }
 
+// deselected returns the calls that must lose their VIP, because none of the routes that may have given it selects their pod in
+// the last setup.
+func (r *editsRun) deselected(calls []*call, setups []Setup) (doomed []*call) {
+	for _, c := range calls {
+		sources := c.state().sources
+		if len(sources) == 0 || !r.vipOf(sources[0]).IsValid() {
+			continue
+		}
+		selected := false
+		for i := range c.routes {
+			for _, s := range setups {
+				route := s.routes[i]
+				hasVIP := slices.Contains(r.site.inFamilies(route.vips...), sources[0])
+				hasAddr := slices.ContainsFunc(route.destinations, func(d destination) bool { return d.cidr.Contains(c.to) })
+				c.routes[i] = c.routes[i] || (s.selects(i, c.pod) && hasVIP && hasAddr)
+			}
+			selected = selected || (c.routes[i] && r.setup.selects(i, c.pod))
+		}
+		if !selected {
+			doomed = append(doomed, c)
+		}
+	}
+	return doomed
+}
+
+// noneKeepsItsVIP returns an error for each call that has had neither an error nor another source.
+func noneKeepsItsVIP(calls []*call) error {
+	var errs []error
+	for _, c := range calls {
+		if s := c.state(); s.err == nil && len(s.sources) == 1 {
+			errs = append(errs, fmt.Errorf("%s keeps the source %s, although its pod is no longer selected", c, s.sources[0]))
+		}
+	}
+	return firstOf(errs)
+}
+
 // judge returns an error if a call had a source that none of the setups gives it. If they all give it the same one, the
 // call must not have been disturbed either.
 func (r *editsRun) judge(c *call, setups []Setup, mayPause time.Duration) error {

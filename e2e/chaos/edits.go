@@ -25,6 +25,8 @@ import (
 const (
 	// editEndsWithin is the manual's limit for a connection to work or to get an error, once all programs have an edit.
 	editEndsWithin = 20 * time.Second
+	// deselectionGrace is how long the manual lets a pod keep its connections when it is no longer selected.
+	deselectionGrace = 20 * time.Second
 	// noticeablePause is what a few lost packets in a row cost a connection.
 	noticeablePause = 3 * time.Second
 	// keptChapters is for how many chapters a connection stays open.
@@ -301,7 +303,8 @@ func (r *editsRun) live(ctx context.Context, c Chapter) error {
 	err = r.within(ctx, delivered, func() error {
 		return errors.Join(noneHangs(slices.Concat(r.kept...), woken), noneHangs(connects, began))
 	})
-	errs := []error{err}
+	doomed := r.deselected(slices.Concat(r.kept...), setups)
+	errs := []error{err, r.within(ctx, delivered.Add(deselectionGrace), func() error { return noneKeepsItsVIP(doomed) })}
 	mayPause := noticeablePause + r.witness.Within(began, time.Now())
 	for _, call := range older { // their pauses may belong to earlier edits
 		errs = append(errs, r.judge(call, setups, time.Since(call.began)))

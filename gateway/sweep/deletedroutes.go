@@ -45,8 +45,8 @@ type remappedEntry struct {
 // saveRemapped saves an entry whose route was deleted, if the connection is open and SNAT had changed its source port.
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort // a callback is an inbound connection
-	// The entry is not worth saving if its pod has gone or been replaced since the last sweep (OwnershipEnded).
-	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.Owners.OwnershipEnded(s.change.Former, e.Pod()) {
+	// The entry is not worth saving if its pod has gone or been replaced since the last sweep (podGone).
+	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.podGone(e.Pod()) {
 		s.remapped = append(s.remapped, remappedEntry{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
 }

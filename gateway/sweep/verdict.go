@@ -3,6 +3,7 @@ package sweep
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
@@ -20,6 +21,7 @@ type verdict string
 const (
 	keep     verdict = "keep"
 	renumber verdict = "renumber" // the entry gets its route's new ID, or the ID of another route that now admits it
+	deselect verdict = "deselect" // it stays, and a grace begins, because its route does not select its pod
 	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its inbound caller is no longer allowed
 	restart  verdict = "restart"  // it is deleted, so that the rules judge the connection's next packet as a new one
 	orphan   verdict = "orphan"   // it is deleted because its route is, but it is remembered in case the route returns
@@ -41,25 +43,30 @@ type Change struct {
 	// Abandoned is the ct mark of entries that the sweep must delete. The gateway's rules put it on the old entry of a UDP flow
 	// that its node now sends to another VIP. It is nil if no entry has got the mark since the last sweep.
 	Abandoned *netfilter.Masked
+	// Replaced has the addresses that another pod had in the earlier process's saved view. Only the first sweep has it.
+	Replaced map[netip.Addr]bool
+
+	Deselected cluster.Deselections // the pods that a route has stopped selecting
+	Search     bool                 // the sweep looks for the connections of such pods that Deselected lacks
+	Now        time.Time
+}
+
+// podGone reports whether the pod that had the address at the last sweep, or under the earlier process, has lost it.
+func (c *Change) podGone(addr netip.Addr) bool {
+	return c.Owners.OwnershipEnded(c.Former, addr) || c.Replaced[addr]
 }
 
 // concernsAllPods reports whether the change can end connections of any pod, and not only those of the pods that have changed.
 func (c *Change) concernsAllPods() bool {
-	return c.Former == nil || c.MayRevoke || c.Abandoned != nil || len(c.ChangedIDs)+len(c.Readdressed) > 0 ||
+	return c.Former == nil || c.Search || c.MayRevoke || c.Abandoned != nil || len(c.ChangedIDs)+len(c.Readdressed) > 0 ||
 		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
 }
 
 // verdictFunc returns a pure function that gives an entry its verdict and its route's ID. In a cloud, the kernel may SNAT to a
 // private address that the cloud maps to the VIP. The caller must first replace that address in the entry with the VIP.
 func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
-	// names has the routes' names by ID, for the check of permissions. If no permission can have been revoked, names stays empty,
-	// and that check is skipped.
-	names := map[uint16]string{}
-	if c.MayRevoke || c.Former == nil {
-		for _, r := range c.After.Routes {
-			names[r.ID] = r.Name
-		}
-	}
+	names := c.routeNames()
+	mayRevoke := c.MayRevoke || c.Former == nil
 	return func(e *conntrack.Entry) (verdict, uint16) {
 		// Find the present ID of the entry's route. If that route is deleted, or revoked, Successor looks for another route that
 		// allows the connection.
@@ -67,10 +74,18 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 		if !hasRoute {
 			route, hasRoute = c.After.Successor(connectionOf(e))
 		}
-		// revoked means that the entry is outbound, and that its route now excludes the pod's namespace.
-		revoked := hasRoute && len(names) > 0 && !e.Callback() && c.Permissions.Excludes(names[route], c.Owners[e.Pod()])
-		if revoked {
-			route, hasRoute = c.After.Successor(connectionOf(e))
+		name, exists := names[route]
+		outbound := hasRoute && exists && !e.Callback()
+		// revoked means that the entry's route now excludes the pod's namespace, or has not selected the pod for the whole grace.
+		deselected := outbound && c.Deselected.Has(e.Pod(), name)
+		excluded := outbound && mayRevoke && c.Permissions.Excludes(name, c.Owners[e.Pod()])
+		revoked := excluded || (deselected && !c.Deselected.InGrace(e.Pod(), name, c.Now))
+		if revoked || deselected {
+			if successor, allowed := c.After.Successor(connectionOf(e)); allowed {
+				route = successor
+			} else if revoked {
+				hasRoute = false
+			}
 		}
 		switch {
 		case e.Zone != c.Zone: // not the gateway's entry
@@ -78,13 +93,24 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return restart, route
 		case !hasRoute:
 			return orphan, route
-		case c.Owners.OwnershipEnded(c.Former, e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
+		case c.podGone(e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
+		case c.Search && outbound && !c.After.Selects(name, e.Pod()) && c.Owners[e.Pod()] != cluster.Owner{}:
+			return deselect, route
 		}
 		return keep, route
 	}
+}
+
+// routeNames returns the names of the present routes, by ID.
+func (c *Change) routeNames() map[uint16]string {
+	names := make(map[uint16]string, len(c.After.Routes))
+	for i := range c.After.Routes {
+		names[c.After.Routes[i].ID] = c.After.Routes[i].Name
+	}
+	return names
 }
 
 func (c *Change) abandoned(e *conntrack.Entry) bool {

@@ -24,10 +24,12 @@ const (
 // agent has seen the route disappear, so it is the one to end the connections.
 type History struct {
 	routes map[string]*routeHistory // of the routes that this node's pods have had
-	// routesOfPod are the routes that each pod address has had. Former routes count too, because a connection stays open when its
-	// route stops selecting the pod.
+	// routesOfPod are the routes that each pod address has had. Former routes count too, because a connection stays open for a
+	// while when its route stops selecting the pod.
 	routesOfPod map[netip.Addr][]string
-	now         time.Time // of the last plan
+	deselected  cluster.Deselections // the pods that one of these routes has stopped selecting
+	plan        cluster.Plan         // the last one
+	now         time.Time            // of the last plan
 }
 
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
@@ -53,6 +55,7 @@ func (d *History) RecordPlan(plan cluster.Plan, now time.Time) (graceBegun bool)
 	if d.routesOfPod == nil {
 		d.routesOfPod = map[netip.Addr][]string{}
 		d.routes = map[string]*routeHistory{}
+		d.deselected = cluster.Deselections{}
 	}
 	d.now = now
 	for _, pod := range plan.Pods {
@@ -92,6 +95,32 @@ func (d *History) RecordPlan(plan cluster.Plan, now time.Time) (graceBegun bool)
 		}
 	}
 	return graceBegun
+}
+
+// RecordDeselections must follow each RecordPlan. It reports whether a cluster.DeselectionGrace has begun, because a route has
+// stopped selecting a pod.
+func (d *History) RecordDeselections(plan cluster.Plan) (graceBegun bool) {
+	graceBegun = d.deselected.Follow(d.plan, plan, d.now.Add(cluster.DeselectionGrace))
+	d.plan = plan
+	return graceBegun
+}
+
+// DuePods returns the pods whose cluster.DeselectionGrace is over.
+func (d *History) DuePods() []netip.Addr { return d.deselected.Due(d.now) }
+
+// lostSelection reports whether the connection has candidate routes (see routeCandidates), and none of them has selected the pod
+// for the whole cluster.DeselectionGrace. It is false if one was deleted, because other rules apply then.
+func (d *History) lostSelection(e *conntrack.Entry, vip netip.Addr) (lost bool) {
+	pod := e.Original.Src
+	for _, name := range d.routesOfPod[pod] {
+		if h := d.routes[name]; h.mayHaveAllowed(e, vip) {
+			if !h.deleted.IsZero() || d.plan.Selects(name, pod) || d.deselected.InGrace(pod, name, d.now) {
+				return false
+			}
+			lost = true
+		}
+	}
+	return lost
 }
 
 // Due reports whether connections must be checked now. That is so if a pod has had a route whose DeletionGrace is over.
@@ -149,6 +178,7 @@ func (d *History) ForgetPod(addr netip.Addr) { delete(d.routesOfPod, addr) }
 
 // ForgetExpired forgets the deletions whose grace is over. If such a route is still missing, it forgets the route too.
 func (d *History) ForgetExpired() {
+	d.deselected.ForgetDue(d.now)
 	for addr, names := range d.routesOfPod {
 		d.routesOfPod[addr] = slices.DeleteFunc(names, d.isGone)
 	}

@@ -45,6 +45,8 @@ type Change struct {
 	// Owners maps each pod address of the node to its pod. FormerOwners has the pods that have lost an address, and is nil in
 	// the first sweep.
 	Owners, FormerOwners cluster.Owners
+	// Replaced has the addresses that another pod had in the previous agent's saved view. Only the first sweep has it.
+	Replaced map[netip.Addr]bool
 	// PolicyRoutes has the node's policy routing for each VIP, by the VIP's mark. That includes the VIPs that no EgressRoute has
 	// any more, but that still have connections.
 	PolicyRoutes map[uint32]tunnel.PolicyRoute
@@ -70,7 +72,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 	// missing only for a moment so far (mayReturn). All flags are false if the pod has lost no route.
 	from := c.Routes.candidatesFor(e, policyRoute.VIP)
 	switch {
-	case c.PodGone(e):
+	case c.PodGone(e), c.inherited(e, policyRoute.VIP):
 		return Delete
 	case mark == c.ResetMark:
 		return Keep
@@ -78,7 +80,7 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 		return resetOrDelete(e)
 	case !hasPolicyRoute, policyRoute.Gone && !isTCP(e): // Gone: no gateway has the VIP; nftables resets its TCP connections
 		return Delete
-	case outbound && c.revoked(e, policyRoute.VIP):
+	case outbound && (c.revoked(e, policyRoute.VIP) || c.Routes.lostSelection(e, policyRoute.VIP)):
 		return resetOrDelete(e)
 	case !outbound, from.mayReturn: // an inbound connection, or its route is missing and may return in a moment
 		return Keep
@@ -183,6 +185,17 @@ func (c *Change) PodGone(e *conntrack.Entry) bool {
 		return from && to
 	}
 	return from || to
+}
+
+// inherited reports whether a connection through the VIP may be that of a pod which lost its address while the agent was down.
+//
+// The new pod may have opened it instead, if the old rules have steered that pod too. So an open TCP connection stays if the plan
+// gives the new pod that VIP, or if it is inbound: the gateways delete the former pod's entry, without which it gets no packet.
+func (c *Change) inherited(e *conntrack.Entry, vip netip.Addr) bool {
+	if c.Replaced[e.Reply.Src] {
+		return !e.Open()
+	}
+	return c.Replaced[e.Original.Src] && (!e.Open() || !slices.Contains(steeringOf(c.After, e).pool, vip))
 }
 
 // AffectedPods returns the addresses of the pods whose new connections the change may send to another VIP, or to none.

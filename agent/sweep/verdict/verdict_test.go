@@ -70,7 +70,7 @@ func ownersOf(addrs ...netip.Addr) cluster.Owners {
 }
 
 // changeOf returns the last change of a sequence of views. They follow each other at once, and "wait" lets the grace pass.
-// So do two of "pause". The agent loses its history at "restart".
+// So do two of "pause". "long" is half of a deselection's grace. The agent loses its history at "restart".
 func changeOf(views string) *Change {
 	c := &Change{
 		Owners: ownersOf(web, db), FormerOwners: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
@@ -85,6 +85,8 @@ func changeOf(views string) *Change {
 			now = now.Add(DeletionGrace)
 		case "restart":
 			c.Routes = &History{}
+		case "long":
+			now = now.Add(cluster.DeselectionGrace / 2)
 		case "pause":
 			now = now.Add(DeletionGrace / 2)
 		default:
@@ -92,6 +94,7 @@ func changeOf(views string) *Change {
 		}
 		c.Routes.ForgetExpired()
 		c.Routes.RecordPlan(c.After, now)
+		c.Routes.RecordDeselections(c.After)
 	}
 	return c
 }
@@ -111,6 +114,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		c.FormerOwners = ownersOf(web)
 		c.Owners = ownersOf(db)
 	}
+	replaced := func(c *Change) { c.Replaced = map[netip.Addr]bool{web: true} }
 	type fates struct{ tcp, connect, udp, unansweredUDP Verdict }
 	untouched := fates{Keep, Keep, Keep, Keep}
 	for _, row := range []struct {
@@ -137,6 +141,17 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		{"the destination is removed", oldMark, "pay:old > pay:old:elsewhere", nil, fates{Keep, Reset, Keep, Delete}},
 		{"the port is removed", oldMark, "pay:old > pay:old:port22", nil, fates{Keep, Reset, Keep, Delete}},
 		{"the pod is no longer selected", oldMark, "pay:old > pay:old:unselected", nil, fates{Keep, Reset, Keep, Delete}},
+
+		{"its grace is over", oldMark, "pay:old > pay:old:unselected > long > long", nil, fates{Reset, Reset, Delete, Delete}},
+		{"the pod has moved to another VIP", oldMark, "pay:old > pay:old:unselected b:new > long > long", nil, fates{Reset, Reset, Delete, Delete}},
+		{"the pod has moved to a route with the VIP", oldMark, "pay:old > pay:old:unselected b:old > long > long", nil, untouched},
+		{"the pod is selected again", oldMark, "pay:old > pay:old:unselected > long > pay:old > long", nil, untouched},
+		{
+			"the pod has left its second route later", oldMark,
+			"pay:old b:old > pay:old:unselected b:old > long > pay:old:unselected b:old:unselected > long", nil, fates{Keep, Reset, Keep, Delete},
+		},
+		{"another pod had the address before the restart", oldMark, "pay:new", replaced, fates{Delete, Delete, Delete, Delete}},
+		{"another pod had the address and the VIP", oldMark, "pay:old", replaced, fates{Keep, Delete, Delete, Delete}},
 
 		{"the route has just been deleted", oldMark, "pay:old > ", nil, untouched},
 		{"the route is renamed", oldMark, "pay:old > b:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
@@ -183,7 +198,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 				t.Errorf("%s: %+v, want %+v, for %s", row.edit, got, row.want, dialled)
 			}
 		}
-		if row.want != untouched && row.also == nil && !c.Routes.Due() && !slices.Contains(c.AffectedPods(), web) {
+		if row.want != untouched && row.also == nil && !c.Routes.Due() && !slices.Contains(append(c.AffectedPods(), c.Routes.DuePods()...), web) {
 			t.Errorf("%s: a sweep would not read the pod's entries", row.edit)
 		}
 	}
