@@ -51,7 +51,7 @@ func TestBlockShowsInTheTools(t *testing.T) {
 
 	own := w.lastOfBlock(theVIP)
 	w.must(w.Manifests.WriteRoute("payments", poolSpec([]netip.Addr{own.Prev()}, "audit: true\n")))
-	w.seenEventually(selected(2), partner, own.Prev())
+	w.seenEventually(selected(2), partner, own.Prev(), own)
 	const certainlyNone = "No such connection is recorded" // the log names a holder of the block at that time
 	w.prints("audit --at $(date -u +%FT%T.%NZ) "+log+" --vip "+own.String(), certainlyNone)
 	s, err := w.StartStream(selected(2), partner, pace)
@@ -88,14 +88,16 @@ func TestBlockRouteChangesItsAddress(t *testing.T) {
 		return err
 	})
 	defer oneWay.Close()
-	for _, addr := range []netip.Addr{w.lastOfBlock(theVIP), theVIP, lab.Block.Addr(), lab.Nth(lab.Block, 256)} {
+	former := w.lastOfBlock(theVIP)
+	for _, addr := range []netip.Addr{former, theVIP, lab.Block.Addr(), lab.Nth(lab.Block, 256)} {
 		w.payAs(addr, lab.Twin(addr))
 		for to, as := range map[netip.Addr]netip.Addr{partner: addr, partner6: lab.Twin(addr)} {
-			w.seenEventually(selected(3), to, as)
+			w.seenEventually(selected(3), to, as, former, lab.Twin(former))
 			s, err := w.StartListening(selected(3), to)
 			w.must(err)
 			streams = append(streams, s)
 		}
+		former = addr
 		arrived := w.countAt(lab.PartnerHost, fmt.Sprintf("ip saddr %s udp dport %d", addr, lab.DiscardPort))
 		w.await(func() error {
 			if _, err := oneWay.Write([]byte("log")); err != nil || arrived() == 0 {
@@ -140,7 +142,7 @@ func TestBlockHasFairSharesForEachAddress(t *testing.T) {
 	_, err := w.AddPod(lab.PodSpec{Namespace: "batch", Name: "apart", Node: 2, Annotations: map[string]string{lab.RoutesAnnotation: "apart"}})
 	w.must(err)
 	w.payAs(shared)
-	w.seenEventually(batch(2), partner, shared)
+	w.seenEventually(batch(2), partner, shared, theVIP)
 	w.seenEventually("apart", partner, shared.Next())
 	to := netip.AddrPortFrom(partner, lab.UDPPort)
 	w.leakPorts("udp", to, 1)

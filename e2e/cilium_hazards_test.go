@@ -83,7 +83,7 @@ func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`{vips: [%s, "%s"], namespaceSelector: {}, podSelector: {}, destinations: [{cidr: %s/32}, {cidr: "%s/128"}]}`,
 			theVIP, theVIP6, lab.PublicAddr, lab.Twin(lab.PublicAddr))))
 		for i, f := range families {
-			w.seenEventually(selected(2), f.public, f.vip)
+			w.seenEventually(selected(2), f.public, f.vip, f.node(2))
 			_, err := older[i].Write([]byte{1})
 			w.must(err)
 			_, err = older[i].Read(make([]byte, 1))

@@ -254,7 +254,7 @@ var ailments = []ailment{
 	},
 	{
 		name:    "the VIP is a Service's, too",
-		fault:   sh("n1", "ip link add kube-ipvs0 type bridge; ip addr add 192.0.2.10/32 dev kube-ipvs0"),
+		fault:   withRival(sh("n1", "ip link add kube-ipvs0 type bridge; ip addr add 192.0.2.10/32 dev kube-ipvs0")),
 		repair:  sh("n1", "ip link del kube-ipvs0"),
 		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Error, Object: cluster.ObjectOf("interface kube-ipvs0"), Found: "kube-proxy has 192.0.2.10 as an address of a Service"},
 	},
@@ -350,7 +350,7 @@ var ailments = []ailment{
 	},
 	{
 		name:  "a VIP that was left on a node", // by keepalived or netplan: that node's pods are cut off
-		fault: sh("n2", "ip addr add 192.0.2.10/24 dev eth0"), repair: sh("n2", "ip addr del 192.0.2.10/24 dev eth0"),
+		fault: withRival(sh("n2", "ip addr add 192.0.2.10/24 dev eth0")), repair: sh("n2", "ip addr del 192.0.2.10/24 dev eth0"),
 		status: []string{"interface eth0", "192.0.2.10", "ip addr del 192.0.2.10/24 dev eth0"}, at: map[lab.Role]int{lab.Agent: sickNode},
 		finding: problem(doctor.Error, "interface eth0", "has the VIP"),
 		step:    "tunnel", found: "interface eth0 has the VIP", cut: true,
@@ -381,6 +381,14 @@ func (w *tracer) suffers() error {
 		}
 	}
 	return nil
+}
+
+// withRival declares that a fault gives the VIP to a second node.
+func withRival(fault func(*tracer) error) func(*tracer) error {
+	return func(w *tracer) error {
+		w.ExpectRivals()
+		return fault(w)
+	}
 }
 
 func wrongIsNamed(t *testing.T, ailments []ailment) {

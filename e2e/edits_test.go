@@ -141,6 +141,7 @@ func TestAWaitingConnectionOutlastsAnAbsenceThatOnlyTheGatewaySees(t *testing.T)
 	w.await(w.ready(lab.Gateway, 1))
 	_, err = w.StartAgent(2, "--source", "dir:"+agents)
 	w.must(err)
+	w.await(w.ready(lab.Agent, 2))
 	for _, f := range families {
 		w.seenEventually(selected(2), f.partner, f.vip)
 	}
@@ -173,6 +174,7 @@ func TestAWaitingConnectionOutlastsAnAbsenceAndAMove(t *testing.T) {
 	}
 	_, err := w.StartAgent(2)
 	w.must(err)
+	w.await(w.ready(lab.Agent, 2))
 	moveTo := func(j int) {
 		w.await(func() (err error) {
 			if holder := w.holder(); holder != j {
@@ -351,8 +353,8 @@ func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) 
 	}
 	w.must(w.Annotate(selected(2), ""))
 	routeTo(partner)
-	w.seenEventually(selected(1), partner, theVIP)
-	w.seenEventually(selected(2), lab.PublicAddr, lab.OutsideAddr(2))
+	w.seenEventually(selected(1), partner, theVIP, w.NodeIP(1))
+	w.seenEventually(selected(2), lab.PublicAddr, lab.OutsideAddr(2), theVIP)
 	forget := func(c net.Conn) {
 		from := netip.MustParseAddrPort(c.LocalAddr().String())
 		w.sh("n1", "conntrack -D --zone %d -p %s -s %s --sport %d", gatewayZone, c.LocalAddr().Network(), from.Addr(), from.Port())

@@ -228,7 +228,7 @@ func TestADeletedPodsConnectionsEndEverywhere(t *testing.T) {
 	w.must(w.Manifests.WriteRoute("kyc", strings.ReplaceAll(payments, "203.0.113.5/32", lab.PublicAddr.String()+"/32")))
 	w.must(w.Annotate(selected(2), "payments,kyc"))
 	w.seenEventually(selected(1), partner, theVIP)
-	w.seenEventually(selected(2), lab.PublicAddr, theVIP)
+	w.seenEventually(selected(2), lab.PublicAddr, theVIP, w.NodeIP(2))
 	for _, to := range []netip.Addr{partner, lab.PublicAddr} {
 		for _, j := range []int{1, 2} {
 			if j == 1 && to != partner {

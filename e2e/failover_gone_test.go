@@ -35,7 +35,7 @@ func TestAVIPThatNoGatewayHasEndsItsConnections(t *testing.T) {
 	}
 	route(otherVIP)
 	for j := 1; j <= 3; j++ {
-		w.seenEventually(selected(j), partner, otherVIP)
+		w.seenEventually(selected(j), partner, otherVIP, theVIP)
 	}
 	for _, s := range streams {
 		w.goesOn(s)

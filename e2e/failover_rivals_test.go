@@ -59,6 +59,7 @@ func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 		tr.echo, tr.connects = append(tr.echo, e), append(tr.connects, c)
 	}
 	w.flowsAgain(tr, time.Now())
+	w.ExpectRivals()
 	_, err := w.Exec("n4", "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
 	w.must(err)
 	struck := time.Now()
@@ -141,6 +142,7 @@ func TestAForeignOwnerIsFoundByWhoClaims(t *testing.T) {
 		})
 	}
 	flows()
+	w.ExpectRivals()
 	_, err = w.Exec("n4", "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
 	w.must(err)
 	w.must(w.gateway(holder).Kill())

@@ -186,11 +186,12 @@ func (w *world) restartGateway(j int) {
 // until then they answer the partner's retransmissions with RSTs from their own address.
 func (w *world) startAfterBoot(j int) {
 	w.t.Helper()
+	hasRules := w.expectLeaksFrom(j)
 	w.restartGateway(j)
 	_, err := w.StartAgent(j)
 	w.must(err)
 	w.await(w.ready(lab.Agent, j))
-	w.must(w.Partner.ForgetRefused())
+	hasRules()
 }
 
 // TestTrafficGoesOnAfter one fault after the other, which all strike one lab.

@@ -135,6 +135,7 @@ namespaceSelector: {}
 destinations: [{cidr: %s/32}, {cidr: "%s/128"}]
 `, theVIP, partner, partner6)))
 	pod := selected(2)
+	applied := w.expectLeaksFrom(2) // until the edit has reached the node
 	w.await(func() error {
 		c, err := w.Dial(pod, netip.AddrPortFrom(partner6, lab.TCPPort), 3*time.Second)
 		if err == nil {
@@ -147,6 +148,7 @@ destinations: [{cidr: %s/32}, {cidr: "%s/128"}]
 		}
 		return nil
 	})
+	applied()
 	w.seenEventually(pod, partner, theVIP)
 	if n := w.dropped(lab.Agent, 2)[steer.NoVIPInFamily].Packets; n == 0 {
 		t.Error("what is shut is not counted")
@@ -200,6 +202,7 @@ func TestANodeThatSteersOneFamilyIsNamed(t *testing.T) {
 		}
 		return nil
 	})
+	w.await(w.ready(lab.Agent, 2))
 	w.seenEventually(selected(2), partner6, theVIP6)
 }
 

@@ -85,7 +85,7 @@ func TestANodeWithoutASelectedPodHasNoMaps(t *testing.T) {
 		return nil
 	})
 	w.must(w.Annotate(selected(2), "payments"))
-	w.seenEventually(selected(2), partner, theVIP)
+	w.seenEventually(selected(2), partner, theVIP, w.NodeIP(2))
 	w.startChatter(w.speaker(selected(2)))
 	w.goesBeside(2)
 }

@@ -62,6 +62,8 @@ func borrow(t *testing.T, kind lab.Options) *world {
 	idle.Unlock()
 	if s == nil {
 		s = erect(t, kind)
+	} else if err := s.Partner.ForgetRefused(); err != nil { // the last test has been judged
+		t.Error(err)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -73,6 +75,7 @@ func borrow(t *testing.T, kind lab.Options) *world {
 		}
 		s.wait(t)
 	})
+	s.CheckInvariants(t)
 	return &world{Lab: s.Lab, t: t}
 }
 

@@ -237,6 +237,7 @@ func TestAHealthPortInUseBarsOnlyItsVIPUntilItIsFree(t *testing.T) {
 	defer other.Close()
 	w.must(w.StartAll())
 	w.says(lab.Gateway, 1, theVIP6.String(), "cannot listen for --health-port")
+	w.await(w.ready(lab.Agent, 2))
 	w.seenEventually(selected(2), partner, theVIP)
 	w.awaitVIP(1, theVIP6, "barred", func(v status.VIP) bool { return !v.Held && strings.Contains(v.WhyIneligible, "--health-port") })
 	other.Close()

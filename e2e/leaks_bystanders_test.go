@@ -115,7 +115,7 @@ func TestBystanderNodeGetsTheChainsForMarksWithItsFirstSelectedPod(t *testing.T)
 	hasChains("without a selected pod", 0)
 
 	w.must(w.Annotate(selected(2), "public"))
-	w.isSteered(selected(2))
+	w.becomesSteered(selected(2))
 	hasChains("with a selected pod", len(families))
 
 	agent, err := w.Program(lab.Agent, 2)

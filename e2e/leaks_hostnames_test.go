@@ -132,7 +132,7 @@ func TestLeaksThroughAListedClusterIPAreRejected(t *testing.T) {
 	w.answers(selected(2), "http://"+netip.AddrPortFrom(inCluster, movingPort).String(), w.NodeIP(2))
 
 	route(fmt.Sprintf("{cidr: %s/32}", lab.PublicAddr))
-	w.seenEventually(selected(2), lab.PublicAddr, theVIP)
+	w.seenEventually(selected(2), lab.PublicAddr, theVIP, w.NodeIP(2))
 	w.connectsAs(selected(2), listed, theVIP)
 }
 

@@ -92,7 +92,7 @@ func TestUDPFromAFixedPortFollowsItsRouteToANewVIP(t *testing.T) {
 		w.must(w.Manifests.WriteService("hooks", "payments", pods[i:i+1], lab.Called{Name: "sip", Protocol: "UDP", Port: callUDPPort, Target: call.server.addr().Port()}))
 		w.must(w.Manifests.WriteRoute("payments", poolSpec(old, callbacks)))
 		w.awaitVIPsOfRoute(old)
-		w.seenEventually(selected(2), f.partner, old[i])
+		w.seenEventually(selected(2), f.partner, old[i], next[i])
 		for range 70 { // enough for the fast path
 			for _, out := range []fixedFlow{kept, paused, logs} {
 				w.passes(out, out.server.addr(), old[i])
@@ -102,7 +102,7 @@ func TestUDPFromAFixedPortFollowsItsRouteToANewVIP(t *testing.T) {
 
 		w.must(w.Manifests.WriteRoute("payments", poolSpec(next, callbacks)))
 		w.awaitVIPsOfRoute(next)
-		w.seenEventually(selected(2), f.partner, next[i])
+		w.seenEventually(selected(2), f.partner, next[i], old[i])
 		forget(2, "-f", family, "--sport", port(paused.client))
 		w.passes(paused, paused.server.addr(), next[i])
 		forget(1, "-f", family, "--sport", port(logs.client))

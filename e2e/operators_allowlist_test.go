@@ -158,7 +158,7 @@ func TestThePartnersFirewallFollowsTheRoutes(t *testing.T) {
 	w.must(first.Kill())
 	w.must(w.Manifests.WriteRoute("kyc", strings.Replace(kyc, "192.0.2.11", "192.0.2.10", 1)))
 	s.hold("192.0.2.10")
-	w.seenEventually(pod, lab.PublicAddr, theVIP)
+	w.seenEventually(pod, lab.PublicAddr, theVIP, second)
 
 	// All of them die, and then the partner loads its firewall anew, and then its host boots.
 	for j := 2; j <= w.Options.Nodes; j++ {

@@ -118,6 +118,7 @@ func TestAPrometheusSeesWhatHappens(t *testing.T) {
 	w.told(killed, successor)
 
 	t.Run("another host claims the VIP", func(t *testing.T) {
+		w.ExpectRivals()
 		_, err := w.Exec("n4", "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
 		w.must(err)
 		w.must(w.Announce(4, theVIP))

@@ -98,23 +98,17 @@ func TestRestartWithoutTheSourceUsesTheSavedView(t *testing.T) {
 		return err
 	})
 	w.must(w.agent(1).Kill())
-	w.must(w.gateway(1).Kill()) // nobody takes away what a gateway has that runs
+	w.must(w.gateway(1).Kill())      // nobody takes away what a gateway has that runs
+	hasRules := w.expectLeaksFrom(1) // without rules, a late packet of the first connection has the node's address
 	w.cleanup(1)
 	w.restartGateway(1)
 	_, err := w.StartAgent(1, "--source", "dir:"+w.Manifests.Dir+"-gone")
 	w.must(err)
 	w.await(w.ready(lab.Agent, 1))
-	// The cleanup left the node without rules, so a late packet of the first connection may have had the node's address.
-	withoutRules, err := w.Partner.Refused()
-	w.must(err)
+	hasRules()
 	w.seenEventually(selected(1), partner, theVIP)
 	if s := w.status(lab.Agent, 1); s.Live {
 		t.Error("the status says that the source answers")
-	}
-	refused, err := w.Partner.Refused()
-	w.must(err)
-	if !slices.Equal(refused, withoutRules) {
-		t.Errorf("packets with a wrong source at the partner: %+v; before the agent was ready: %+v", refused, withoutRules)
 	}
 }
 
@@ -143,6 +137,7 @@ func TestAReusedAddressHasNoRights(t *testing.T) {
 	w.noLeak()
 	// As any unselected pod it leaves as its node, which the partner refuses; until its node
 	// knows that it is one, it is kept back.
+	w.expectLeaksFrom(2)
 	var refused []lab.Refusal
 	w.await(func() error {
 		as, err := w.SeenAs("heir", partner, 400*time.Millisecond)
@@ -174,11 +169,11 @@ destinations:
 	plain, err := w.StartStream(unselected(1), lab.PublicAddr, 5*time.Millisecond)
 	w.must(err)
 	w.must(w.Annotate(unselected(1), "public"))
-	w.seenEventually(unselected(1), lab.PublicAddr, theVIP) // new ones follow
+	w.seenEventually(unselected(1), lab.PublicAddr, theVIP, w.NodeIP(1)) // new ones follow
 	steered, err := w.StartStream(unselected(1), lab.PublicAddr, 5*time.Millisecond)
 	w.must(err)
 	w.must(w.Annotate(unselected(1), ""))
-	w.seenEventually(unselected(1), lab.PublicAddr, w.NodeIP(1))
+	w.seenEventually(unselected(1), lab.PublicAddr, w.NodeIP(1), theVIP)
 	after := time.Now()
 	for _, s := range []*lab.Stream{plain, steered} {
 		w.await(func() error {
@@ -203,6 +198,7 @@ func TestUnansweredFlowsFollowANewRoute(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{GatewayArgs: unhurried})
 	w.holder()
+	w.expectLeaksFrom(3)
 	e, err := w.StartEcho(unselected(3), partner, 5*time.Millisecond)
 	w.must(err)
 	w.await(func() error {
@@ -273,6 +269,7 @@ func TestCleanupEndsConnections(t *testing.T) {
 	w.must(err)
 	w.must(w.gateway(1).Kill())
 	w.must(w.agent(1).Kill())
+	w.expectLeaksFrom(1)
 	w.cleanup(1)
 	var refused []lab.Refusal
 	w.await(func() (err error) {

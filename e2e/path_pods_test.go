@@ -100,6 +100,7 @@ func TestFirstPacketsWaitUntilThePodIsKnown(t *testing.T) {
 	w.young("plain", 2)
 	w.silent("plain")
 	w.noLeak()
+	w.expectLeaksFrom(2)
 	w.must(w.Annotate("plain", ""))
 	w.await(func() error {
 		_, _ = w.SeenAs("plain", partner, 100*time.Millisecond)
@@ -141,7 +142,7 @@ func TestFailClosedFalseLetsFirstPacketsGo(t *testing.T) {
 	w.silent("young") // the other route still does
 	w.noLeak()
 	w.must(w.Annotate("young", "public"))
-	w.seenEventually("young", lab.PublicAddr, theVIP)
+	w.seenEventually("young", lab.PublicAddr, theVIP, w.NodeIP(1))
 }
 
 func TestExclusiveKeepsOthersOut(t *testing.T) {
@@ -150,7 +151,7 @@ func TestExclusiveKeepsOthersOut(t *testing.T) {
 	w.holder()
 	w.must(w.Annotate(selected(1), "payments,public"))
 	w.must(w.Manifests.WriteRoute("public", publicRoute))
-	w.seenEventually(selected(1), lab.PublicAddr, theVIP)
+	w.seenEventually(selected(1), lab.PublicAddr, theVIP, w.NodeIP(1))
 	w.sees(unselected(1), lab.PublicAddr, w.NodeIP(1))
 	w.must(w.Manifests.WriteRoute("public", publicRoute+"exclusive: true\n"))
 	w.await(func() error { // a busy machine may be the reason for a silence
@@ -305,7 +306,7 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 			w.must(w.Manifests.Remove("Pod", "default", selected(2)))
 			w.must(w.Manifests.WriteRoute("public", publicRoute))
 			w.must(w.Annotate(unselected(2), "public"))
-			w.seenEventually(unselected(2), lab.PublicAddr, theVIP) // so everybody has seen that it is gone
+			w.seenEventually(unselected(2), lab.PublicAddr, theVIP, w.NodeIP(2)) // so everybody has seen that it is gone
 			w.goesOn(s)
 			w.sees("heir", partner, theVIP)
 			if successor.UID == old.UID {
@@ -380,7 +381,7 @@ func TestUnsteeredConnectionsEndWithTheirPod(t *testing.T) {
 	w.must(err)
 	w.must(w.Manifests.WriteRoute("public", publicRoute))
 	w.must(w.Annotate(unselected(2), "public"))
-	w.seenEventually(unselected(2), lab.PublicAddr, theVIP)
+	w.seenEventually(unselected(2), lab.PublicAddr, theVIP, w.NodeIP(2))
 	if s.Broken() != nil || tracked() == "" && !w.Options.Cilium.HostRouting() { // there it bypasses conntrack
 		t.Fatalf("the connection ended with the route: %v", s.Broken())
 	}

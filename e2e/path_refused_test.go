@@ -164,7 +164,6 @@ func TestRefusedAndCounted(t *testing.T) {
 		t.Run(r.name, func(t *testing.T) {
 			w := &world{Lab: w.Lab, t: t}
 			w.Partner.Forget()
-			w.must(w.Partner.ForgetRefused())
 			j := r.node(w)
 			before := w.dropped(r.role, j)
 			r.send(w)
@@ -308,6 +307,7 @@ func TestUnselectedPodsAreNotTouchedOnTheirNode(t *testing.T) {
 	w.seenEventually(selected(j), partner, theVIP)
 	w.nft(lab.NodeName(j), fmt.Sprintf(watchRules, w.addrOf(unselected(j)), w.addrOf(selected(j)), lab.EverydayPodMTU-40))
 	w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
+	w.expectLeaksFrom(j)
 	w.silent(unselected(j))
 	w.pings(unselected(j), w.addrOf(unselected(j%3+1)))
 	e, err := w.StartEcho(unselected(j), lab.PublicAddr, 5*time.Millisecond)

@@ -114,7 +114,7 @@ func TestRoutesLookBehindServices(t *testing.T) {
 
 			w.sees(unselected(2), publicService, w.NodeIP(2))
 			w.must(w.Manifests.WriteRoute("payments", everything+"exclusive: true\n"))
-			w.seenEventually(selected(2), lab.PublicAddr, theVIP)
+			w.seenEventually(selected(2), lab.PublicAddr, theVIP, w.NodeIP(2))
 			w.sees(selected(2), publicService, theVIP)
 			w.awaitSilent(unselected(2), publicService)
 			w.young("young", 2) // its first packets wait, but for those to the cluster's own

@@ -55,11 +55,11 @@ func TestPartnerSeesSelectedPodsAsTheVIP(t *testing.T) {
 				w.http(selected(j))
 				w.pings(selected(j), partner)
 			}
-			w.must(w.Partner.ForgetRefused()) // whatever came before everything was ready
 			tr := w.startTraffic(1, 2, 3)
 			w.stop(tr)
 			w.noLeak()
 			for j := 1; j <= w.Options.Nodes; j++ {
+				w.expectLeaksFrom(j)
 				if _, err := w.SeenAs(unselected(j), partner, 300e6); err == nil {
 					t.Errorf("the partner admitted %s", unselected(j))
 				}

@@ -134,7 +134,7 @@ func TestASpareVIPLeavesANeighbourItsAddress(t *testing.T) {
 	w.payAs(w.spares...)
 	w.areAnnounced(left...)
 	for i, f := range families {
-		w.seenEventually(selected(1), f.partner, w.spares[i])
+		w.seenEventually(selected(1), f.partner, w.spares[i], f.vip)
 	}
 }
 

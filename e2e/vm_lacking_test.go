@@ -33,7 +33,8 @@ func TestVMLacksNFTables(t *testing.T) {
 		t.Fatal("this test needs `vm --without NF_TABLES`")
 	}
 	dir := t.TempDir()
-	if err := os.Symlink("/bin/true", filepath.Join(dir, "nft")); err != nil {
+	noRefusals := strings.Repeat(`{"set": {"table": "lab", "name": "wrong"}}, `, 2*len(families))
+	if err := os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho '{\"nftables\": ["+noRefusals+"{}]}'"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))

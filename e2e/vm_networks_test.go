@@ -214,7 +214,7 @@ func TestVMNetworkIPVS(t *testing.T) {
 	tr.survives()
 	tr.step("Services beside a route to everywhere", func(tr *tour) {
 		tr.must(tr.Manifests.WriteRoute("payments", strings.Replace(payments, partner.String()+"/32", "0.0.0.0/0", 1)))
-		tr.seenEventually(selected(1), lab.PublicAddr, theVIP)
+		tr.seenEventually(selected(1), lab.PublicAddr, theVIP, tr.NodeIP(1))
 		tr.sees(selected(1), toPod, tr.addrOf(selected(1)))
 		if as, err := tr.SeenAs(selected(1), toPublic, time.Second); err == nil {
 			tr.t.Errorf("the pod has reached the partner through IPVS as %s", as)

@@ -44,6 +44,7 @@ func TestPackagesFromInstallationToRemoval(t *testing.T) {
 func lifeOfAPackage(t *testing.T, tool packageTool) {
 	current.dir(t)
 	l := lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), PodsPerNode: 1, Everyday: true})
+	l.CheckInvariants(t)
 	must(t, l.Manifests.WriteRoute("payments", "{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.5/32}]}"))
 	var machines []machine
 	var before []lab.HostState
@@ -121,11 +122,10 @@ func lifeOfAPackage(t *testing.T, tool packageTool) {
 		wantText(t, "status", m.run("sallyport status; sallyport status --http "+lab.AgentHTTP+" --output json"), "version "+current.version+",", `"`+current.version+`"`)
 	}
 	goOn()
-	if refused, err := l.Partner.Refused(); err != nil || len(refused) > 0 {
-		t.Errorf("packets with another source than the VIP: %v, %v", refused, err)
-	}
+	must(t, l.Leaked())
 
 	t.Log("remove")
+	l.ExpectLeaks(l.FromNodes(1, 2, 3)) // the last packets of the streams
 	for _, s := range streams {
 		s.Stop()
 	}

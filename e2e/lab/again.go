@@ -16,6 +16,7 @@ type Beginning struct {
 	annotations map[string]map[string]string
 	hosts       map[string]int
 	programs    map[programKey][]string
+	selection   selection
 }
 
 // Beginning of a lab whose programs run.
@@ -27,6 +28,7 @@ func (l *Lab) Beginning() (*Beginning, error) {
 	for _, p := range l.Pods() {
 		b.annotations[p.Name] = maps.Clone(p.Annotations)
 	}
+	b.selection.become(&l.Manifests.selection)
 	var err error
 	b.manifests, err = l.Manifests.all()
 	return b, err
@@ -56,9 +58,9 @@ func (l *Lab) running() (all []*Program) {
 
 // Again ends what a test began, pods and programs included, heals what it cut, and gives back the manifests and
 // the programs that ran. It says false of a lab that has lost a host. What else the test changed on hosts is not
-// looked at.
+// looked at. The partner keeps its refusals, because the lab takes a moment to settle.
 func (l *Lab) Again(b *Beginning) (bool, error) {
-	errs := []error{l.hangUp()}
+	errs := []error{l.recorder.takeAll(), l.hangUp()}
 	now := l.namespaces()
 	for short := range now {
 		if _, was := b.hosts[short]; was {
@@ -81,8 +83,9 @@ func (l *Lab) Again(b *Beginning) (bool, error) {
 	}
 	l.mu.Unlock()
 	errs = append(errs, l.Manifests.become(b.manifests), l.runAgain(b.programs))
+	l.Manifests.selection.become(&b.selection)
 	l.Partner.Forget()
-	errs = append(errs, l.Partner.ForgetRefused(), l.saveChange())
+	errs = append(errs, l.saveChange())
 	return true, errors.Join(errs...)
 }
 

@@ -75,11 +75,15 @@ type ARPWatch struct {
 // WatchARP begins to watch the lab's VIPs, asking for each every so often; 0 only
 // listens.
 func (l *Lab) WatchARP(every time.Duration) (*ARPWatch, error) {
+	return l.watchARP(l.Options.VIPs, every)
+}
+
+func (l *Lab) watchARP(vips []netip.Addr, every time.Duration) (*ARPWatch, error) {
 	m, err := l.machine(Router)
 	if err != nil {
 		return nil, err
 	}
-	w := &ARPWatch{vips: l.Options.VIPs, settle: min(Settle, l.timing().Span()), quit: make(chan struct{}), nodes: map[string]int{}}
+	w := &ARPWatch{vips: vips, settle: min(Settle, l.timing().Span()), quit: make(chan struct{}), nodes: map[string]int{}}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		w.nodes[NodeMAC(j).String()], w.nodes[SpareMAC(j).String()] = j, j
 	}
@@ -99,7 +103,7 @@ func (l *Lab) WatchARP(every time.Duration) (*ARPWatch, error) {
 		}
 	}
 	if every > 0 {
-		w.wg.Go(func() { _ = pace(every, w.quit, w.ask) })
+		w.wg.Go(func() { _ = pace(every, w.quit, func(int) { w.ask(vips) }) })
 	}
 	l.onClose(func() error { w.Stop(); return nil })
 	return w, nil
@@ -126,8 +130,8 @@ func (w *ARPWatch) Stop() {
 	})
 }
 
-func (w *ARPWatch) ask(int) {
-	for _, vip := range w.vips {
+func (w *ARPWatch) ask(vips []netip.Addr) {
+	for _, vip := range vips {
 		w.mu.Lock()
 		w.last++
 		number := w.last

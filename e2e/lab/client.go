@@ -30,9 +30,13 @@ type client struct {
 	rest     sync.WaitGroup // what listens for answers
 	stopOnce sync.Once
 	hangUp   func() // ends the listening
+
+	sighted func(source netip.Addr)
 }
 
-func newClient() *client { return &client{quit: make(chan struct{}), hangUp: func() {}} }
+func newClient(sighted func(source netip.Addr)) *client {
+	return &client{quit: make(chan struct{}), hangUp: func() {}, sighted: sighted}
+}
 
 // run calls send in the pod's namespace, every so often by an absolute schedule:
 // what comes late does not move what follows. Sockets that send opens are the pod's.
@@ -165,6 +169,7 @@ func (c *client) answer(n int, at time.Time, source netip.AddrPort, err error) {
 	}
 	e.Answered, e.Source, e.Err = at, source, err
 	if !at.IsZero() {
+		c.sighted(source.Addr())
 		c.heard, c.slowest = at, max(c.slowest, at.Sub(e.Sent))
 	}
 }

@@ -26,7 +26,7 @@ func TestAStoppedClientWaitsForWhatMayStillCome(t *testing.T) {
 		{"one is slower than any", []time.Duration{400 * ms, 0}, 500 * ms, 800 * ms, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			begun, cl := time.Now(), newClient()
+			begun, cl := time.Now(), newClient(unsighted)
 			for _, after := range c.answered {
 				switch n := cl.ask(Exchange{Sent: begun}); after {
 				case 0:

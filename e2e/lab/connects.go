@@ -35,7 +35,7 @@ func (l *Lab) StartConnectsTo(pod string, to netip.AddrPort, every time.Duration
 	if err != nil {
 		return nil, err
 	}
-	c := &Connects{client: newClient(), target: to}
+	c := &Connects{client: newClient(l.sighter(pod, to.Addr())), target: to}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.hangUp = c.cancel
 	if err := c.run(l, p, every, c.connect); err != nil {

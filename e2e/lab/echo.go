@@ -28,7 +28,7 @@ func (l *Lab) StartEchoFrom(pod string, port int, to netip.Addr, every time.Dura
 	if err != nil {
 		return nil, err
 	}
-	e := &Echo{client: newClient(), six: to.Is6()}
+	e := &Echo{client: newClient(l.sighter(pod, to)), six: to.Is6()}
 	err = p.ns.Do(func() error {
 		e.conn, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, UDPPort+l.shift)))
 		return err

@@ -30,7 +30,7 @@ func TestWhatIsMissingIsNamed(t *testing.T) {
 }
 
 func TestAReportSinceAMoment(t *testing.T) {
-	c, begin := newClient(), time.Now()
+	c, begin := newClient(unsighted), time.Now()
 	for i := range 5 {
 		c.ask(Exchange{Sent: begin.Add(time.Duration(i) * time.Second)})
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -35,6 +36,10 @@ type Lab struct {
 	// leaveCgroup takes this process out of the lab's control group; nil: it is not in it.
 	leaveCgroup func() error
 	shift       uint16 // of the partner's ports, see ServeBeside
+
+	invariants atomic.Pointer[invariants] // nil while no test is judged
+	dropping   sync.RWMutex               // keeps the machines open for the rivalWatch and the recorder
+	recorder   *recorder
 }
 
 // machine is a namespace that plays a host, and a netlink socket in it.
@@ -89,6 +94,7 @@ func Up(o Options) (_ *Lab, err error) {
 	if l.Partner, err = l.startPartner(); err != nil {
 		return nil, err
 	}
+	l.recorder = l.startRecorder()
 	return l, errors.Join(l.deliverBlocks(), l.addSecondRouter(), l.save())
 }
 
@@ -101,7 +107,7 @@ func newLab(o Options) *Lab {
 }
 
 // Test gives the test a lab that ends with it, and shows the programs' logs when
-// the test fails. It skips, saying so, when not root.
+// the test fails. It skips, saying so, when not root. With Options.Binary, it calls CheckInvariants.
 func Test(t testing.TB, o Options) *Lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -119,12 +125,16 @@ func Test(t testing.TB, o Options) *Lab {
 			t.Errorf("remove the lab: %v", err)
 		}
 	})
+	if o.Binary != "" {
+		l.CheckInvariants(t)
+	}
 	return l
 }
 
 // Close ends every program and client and removes the lab without a trace.
 func (l *Lab) Close() error {
-	errs := []error{l.hangUp()}
+	l.recorder.stop()
+	errs := []error{l.recorder.takeAll(), l.hangUp()}
 	if l.guard == nil { // attached: the lab is another process's
 		l.letGo()
 		return errors.Join(errs...)
@@ -229,6 +239,8 @@ func (l *Lab) newMachine(short string, sysctls ...string) (*machine, error) {
 }
 
 func (l *Lab) dropMachine(short string) error {
+	l.dropping.Lock()
+	defer l.dropping.Unlock()
 	l.mu.Lock()
 	m := l.hosts[short]
 	delete(l.hosts, short)

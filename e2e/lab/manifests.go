@@ -36,6 +36,8 @@ type Manifests struct {
 	ipv6Only bool
 	zones    map[string]string // by node
 	labels   sync.Map          // by node, a map[string]string
+
+	selection selection
 }
 
 // both gives an IPv4 address, or a range, and its twin in the order of the cluster.
@@ -115,6 +117,7 @@ func (m *Manifests) WritePod(p PodManifest) error {
 	if p.Phase == "" {
 		p.Phase = "Running"
 	}
+	m.selection.notePod(p)
 	spec, status := object{"nodeName": p.Node}, object{"phase": p.Phase}
 	if p.HostNetwork {
 		spec["hostNetwork"] = true
@@ -193,6 +196,7 @@ func (m *Manifests) Write(kind, namespace, name string, o map[string]any) error 
 
 // WriteText puts a file of any content, also of a broken one, into the folder.
 func (m *Manifests) WriteText(file, text string) error {
+	m.selection.noteFile(file, text)
 	f, err := os.CreateTemp(m.scratch, "*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", file, err)

@@ -27,7 +27,7 @@ func (l *Lab) StartPing(pod string, id uint16, to netip.Addr, every time.Duratio
 	if err != nil {
 		return nil, err
 	}
-	e := &Ping{client: newClient(), id: id}
+	e := &Ping{client: newClient(unsighted), id: id}
 	err = p.ns.Do(func() error {
 		e.conn, err = net.DialIP("ip4:icmp", nil, &net.IPAddr{IP: to.AsSlice()})
 		return err

@@ -40,7 +40,7 @@ func (w *ARPWatch) openPings(l *Lab) error {
 		if err != nil {
 			return err
 		}
-		u, _ := l.pingLink(l.Options.VIPs[0], j)
+		u, _ := l.pingLink(w.vips[0], j)
 		frames, err := openFrames(m.NS, u.port(), unix.ETH_P_IP)
 		if err != nil {
 			return err

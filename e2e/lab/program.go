@@ -77,6 +77,9 @@ func (l *Lab) start(role Role, j int, command, args []string) (*Program, error) 
 	if l.Options.Binary == "" {
 		return nil, fmt.Errorf("start %s: the lab was given no binary", key)
 	}
+	if slices.Contains(args, "--source") || slices.Contains(l.Options.AgentArgs, "--source") {
+		l.Manifests.selection.includeAll()
+	}
 	return l.run(key, slices.Concat(command, l.arguments(key), args))
 }
 

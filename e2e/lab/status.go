@@ -104,6 +104,7 @@ func (l *Lab) SeenAs(pod string, to netip.Addr, timeout time.Duration) (netip.Ad
 		return netip.Addr{}, fmt.Errorf("from %s to %s: %w", pod, to, err)
 	}
 	ap, err := netip.ParseAddrPort(strings.TrimSpace(string(buf[:n])))
+	l.sighter(pod, to)(ap.Addr())
 	return ap.Addr(), err
 }
 

@@ -80,13 +80,14 @@ func (l *Lab) openStream(from string, local netip.AddrPort, to netip.AddrPort) (
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	s := &Stream{client: newClient(), conn: c}
+	s := &Stream{client: newClient(l.sighter(from, to.Addr())), conn: c}
 	s.hangUp = func() { _ = c.SetDeadline(time.Now()) }
 	r := bufio.NewReader(c)
 	_ = c.SetReadDeadline(time.Now().Add(ConnectTimeout))
 	if s.source, err = readSource(r); err != nil {
 		return nil, nil, nil, errors.Join(fmt.Errorf("stream from %s to %s: %w", from, to, err), c.Close())
 	}
+	s.sighted(s.source.Addr())
 	return s, &Pod{ns: m.NS}, r, c.SetReadDeadline(time.Time{})
 }
 
