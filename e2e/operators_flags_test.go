@@ -252,6 +252,7 @@ func TestOnlySelectedPodsSYNsAreSentAgainSooner(t *testing.T) {
 		}
 		return s.Connections
 	}
+	w.expectLeaksFrom(1)
 	asUsual, err := w.StartConnects(unselected(1), partner, 20*time.Millisecond)
 	w.must(err)
 	w.await(func() error {
