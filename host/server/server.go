@@ -40,7 +40,7 @@ type Program interface {
 //
 // POST /handover moves a VIP to another gateway. POST /alone?confirm=true lets this gateway hold VIPs without a quorum, until a
 // quorum is back. `sallyport alone` sends that request when the other gateways are down. Without confirm=true, the gateway only
-// checks that it could run alone. Both endpoints accept requests only from this host.
+// checks that it could run alone. Both endpoints accept requests only from root on this host.
 func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metrics, log *slog.Logger) error {
 	access := guard(tokenFile)
 	if err := access.check(); err != nil {
@@ -66,10 +66,10 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	mux.HandleFunc("GET /healthz", healthHandler(p.Healthy))
 	mux.HandleFunc("GET /readyz", healthHandler(p.Ready))
 	if h, ok := p.(handoverProgram); ok {
-		mux.HandleFunc("POST /handover", localProgramOnly(serveHandover(h)))
+		mux.HandleFunc("POST /handover", localProgramOnly(rootOnly(serveHandover(h))))
 	}
 	if a, ok := p.(aloneProgram); ok {
-		mux.HandleFunc("POST /alone", localProgramOnly(serveAlone(a)))
+		mux.HandleFunc("POST /alone", localProgramOnly(rootOnly(serveAlone(a))))
 	}
 	if f, ok := p.(forwardingProgram); ok { // an agent passes requests on to the gateways outside the cluster
 		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.protect(access.forward(f)))

@@ -1,4 +1,4 @@
-// Package portowner finds the process that uses a port, for error messages.
+// Package portowner finds the process that uses a port, for error messages, and the user of a local client.
 package portowner
 
 import (
