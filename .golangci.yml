@@ -30,6 +30,7 @@ linters:
             - "**/cluster/*.go"
             - "**/cluster/allowlist/*.go"
             - "**/datapath/flows/*.go"
+            - "**/datapath/rootonly/*.go"
             - "**/datapath/steer/*.go"
             - "**/datapath/tunnel/*.go"
             - "**/election/*.go"
@@ -55,6 +56,7 @@ linters:
             - github.com/sallyport/sallyport/election$
             - github.com/sallyport/sallyport/vip$
             - github.com/sallyport/sallyport/snat$
+            - github.com/sallyport/sallyport/datapath/rootonly$
             - github.com/sallyport/sallyport/datapath/steer$
             - github.com/sallyport/sallyport/internal/netfilter$
             - github.com/sallyport/sallyport/datapath/tunnel$
@@ -119,7 +121,7 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
-      - path-except: ^(agent/sweep/verdict|cluster|cluster/allowlist|datapath/flows|datapath/steer|datapath/tunnel|election|gateway/audit|host/dnscache|host/doctor|host/status|host/status/conditions|host/trace|internal/netfilter|proxy|snat|vip)/[^/]+\.go$
+      - path-except: ^(agent/sweep/verdict|cluster|cluster/allowlist|datapath/flows|datapath/rootonly|datapath/steer|datapath/tunnel|election|gateway/audit|host/dnscache|host/doctor|host/status|host/status/conditions|host/trace|internal/netfilter|proxy|snat|vip)/[^/]+\.go$
         text: pure packages
         linters: [forbidigo]
       # The shared watchers, and the code that needs the content of each event.

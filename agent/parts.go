@@ -30,6 +30,7 @@ func (a *Agent) listParts() []part {
 	return []part{
 		a.viewPart(),
 		a.kernelPart(),
+		a.sourcesPart(),        // binds the selected pods' addresses to their interfaces
 		a.unknownSourcesPart(), // reports lasting drops of packets from unknown pods or gateways
 		// Measures the path MTU to each VIP.
 		{Tasks: []task.Task{{Name: "path probe", Run: task.Infallible(a.paths.run)}}, Describe: a.paths.describe},

@@ -51,3 +51,12 @@ func dhcpRules(vips []tunnel.PolicyRoute) []nf.Rule {
 		Action: nf.Return{}, Why: "the host's DHCP client renews the anchor",
 	}}
 }
+
+// dhcpClientRules is like dhcpRules, for the client's requests. It may not run as root, but its port needs a privilege too.
+func dhcpClientRules(vips []tunnel.PolicyRoute) []nf.Rule {
+	rules := dhcpRules(vips)
+	for i := range rules {
+		rules[i].Match = nf.Match{Protocol: nf.Protocols{"udp"}, SrcPorts: nf.Ports{First: dhcpClient, Last: dhcpClient}, DstPort: dhcpServer}
+	}
+	return rules
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/rootonly"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
@@ -39,7 +40,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	senderSets, senderPairs := sendersOf(cfg, plan)
 	restrictions, restrictionSets := restrictionChains(cfg, plan, b.marks, b.noMark, b.replyMark)
 
-	return nf.Table{
+	t := nf.Table{
 		Name: TableName, IPv6: v6, VIPs: b.tunnelAddrs,
 		Sets: append([]nf.Set{
 			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs)},
@@ -61,6 +62,11 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
 		),
 	}
+	rootonly.Config{
+		TunnelPort: b.port, HolderAPIPort: cfg.NamesPort, NodeSet: peers, Except: dhcpClientRules(vips),
+		EgressIPs: append(rootonly.FromBlocks(plan.Blocks, v6), nf.Match{SrcSet: vipSet}),
+	}.AddTo(&t)
+	return t
 }
 
 // countRoute counts an admitted packet for its route, and ends the base chain.

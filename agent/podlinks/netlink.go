@@ -58,7 +58,7 @@ func readTables() (*tables, error) {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
 	for _, l := range links {
-		t.addInterface(l.Attrs().Index, l.Type())
+		t.addInterface(l.Attrs().Index, l.Type(), l.Attrs().MasterIndex)
 	}
 	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN}, netlink.RT_FILTER_TABLE)

@@ -186,12 +186,13 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 	return socket, nil
 }
 
-// applyEvent applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
-func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
+// applyEvent applies an event to the tables, and reports whether an interface was deleted or has changed its bridge. The caller
+// holds w.mu.
+func (w *Watch) applyEvent(m syscall.NetlinkMessage) (rewired bool) {
 	switch kind := m.Header.Type; kind {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if u, err := decodeLink(m); err == nil {
-			deleted = w.tables.link(u)
+			rewired = w.tables.link(u)
 			// Probes that were sent while the interface had no carrier could not reach the pods behind it.
 			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) {
 				w.probe(w.addrsWithoutLink())
@@ -206,7 +207,7 @@ func (w *Watch) applyEvent(m syscall.NetlinkMessage) (deleted bool) {
 			w.tables.neighbour(kind, *n)
 		}
 	}
-	return deleted
+	return rewired
 }
 
 // apply runs change under the lock. It calls w.changed if an address's interface has changed, or if change returns true.

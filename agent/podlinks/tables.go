@@ -14,6 +14,8 @@ import (
 type tables struct {
 	interfaces map[int]bool // the indexes of all interfaces
 	bridges    map[int]bool
+	veths      map[int]bool
+	masters    map[int]int             // the master of each interface that has one
 	hasCarrier map[int]bool            // bridges and bridge ports that have a carrier
 	routes     map[netip.Addr]int      // the interface of each host route
 	neighbours map[neighbourKey]string // the MAC of each resolved neighbour
@@ -33,7 +35,7 @@ type fdbKey struct {
 func newTables() *tables {
 	return &tables{
 		interfaces: map[int]bool{}, bridges: map[int]bool{}, hasCarrier: map[int]bool{}, routes: map[netip.Addr]int{},
-		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{},
+		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{}, veths: map[int]bool{}, masters: map[int]int{},
 	}
 }
 
@@ -54,20 +56,23 @@ func (t *tables) linkOf(a netip.Addr) (cluster.PodLink, bool) {
 	return cluster.PodLink{}, false
 }
 
-// link applies an interface event, and reports whether the interface was deleted.
+// link applies an interface event, and reports whether the interface was deleted, or has joined or left a bridge.
 func (t *tables) link(u netlink.LinkUpdate) bool {
 	index := int(u.Index)
+	if u.Family == unix.AF_BRIDGE {
+		return false // the bridge's view of a port; the interface has an event of its own
+	}
 	if u.Header.Type == unix.RTM_DELLINK {
-		if u.Family == unix.AF_BRIDGE {
-			return false // it only left its bridge; a deletion comes as a separate event
-		}
+		delete(t.veths, index)
+		delete(t.masters, index)
 		delete(t.interfaces, index)
 		delete(t.bridges, index)
 		delete(t.hasCarrier, index)
 		return true
 	}
-	t.addInterface(index, u.Type())
-	return false
+	before := t.masters[index]
+	t.addInterface(index, u.Type(), u.Attrs().MasterIndex)
+	return t.masters[index] != before
 }
 
 // gainsCarrier records an interface's carrier, and reports whether a bridge or a port of one has just got it.
@@ -81,10 +86,16 @@ func (t *tables) gainsCarrier(l *netlink.LinkAttrs) bool {
 	return t.hasCarrier[l.Index] && !before
 }
 
-func (t *tables) addInterface(index int, kind string) {
+func (t *tables) addInterface(index int, kind string, master int) {
 	t.interfaces[index] = true
-	if kind == "bridge" {
+	switch kind {
+	case "bridge":
 		t.bridges[index] = true
+	case "veth":
+		t.veths[index] = true
+	}
+	if t.masters[index] = master; master == 0 {
+		delete(t.masters, index)
 	}
 }
 

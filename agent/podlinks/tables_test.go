@@ -12,7 +12,7 @@ import (
 func TestAPortThatLeavesItsBridgeIsNotGone(t *testing.T) {
 	for family, gone := range map[uint8]bool{unix.AF_BRIDGE: false, unix.AF_UNSPEC: true} {
 		tables := newTables()
-		tables.addInterface(5, "veth")
+		tables.addInterface(5, "veth", 0)
 		u := netlink.LinkUpdate{Link: &netlink.Veth{}}
 		u.Header.Type, u.Family, u.Index = unix.RTM_DELLINK, family, 5
 		if told := tables.link(u); told != gone || tables.interfaces[5] == gone {

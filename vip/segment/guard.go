@@ -18,6 +18,10 @@ import (
 // Refused is the drop reason for packets to the segment's port that came from no member.
 const Refused = "refused_segment"
 
+// encapsulated is the priority of an unprivileged user's packets on the segment. Such a user can set none above 6 (SO_PRIORITY),
+// and the low bits, by which a qdisc chooses a band, are zero.
+var encapsulated = wire.Native(83 << 24)
+
 // guard has the inputs of the nftables rules that restrict the segment's UDP port to its members.
 type guard struct {
 	Members
@@ -34,6 +38,8 @@ func (s *Segment) ensureGuard(g guard) error {
 			tx.AddCounter(t, Refused, wire.Counts{})
 			s.allowOnlyMembers(&tx, t, g)
 		}
+		tx.AddChain(t, "to-segment", wire.Filter(unix.NF_INET_LOCAL_OUT, 320))
+		tx.AddRule(t, "to-segment", "", wire.Unprivileged, wire.Out(s.name()), wire.Priority.SetTo(wire.Value(encapsulated)))
 		s.limitMSS(&tx, t, g.mtu)
 	}
 	if _, err := s.nft.Keep(&tx); err != nil {
@@ -47,11 +53,11 @@ func (s *Segment) underlayTable() wire.Table {
 	return wire.Table{Family: wire.IP(s.cfg.Local.Is6()), Name: string(s.cfg.Program)}
 }
 
-// tables returns underlayTable, and on a gateway also a table for the other address family if a VIP has it, for limitMSS.
+// tables returns underlayTable, and a table for the other address family if a VIP has it.
 func (s *Segment) tables() []wire.Table {
 	tables := []wire.Table{s.underlayTable()}
 	for _, v := range s.cfg.VIPs {
-		if t := (wire.Table{Family: wire.IP(v.Addr.Is6()), Name: string(s.cfg.Program)}); s.cfg.Program == Gateway && !slices.Contains(tables, t) {
+		if t := (wire.Table{Family: wire.IP(v.Addr.Is6()), Name: string(s.cfg.Program)}); !slices.Contains(tables, t) {
 			tables = append(tables, t)
 		}
 	}
@@ -84,6 +90,11 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 	tx.AddRule(t, "output", "", toPort, ip.Src().Is(local), members.Has(ip.Dst()), wire.NoTrack)
 	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160+agentOffset))
 	tx.AddRule(t, "forward", "a pod's packet would look like this node's after masquerading", toPort, members.Has(ip.Dst()), refuse)
+
+	// Every user of a member has its address. The segment's own packet keeps the socket of the packet inside it, such as a user's
+	// ping to a VIP. It also keeps that packet's priority, which tells it from a packet that the user has made.
+	tx.AddChain(t, "root-only", wire.Filter(unix.NF_INET_LOCAL_OUT, 310+agentOffset)) // after DNAT
+	tx.AddRule(t, "root-only", "", toPort, wire.Unprivileged, wire.Priority.IsNot(encapsulated), members.Has(ip.Dst()), refuse)
 
 	// This chain gets the packets that arrive at the segment's port.
 	tx.AddChain(t, "at-port", wire.Hook{})

@@ -1,0 +1,147 @@
+// Package podports binds the address of each selected pod on a bridge to that pod's port. The node's IP layer sees only the bridge,
+// so without a binding any pod of the bridge could send with the address, and get the VIP.
+//
+// # Finding the port
+//
+// A bridge learns from whoever sends, so its tables cannot tell the port. The kernel can: it lists the addresses of the veth at a
+// port's other end. A port qualifies if the address is the only one of its family there. That leaves out an address that a pod
+// has added to its own, such as a floating one. If several ports qualify, the newest wins, because the CNI gives a pod its address
+// together with a new port. The binding then lasts as long as the port and the pod. A new agent reads it from the kernel's table.
+//
+// # The evidence
+//
+// The table drops a frame only if its port existed beside the address's port when the agent wrote the table. A new pod that reuses
+// the address has a newer port. So an outdated table cuts nobody off, while the agent is down or after a rollback.
+//
+// The table sees only the frames for the node itself. A router pod that forwards a selected pod's packets back to the node without
+// NAT looks like a forger, and is dropped. Between pods, such packets pass.
+package podports
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/agent/podlinks"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// binding is the port of an address, and the pod that it was found for.
+type binding struct {
+	port int
+	pod  string // a hash of the pod's identity: see identity
+}
+
+// Binder keeps the bindings of one node. It is safe for concurrent use.
+type Binder struct {
+	tables *nft.TableReconciler
+
+	mu       sync.Mutex
+	bindings map[netip.Addr]binding
+	bridgeOf map[int]int          // as of the last Update
+	unbound  []cluster.PlannedPod // the pods that are on a bridge, and for which no port qualifies
+	findErr  error
+	writeErr error
+}
+
+// New returns a Binder with the bindings that an earlier agent has left in the kernel.
+func New(tables *nft.TableReconciler) *Binder {
+	return &Binder{tables: tables, bindings: readBindings(tables.Conn)}
+}
+
+// Forget ends the bindings of addresses that the CNI has just assigned. Their former ports may not be gone yet.
+func (b *Binder) Forget(addrs []netip.Addr) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, a := range addrs {
+		delete(b.bindings, a)
+	}
+}
+
+// Update binds the selected pods' addresses, and returns the port of each that has one. Write takes the result to the kernel.
+func (b *Binder) Update(pods []cluster.PlannedPod, wiring podlinks.Wiring) map[netip.Addr]int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	findPorts := sync.OnceValues(portsByAddress)
+	bindings, ports := map[netip.Addr]binding{}, map[netip.Addr]int{}
+	b.unbound = nil
+	b.findErr = nil
+	for _, p := range pods {
+		link, linked := wiring.LinkOf[p.Addr]
+		// Any container may have an address of a Pod that stands for a subnet, and a disputed address has no one owner.
+		if len(wiring.BridgeOf) == 0 || link.Routed || p.Subnet.IsValid() || p.Disputed {
+			continue
+		}
+		bound := b.bindings[p.Addr]
+		if pod := identity(p); bound.pod != pod || wiring.BridgeOf[bound.port] == 0 {
+			var found map[netip.Addr]int
+			found, b.findErr = findPorts()
+			bound = binding{port: found[p.Addr], pod: pod}
+		}
+		if bound.port != 0 {
+			bindings[p.Addr] = bound
+			ports[p.Addr] = bound.port
+		} else if linked {
+			b.unbound = append(b.unbound, p)
+		}
+	}
+	b.bindings = bindings
+	b.bridgeOf = wiring.BridgeOf
+	return ports
+}
+
+// Write makes the kernel's table equal to the bindings. A node without bindings has no table, which every frame would pass. A
+// failure only leaves the addresses unbound, so Write does not return it. Notes reports it.
+func (b *Binder) Write() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.writeErr = nil
+	if len(b.bindings) > 0 {
+		_, b.writeErr = b.tables.Keep(tableOf(b.bindings, b.neighbours()))
+	}
+	if len(b.bindings) == 0 || b.writeErr != nil {
+		b.writeErr = errors.Join(b.writeErr, b.tables.Remove(table))
+	}
+}
+
+// neighbours returns all ports of the bridges that have a binding.
+func (b *Binder) neighbours() []int {
+	bridges := map[int]bool{}
+	for _, bound := range b.bindings {
+		bridges[b.bridgeOf[bound.port]] = true
+	}
+	return slices.DeleteFunc(slices.Collect(maps.Keys(b.bridgeOf)), func(port int) bool { return !bridges[b.bridgeOf[port]] })
+}
+
+// Dropped counts the frames that the table has dropped.
+func (b *Binder) Dropped() wire.Counts {
+	counters, _ := b.tables.Counters(table) // there may be no table
+	return counters[counter]
+}
+
+// Notes reports the selected pods whose addresses their neighbours can use.
+func (b *Binder) Notes(node string) (notes []cluster.Problem) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	note := func(object cluster.Object, message string) {
+		notes = append(notes, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: message})
+	}
+	const risk = "other pods of a bridge can send with a selected pod's address, and get its VIP"
+	switch err := errors.Join(b.findErr, b.writeErr); {
+	case wire.Unsupported(b.writeErr):
+		note(cluster.KindNode.Named(node), risk+": the kernel lacks CONFIG_NF_TABLES_BRIDGE: drop NET_RAW and NET_ADMIN from this node's pods")
+	case err != nil:
+		note(cluster.KindNode.Named(node), fmt.Sprintf("%s: %v", risk, err))
+	default:
+		for _, p := range b.unbound {
+			note(cluster.KindPod.Named(p.Namespace+"/"+p.Name), fmt.Sprintf("other pods of its bridge can send from %s, and get its VIP: "+
+				"no veth on the bridge has that as its only address of the family: drop NET_RAW and NET_ADMIN from those pods", p.Addr))
+		}
+	}
+	return notes
+}

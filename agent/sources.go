@@ -1,0 +1,78 @@
+package agent
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/task"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+)
+
+// This file makes a selected pod's address count only from that pod's interface. steer.CheckSources has the rules that tell the
+// node's interfaces apart, and package podports those for the ports of one bridge.
+
+// bindSources finds the interface of each selected pod.
+func (a *Agent) bindSources(run *applyRun) error {
+	addrs := make([]netip.Addr, len(run.rulesPlan.Pods))
+	for i := range addrs {
+		addrs[i] = run.rulesPlan.Pods[i].Addr
+	}
+	wiring, err := a.podLinks.Wiring(addrs)
+	if err != nil {
+		return err
+	}
+	run.podPorts = a.podPorts.Update(run.rulesPlan.Pods, wiring)
+	run.wiring = steer.Wiring{PodInterfaces: wiring.PodInterfaces}
+	for _, addr := range addrs {
+		if _, linked := wiring.LinkOf[addr]; linked || run.podPorts[addr] != 0 {
+			run.wiring.Attached = append(run.wiring.Attached, addr)
+		}
+	}
+	return nil
+}
+
+// checkSources adds the rules for the interfaces that bindSources has found to each family that has a table.
+func (a *Agent) checkSources(run *applyRun, families ...*apply.Wanted) {
+	for _, w := range families {
+		if w != nil {
+			steer.CheckSources(&w.Table, run.tunnel, a.cfg.Names.Port, run.rulesPlan.Of(w.Table.IPv6), run.wiring)
+		}
+	}
+}
+
+// trustedLinks returns the interface of each pod address, for the fast path. That runs before the bridge's table, and must not
+// follow a neighbour who sends with the pod's MAC address.
+func (a *Agent) trustedLinks(run *applyRun) map[netip.Addr]cluster.PodLink {
+	links := a.addrOwners.PodLinks()
+	for addr, port := range run.podPorts {
+		links[addr] = cluster.PodLink{Interface: port}
+	}
+	return links
+}
+
+// sourcesPart repairs the bridges' table, counts its drops, and reports what this node cannot enforce.
+func (a *Agent) sourcesPart() part {
+	return part{
+		Tasks: []task.Task{{Name: "table watch", Run: func(ctx context.Context) error { return a.tables.Watch(ctx, a.log, a.loop.Repair) }}},
+		Describe: func(s *status.Status, _ cluster.Plan) {
+			if counts, has := s.Dropped[steer.ForgedSource]; has {
+				onBridges := a.podPorts.Dropped()
+				counts.Packets += onBridges.Packets
+				counts.Bytes += onBridges.Bytes
+				s.Dropped[steer.ForgedSource] = counts
+			}
+			s.Notes = append(s.Notes, a.podPorts.Notes(a.cfg.NodeName)...)
+			if nft.LacksReversePath() {
+				s.Notes = append(s.Notes, cluster.Problem{
+					Object: cluster.KindNode.Named(a.cfg.NodeName), Reason: cluster.Misconfigured,
+					Message: "pods can send with the address of a node, a VIP or a selected pod, unless the CNI checks sources: " +
+						"the kernel lacks CONFIG_NFT_FIB_IPV4: drop NET_RAW and NET_ADMIN from this node's pods",
+				})
+			}
+		},
+	}
+}

@@ -1,0 +1,110 @@
+package steer
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/rootonly"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// The other rules trust three kinds of source address: a selected pod's, a node's and an egress IP. A pod with NET_RAW can send
+// with any of them. This file makes each count only from the interface that the node's routes to it use. Package agent/podports
+// tells the pods of one bridge apart.
+//
+// A failed reverse path lookup alone is no evidence: a node with two networks may get another host's packets on either. So the
+// packet must also come from a pod, or claim the address of a pod that is attached to this node. Packets that Sallyport does not
+// act on are not checked, because a router pod or a transparent proxy rightly sends with other hosts' addresses.
+
+// ForgedSource counts the packets that have a trusted source address, and came in by another interface than that address's.
+const ForgedSource = "forged_source"
+
+// Wiring is how pods are attached to the node.
+type Wiring struct {
+	// PodInterfaces are the indexes of the interfaces behind which there are only pods.
+	PodInterfaces []int
+	// Attached are the selected pods that have a host route, or are on one of the node's bridges. With Cilium there may be none,
+	// because its packets do not come in by the route's interface. Cilium checks their sources itself.
+	Attached []netip.Addr
+}
+
+// CheckSources adds the checks of source addresses to a complete table of the agent, and keeps the node's unprivileged users from
+// Sallyport's ports. plan has only the table's address family.
+func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan cluster.Plan, wiring Wiring) {
+	const podInterfaces, attached, vips = "pod-interfaces", "attached", "egress-ips"
+	t.InterfaceSets = append(t.InterfaceSets, nf.InterfaceSet{Name: podInterfaces, Indexes: wiring.PodInterfaces})
+	t.Sets = append(t.Sets,
+		nf.Set{Name: attached, Addrs: slices.DeleteFunc(slices.Clone(wiring.Attached), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })},
+		nf.Set{Name: vips, Addrs: plan.VIPs},
+	)
+	egressIPs := rootonly.FromBlocks(plan.Blocks, t.IPv6)
+	if len(plan.VIPs) > 0 { // the prefix spares most packets the lookup in the set
+		egressIPs = append(egressIPs, nf.Match{SrcNet: commonPrefix(plan.VIPs), SrcSet: vips})
+	}
+
+	forged := func(m nf.Match, why string) nf.Rule {
+		m.WrongInterface = true
+		return nf.Rule{Match: m, Count: ForgedSource, Action: nf.Drop{}, Why: why}
+	}
+	fromPod := func(m nf.Match, why string) nf.Rule {
+		m.InSet = podInterfaces
+		return forged(m, why)
+	}
+	const asNode, asPod = "a pod sends as a node or a holder", "the source is another interface's pod"
+	everyPacket := []nf.Rule{fromPod(nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Port, SrcSet: tunnelEndSet}, asNode)}
+	if holderAPIPort != 0 {
+		everyPacket = append(everyPacket, fromPod(nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: holderAPIPort, SrcSet: nodeSet}, asNode))
+	}
+	for _, m := range egressIPs {
+		everyPacket = append(everyPacket, fromPod(m, "a pod sends with an egress IP"))
+	}
+	asAttached := forged(nf.Match{SrcSet: attached, NotIn: Inlet}, asPod)
+
+	// Only chains of the prerouting hook can have these rules: see nf.Match.WrongInterface.
+	for i := range t.Chains {
+		switch c := &t.Chains[i]; {
+		case c.Hook == nf.PreroutingTranslated: // after DNAT, so that no Service hides a port
+			if pinned := slices.IndexFunc(c.Rules, sendsToPinnedVIP); pinned >= 0 {
+				check := asAttached
+				check.Match.NotConnMark = c.Rules[pinned].Match.NotConnMark
+				c.Rules = slices.Insert(c.Rules, pinned, check)
+			}
+			c.Rules = slices.Concat(everyPacket, c.Rules)
+		case pinsToVIP(*c):
+			c.Rules = slices.Insert(c.Rules, 0, asAttached, fromPod(nf.Match{}, asPod))
+		}
+	}
+
+	// A gateway on this host guards the egress IPs that the host has. One that the host has by mistake must keep working.
+	for i := range egressIPs {
+		egressIPs[i].SrcNotLocal = true
+	}
+	rootonly.Config{TunnelPort: cfg.Port, HolderAPIPort: holderAPIPort, NodeSet: nodeSet, EgressIPs: egressIPs}.AddTo(t)
+}
+
+// sendsToPinnedVIP reports whether the rule steers a packet by its connection's ct mark.
+func sendsToPinnedVIP(r nf.Rule) bool {
+	_, is := r.Action.(nf.GotoByConnMark)
+	return is
+}
+
+// pinsToVIP reports whether the chain gives a pod's new connection its VIP.
+func pinsToVIP(c nf.Chain) bool {
+	name, found := strings.CutPrefix(c.Name, toVIPPrefix)
+	_, err := netip.ParseAddr(name)
+	return found && err == nil
+}
+
+// commonPrefix returns the longest prefix that contains all the addresses, which are of one family.
+func commonPrefix(addrs []netip.Addr) netip.Prefix {
+	p := netip.PrefixFrom(addrs[0], addrs[0].BitLen())
+	for _, a := range addrs {
+		for !p.Contains(a) {
+			p = netip.PrefixFrom(p.Addr(), p.Bits()-1).Masked()
+		}
+	}
+	return p
+}
