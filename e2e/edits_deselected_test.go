@@ -44,6 +44,8 @@ func TestAPodThatIsNoLongerSelectedLosesItsConnections(t *testing.T) {
 	w.goesBeside(2)
 	w.goesBeside(3)
 	w.must(w.agent(3).Kill())
+	fromNode := w.FromNodes(2) // after the grace, the flows of lost start again as those of any unselected pod
+	w.ExpectLeaks(func(r lab.Refusal) bool { return r.Protocol == "udp" && fromNode(r) })
 	edited := time.Now()
 	w.must(errors.Join(w.Annotate(lost, ""), w.Annotate(orphaned, ""), w.Annotate(returns, ""), w.Annotate(moves, "renamed")))
 	w.awaitSelected(1, returns, false)

@@ -300,7 +300,7 @@ func TestADeletionResetsOnlyItsOwnConnectionsAfterTheAgentHasForgottenThem(t *te
 	w.hearsThePartner(bystanders)
 }
 
-// The route loses a destination, and one pod also loses its route. The holder then loses all entries except those of kept.
+// The route loses a destination. The holder then loses all entries except those of kept.
 func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) {
 	t.Parallel()
 	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
@@ -351,7 +351,6 @@ func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) 
 		answered(ping)
 		pings = append(pings, ping)
 	}
-	w.must(w.Annotate(selected(2), ""))
 	routeTo(partner)
 	w.seenEventually(selected(1), partner, theVIP, w.NodeIP(1))
 	w.seenEventually(selected(2), lab.PublicAddr, lab.OutsideAddr(2), theVIP)

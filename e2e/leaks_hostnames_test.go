@@ -50,7 +50,7 @@ func TestLeaksToAHostnameAreHeldUntilANewNodeHasItsAddresses(t *testing.T) {
 		w.must(w.agent(2).Stop())
 		w.runAgent()
 	}
-	w.shell("n2", "nft 'table inet late { chain out { type filter hook output priority 0; tcp dport 7966 drop; }; }'")
+	w.shell("n2", "nft 'table inet late { chain out { type filter hook output priority 0; tcp dport 7966 drop; udp dport 53 drop; }; }'")
 	restart()
 	w.connectsAs(selected(2), elsewhere, w.NodeIP(2)) // the saved addresses are enough
 
