@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
@@ -10,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // This file makes a selected pod's address count only from that pod's interface. steer.CheckSources has the rules that tell the
@@ -39,9 +41,25 @@ func (a *Agent) bindSources(run *applyRun) error {
 func (a *Agent) checkSources(run *applyRun, families ...*apply.Wanted) {
 	for _, w := range families {
 		if w != nil {
-			steer.CheckSources(&w.Table, run.tunnel, a.cfg.Names.Port, run.rulesPlan.Of(w.Table.IPv6), run.wiring)
+			plan := run.rulesPlan.Of(w.Table.IPv6)
+			plan.VIPs = cluster.SortedAddrs(slices.Concat(plan.VIPs, a.vipsOfDeletedRoutes(w.Table.IPv6)))
+			steer.CheckSources(&w.Table, run.tunnel, a.cfg.Names.Port, plan, run.wiring)
 		}
 	}
+}
+
+// vipsOfDeletedRoutes returns the VIPs that the kernel's rules guard, while a deleted route may yet come back. Only the kernel
+// still knows that route's VIP, also after a restart.
+func (a *Agent) vipsOfDeletedRoutes(v6 bool) (vips []netip.Addr) {
+	if len(a.deletedRoutes.Routes) == 0 {
+		return nil
+	}
+	_ = a.tables.Elements(wire.Table{Family: wire.IP(v6), Name: steer.TableName}, steer.VIPSet, func(e wire.Element) { // none after a boot
+		if vip, ok := netip.AddrFromSlice([]byte(e.Key)); ok {
+			vips = append(vips, vip)
+		}
+	})
+	return vips
 }
 
 // trustedLinks returns the interface of each pod address, for the fast path. That runs before the bridge's table, and must not

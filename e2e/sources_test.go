@@ -209,6 +209,16 @@ func TestAnAddressCountsOnlyFromItsOwnInterface(t *testing.T) {
 		_, err = w.AddPod(lab.PodSpec{Name: unselected(2), Node: 2})
 		w.must(err)
 	}
+
+	w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
+	w.await(func() error {
+		if notes := fmt.Sprint(w.status(lab.Agent, 2).Notes); !strings.Contains(notes, "the route was deleted") {
+			return fmt.Errorf("the agent has the notes %s", notes)
+		}
+		return nil
+	})
+	w.drops("the VIP of a route that may come back", lab.Agent, 2, steer.ForgedSource,
+		w.sends(borrowing(unselected(2), theVIP), partner, forgedPort, nil))
 }
 
 // neighbourGetsNothing lets the unselected pod of a node send as its selected neighbour, as a node and as the VIP.

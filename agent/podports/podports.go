@@ -6,7 +6,8 @@
 // A bridge learns from whoever sends, so its tables cannot tell the port. The kernel can: it lists the addresses of the veth at a
 // port's other end. A port qualifies if the address is the only one of its family there. That leaves out an address that a pod
 // has added to its own, such as a floating one. If several ports qualify, the newest wins, because the CNI gives a pod its address
-// together with a new port. The binding then lasts as long as the port and the pod. A new agent reads it from the kernel's table.
+// together with a new port. The binding then lasts as long as the pod, and moves only if
+// its port is gone. A new agent reads it from the kernel's table.
 //
 // # The evidence
 //
@@ -43,8 +44,9 @@ type Binder struct {
 
 	mu       sync.Mutex
 	bindings map[netip.Addr]binding
-	bridgeOf map[int]int          // as of the last Update
-	unbound  []cluster.PlannedPod // the pods that are on a bridge, and for which no port qualifies
+	former   map[netip.Addr]binding // the bindings before the last Update, until Retire
+	bridgeOf map[int]int            // as of the last Update
+	unbound  []cluster.PlannedPod   // the pods that are on a bridge, and for which no port qualifies
 	findErr  error
 	writeErr error
 }
@@ -81,7 +83,10 @@ func (b *Binder) Update(pods []cluster.PlannedPod, wiring podlinks.Wiring) map[n
 		if pod := identity(p); bound.pod != pod || wiring.BridgeOf[bound.port] == 0 {
 			var found map[netip.Addr]int
 			found, b.findErr = findPorts()
-			bound = binding{port: found[p.Addr], pod: pod}
+			// If a pod's port is gone, nobody has its address, unless the Pod was written by hand and stands for any container.
+			if found[p.Addr] != 0 || bound.pod != pod || p.UID == "" {
+				bound = binding{port: found[p.Addr], pod: pod}
+			}
 		}
 		if bound.port != 0 {
 			bindings[p.Addr] = bound
@@ -90,32 +95,56 @@ func (b *Binder) Update(pods []cluster.PlannedPod, wiring podlinks.Wiring) map[n
 			b.unbound = append(b.unbound, p)
 		}
 	}
+	b.former = b.bindings
 	b.bindings = bindings
 	b.bridgeOf = wiring.BridgeOf
 	return ports
 }
 
-// Write makes the kernel's table equal to the bindings. A node without bindings has no table, which every frame would pass. A
-// failure only leaves the addresses unbound, so Write does not return it. Notes reports it.
+// Write takes the bindings to the kernel. It keeps those that Update has ended, because the agent's rules still steer their
+// addresses. A failure only leaves addresses unbound, so Write does not return it. Notes reports it.
 func (b *Binder) Write() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.writeErr = nil
-	if len(b.bindings) > 0 {
-		_, b.writeErr = b.tables.Keep(tableOf(b.bindings, b.neighbours()))
+	all := map[netip.Addr]binding{}
+	maps.Copy(all, b.former)
+	maps.Copy(all, b.bindings)
+	if len(all) == len(b.bindings) {
+		b.former = nil
 	}
-	if len(b.bindings) == 0 || b.writeErr != nil {
+	b.write(all)
+}
+
+// Retire removes the ended bindings from the kernel. Call it after the agent's rules are written.
+func (b *Binder) Retire() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.former != nil {
+		b.former = nil
+		b.write(b.bindings)
+	}
+}
+
+// write removes the table if there are no bindings, because every frame would pass it.
+func (b *Binder) write(bindings map[netip.Addr]binding) {
+	b.writeErr = nil
+	if len(bindings) > 0 {
+		_, b.writeErr = b.tables.Keep(tableOf(bindings, b.neighbours(bindings)))
+	}
+	if len(bindings) == 0 || b.writeErr != nil {
 		b.writeErr = errors.Join(b.writeErr, b.tables.Remove(table))
 	}
 }
 
-// neighbours returns all ports of the bridges that have a binding.
-func (b *Binder) neighbours() []int {
+// neighbours returns all ports of the bridges that have a binding. A port that is gone may have been on any bridge.
+func (b *Binder) neighbours(bindings map[netip.Addr]binding) []int {
+	const unknown = 0
 	bridges := map[int]bool{}
-	for _, bound := range b.bindings {
+	for _, bound := range bindings {
 		bridges[b.bridgeOf[bound.port]] = true
 	}
-	return slices.DeleteFunc(slices.Collect(maps.Keys(b.bridgeOf)), func(port int) bool { return !bridges[b.bridgeOf[port]] })
+	ports := slices.Collect(maps.Keys(b.bridgeOf))
+	return slices.DeleteFunc(ports, func(port int) bool { return !bridges[unknown] && !bridges[b.bridgeOf[port]] })
 }
 
 // Dropped counts the frames that the table has dropped.

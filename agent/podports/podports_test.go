@@ -71,7 +71,8 @@ func (n *node) binds(why, uid string, port int) {
 	if got := n.Update(pods, wiring); !maps.Equal(got, want) {
 		n.t.Errorf("%s: the ports are %v, want %v", why, got, want)
 	}
-	if n.Write(); len(n.Notes("n1")) > 0 {
+	n.Write()
+	if n.Retire(); len(n.Notes("n1")) > 0 {
 		n.t.Errorf("%s: %v", why, n.Notes("n1"))
 	}
 }
@@ -92,7 +93,12 @@ func TestAnAddressIsBoundToThePortThatGotIt(t *testing.T) {
 	n.Forget(addrs)
 	n.binds("the CNI has assigned the addresses again", "b", 14)
 	n.sh("for port in 11 12 13 14; do ip link del veth$port; done")
-	n.binds("the ports are gone", "b", 0)
+	n.binds("the pod's port is gone", "b", 14)
+	n.Update(nil, podlinks.Wiring{})
+	if n.Write(); !strings.Contains(n.sh("nft list ruleset"), addrs[0].String()) {
+		t.Error("an address is unbound while the rules may still steer it")
+	}
+	n.Retire()
 	if tables := n.sh("nft list tables"); tables != "" {
 		t.Errorf("a node without bindings has %q", tables)
 	}

@@ -22,6 +22,9 @@ import (
 // ForgedSource counts the packets that have a trusted source address, and came in by another interface than that address's.
 const ForgedSource = "forged_source"
 
+// VIPSet is the set of the VIPs that no pod and no user may send from.
+const VIPSet = "egress_ips"
+
 // Wiring is how pods are attached to the node.
 type Wiring struct {
 	// PodInterfaces are the indexes of the interfaces behind which there are only pods.
@@ -34,15 +37,15 @@ type Wiring struct {
 // CheckSources adds the checks of source addresses to a complete table of the agent, and keeps the node's unprivileged users from
 // Sallyport's ports. plan has only the table's address family.
 func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan cluster.Plan, wiring Wiring) {
-	const podInterfaces, attached, vips = "pod-interfaces", "attached", "egress-ips"
+	const podInterfaces, attached = "pod-interfaces", "attached"
 	t.InterfaceSets = append(t.InterfaceSets, nf.InterfaceSet{Name: podInterfaces, Indexes: wiring.PodInterfaces})
 	t.Sets = append(t.Sets,
 		nf.Set{Name: attached, Addrs: slices.DeleteFunc(slices.Clone(wiring.Attached), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })},
-		nf.Set{Name: vips, Addrs: plan.VIPs},
+		nf.Set{Name: VIPSet, Addrs: plan.VIPs},
 	)
 	egressIPs := rootonly.FromBlocks(plan.Blocks, t.IPv6)
 	if len(plan.VIPs) > 0 { // the prefix spares most packets the lookup in the set
-		egressIPs = append(egressIPs, nf.Match{SrcNet: commonPrefix(plan.VIPs), SrcSet: vips})
+		egressIPs = append(egressIPs, nf.Match{SrcNet: commonPrefix(plan.VIPs), SrcSet: VIPSet})
 	}
 
 	forged := func(m nf.Match, why string) nf.Rule {
