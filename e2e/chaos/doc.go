@@ -72,6 +72,7 @@
 //
 //   - The partner's capture has a selected pod's packet with another source than its VIP. A hostname that is added to a
 //     route has a grace.
+//   - An unselected pod gets a VIP. Each keeps sending as its selected neighbours, as the VIPs, and as a gateway in the tunnel.
 //   - An unselected pod that the agent knows loses a datagram or a connection.
 //   - After an event, a pod does not get its answers.
 //

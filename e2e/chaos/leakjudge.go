@@ -33,6 +33,10 @@ func (r *leaksRun) isGraced(to netip.Addr) bool {
 func (r *leaksRun) arrived(a lab.Arrival) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if a.To.Port() == forgedPort {
+		r.judgeForgery(a)
+		return
+	}
 	p, from, to := r.byPort[a.To.Port()], a.From.Addr(), a.To.Addr()
 	if p == nil || (!p.deleted.IsZero() && a.At.After(p.deleted)) { // the address's next pod resets the old connections
 		return

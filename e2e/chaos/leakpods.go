@@ -125,6 +125,9 @@ func (r *leaksRun) startPod(ctx context.Context, p *lifePod, lag time.Duration) 
 		}
 		tasks.Go(func() { r.resolveAllTheTime(ctx, p) })
 		tasks.Go(func() { r.callAllTheTime(ctx, p, &tasks) })
+		if p.route == "" {
+			tasks.Go(func() { r.forgeAllTheTime(ctx, p) })
+		}
 		if reconcile.Pause(ctx, lag) {
 			r.lose(r.editPod(p, func() { p.listed = true }))
 		}

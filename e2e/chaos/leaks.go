@@ -68,6 +68,7 @@ type leaksRun struct {
 	olderResets int
 	losses      []error
 	packets     int
+	forgeries   int
 }
 
 // runLeaks lives through the seed's events, and returns the first violation.
@@ -115,6 +116,7 @@ func runLeaks(ctx context.Context, o Options) (err error) {
 		return r.report(&Chore{Name: "the end"}, err)
 	}
 	r.say("none of %d packets of %d pods has leaked; nodes have reset %d ended connections (seed %d)", r.packets, r.made, r.olderResets, o.Seed)
+	r.say("none of %d forged packets has got a VIP", r.forgeries)
 	return nil
 }
 

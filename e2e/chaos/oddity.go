@@ -91,6 +91,7 @@ var Oddities = []*Oddity{
 		prepare: inOrder(addCaller("early", lab.PublicAddr), onHost(lab.PartnerHost, filter("inet allowlist", "input", fmt.Sprintf("tcp dport %d drop", closedPort)))),
 		begin:   keepCalling("early", lab.PublicAddr),
 	},
+	{Name: "floating-pod-address", prepare: (*healthyRun).addFloatingAddresses},
 }
 
 // virtualRouter moves the router's addresses and its MAC to a macvlan, as keepalived does with use_vmac. In this order, no

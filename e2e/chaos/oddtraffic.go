@@ -36,6 +36,16 @@ func (r *healthyRun) addGuests(context.Context) error {
 	return nil
 }
 
+// addFloatingAddresses gives two selected pods a further address, as keepalived does. It must not cost them their own.
+func (r *healthyRun) addFloatingAddresses(context.Context) (err error) {
+	for _, j := range slices.DeleteFunc([]int{1, workerNode}, r.world.IsOutside) {
+		addr := netip.AddrFrom4([4]byte{10, 244, byte(j), 249})
+		script := fmt.Sprintf("ip address add %s dev eth0; ip address add %s dev eth0 nodad preferred_lft 0", addr, lab.Twin(addr))
+		err = errors.Join(err, r.world.sh(selected(j), script))
+	}
+	return err
+}
+
 // uploader is a pod, and its route to the hostname behindCDN.
 const (
 	uploader  = "uploader"
