@@ -109,12 +109,13 @@ func (tr *tour) cleansUp() {
 
 // probes are, for each build option, an nft script that only a kernel with the option accepts.
 var probes = map[string]string{
-	"NF_TABLES_ARP":  "table arp t { chain c { type filter hook input priority 0; }; }",
-	"NFT_FIB_IPV4":   "table ip t { chain c { type filter hook input priority 0; fib daddr type local; }; }",
-	"NFT_FIB_IPV6":   "table ip6 t { chain c { type filter hook input priority 0; fib daddr type local; }; }",
-	"NFT_FIB_NETDEV": "table netdev t { chain c { type filter hook ingress device lo priority 0; fib daddr type local; }; }",
-	"NFT_CT":         "table ip t { chain c { type filter hook input priority 0; ct mark 1; }; }",
-	"NFT_NAT":        "table ip t { chain c { type nat hook postrouting priority 0; snat to 192.0.2.1; }; }",
+	"NF_TABLES_ARP":    "table arp t { chain c { type filter hook input priority 0; }; }",
+	"NF_TABLES_BRIDGE": "table bridge t { chain c { type filter hook input priority 0; }; }",
+	"NFT_FIB_IPV4":     "table ip t { chain c { type filter hook input priority 0; fib daddr type local; }; }",
+	"NFT_FIB_IPV6":     "table ip6 t { chain c { type filter hook input priority 0; fib daddr type local; }; }",
+	"NFT_FIB_NETDEV":   "table netdev t { chain c { type filter hook ingress device lo priority 0; fib daddr type local; }; }",
+	"NFT_CT":           "table ip t { chain c { type filter hook input priority 0; ct mark 1; }; }",
+	"NFT_NAT":          "table ip t { chain c { type nat hook postrouting priority 0; snat to 192.0.2.1; }; }",
 }
 
 // kernelLacks returns the options of `vm --without`, and checks that the kernel lacks exactly those.

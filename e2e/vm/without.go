@@ -21,19 +21,20 @@ import (
 // that command into the job's directory.
 func (k kernel) lack(ctx context.Context, option, job string) (string, error) {
 	name := strings.ToLower(option)
-	if option == "NF_TABLES_ARP" {
+	family, isFamily := families[option]
+	if isFamily {
 		name = "nf_tables"
 	}
 	path, err := debian.Output(ctx, "", "modinfo", "-b", k.root, "-k", k.release, "-n", name)
 	if path = strings.TrimSpace(path); err != nil || !filepath.IsAbs(path) {
 		return "", fmt.Errorf("--without %s: Linux %s has no module %s", option, k.release, name)
 	}
-	if option != "NF_TABLES_ARP" {
+	if !isFamily {
 		return "rm " + quote(path), nil
 	}
 	module, err := os.ReadFile(path)
 	if err == nil {
-		module, err = withoutARPChains(module)
+		module, err = withoutChains(module, strings.ToLower(strings.TrimPrefix(option, "NF_TABLES_")), family)
 	}
 	if err != nil {
 		return "", fmt.Errorf("--without %s: %s: %w", option, path, err)
@@ -41,10 +42,13 @@ func (k kernel) lack(ctx context.Context, option, job string) (string, error) {
 	return "cp /run/job/nf_tables.ko " + quote(path), os.WriteFile(filepath.Join(job, "nf_tables.ko"), module, 0o644)
 }
 
-// withoutARPChains returns nf_tables.ko without a chain type for the arp family. NF_TABLES_ARP has no module that could
-// be removed: it makes nf_tables register that chain type (net/netfilter/nft_chain_filter.c). The returned module
-// registers the type for NFPROTO_UNSPEC instead, so the kernel rejects every base chain of the arp family.
-func withoutARPChains(module []byte) ([]byte, error) {
+// families has the build options that add a family to nf_tables, with that family's number.
+var families = map[string]uint32{"NF_TABLES_ARP": unix.NFPROTO_ARP, "NF_TABLES_BRIDGE": unix.NFPROTO_BRIDGE}
+
+// withoutChains returns nf_tables.ko without a chain type for a family. Its option has no module that could be removed: it makes
+// nf_tables register that chain type (net/netfilter/nft_chain_filter.c). The returned module registers the type for
+// NFPROTO_UNSPEC instead, so the kernel rejects every base chain of this one.
+func withoutChains(module []byte, name string, number uint32) ([]byte, error) {
 	f, err := elf.NewFile(bytes.NewReader(module))
 	if err != nil {
 		return nil, err
@@ -53,13 +57,13 @@ func withoutARPChains(module []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(symbols, func(s elf.Symbol) bool { return s.Name == "nft_chain_filter_arp" })
+	i := slices.IndexFunc(symbols, func(s elf.Symbol) bool { return s.Name == "nft_chain_filter_"+name })
 	if i < 0 {
-		return nil, errors.New("no symbol nft_chain_filter_arp")
+		return nil, errors.New("no symbol nft_chain_filter_" + name)
 	}
 	const familyOffset = 12 // in struct nft_chain_type, after the name's pointer and the type
 	family := module[f.Sections[symbols[i].Section].Offset+symbols[i].Value+familyOffset:]
-	if binary.LittleEndian.Uint32(family) != unix.NFPROTO_ARP {
+	if binary.LittleEndian.Uint32(family) != number {
 		return nil, errors.New("struct nft_chain_type has an unknown layout")
 	}
 	binary.LittleEndian.PutUint32(family, unix.NFPROTO_UNSPEC)
