@@ -23,7 +23,7 @@ func aloneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alone [GATEWAY]",
 		Short: "Let the last surviving gateway hold the VIPs without a quorum",
-		Long: `Run it on the surviving gateway's host, after the quorum was lost. The gateway refuses while
+		Long: `Run it as root on the surviving gateway's host, after the quorum was lost. The gateway refuses while
 it reaches a quorum or another holder. It stops running alone as soon as a quorum follows it
 again, and when it restarts.
 

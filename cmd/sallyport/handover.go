@@ -17,8 +17,8 @@ func handoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "handover [ADDRESS]",
 		Short: "Move a VIP to another gateway without losing packets or connections",
-		Long: `Run it on the VIP's holder, which "sallyport status" shows. It waits until another gateway
-has all conntrack entries, and hands the VIP over. It prints the new holder and how long
+		Long: `Run it as root on the VIP's holder, which "sallyport status" shows. It waits until another
+gateway has all conntrack entries, and hands the VIP over. It prints the new holder and how long
 packets were queued. If the VIP does not move, it prints the cause and exits with status 1.
 
 ` + controlClusterHelp,
