@@ -1,6 +1,7 @@
 package hostfirewall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,8 +17,8 @@ import (
 // This file finds such rules in the output of iptables-legacy-save.
 
 // LegacyWrites returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
-// nft sees the rules of iptables-nft.
-func LegacyWrites(ctx context.Context) ([]netfilter.Writes, error) {
+// nft sees the rules of iptables-nft. notOurs is explained at netfilter.MarkWrite.Add.
+func LegacyWrites(ctx context.Context, notOurs uint32) ([]netfilter.Writes, error) {
 	var all []netfilter.Writes
 	var errs []error
 	for _, ipv6 := range []bool{false, true} {
@@ -28,7 +29,7 @@ func LegacyWrites(ctx context.Context) ([]netfilter.Writes, error) {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("read the rules of %s: %w", program, err))
 		default:
-			all = append(all, writesOf(program, rules)...)
+			all = append(all, writesOf(program, rules, notOurs)...)
 		}
 	}
 	return all, errors.Join(errs...)
@@ -36,9 +37,12 @@ func LegacyWrites(ctx context.Context) ([]netfilter.Writes, error) {
 
 // writesOf parses save, the output of iptables-legacy-save or its IPv6 counterpart, and returns one Writes for each chain that
 // has such rules. program names the tool in Writes.Where.
-func writesOf(program, save string) []netfilter.Writes {
+func writesOf(program, save string, notOurs uint32) []netfilter.Writes {
 	var list []netfilter.Writes
 	index := map[string]int{}
+	marks := map[string]netfilter.MarkWrite{}
+	callers := netfilter.Callers[string]{}
+	where := func(table, chain string) string { return program + " table " + table + ", chain " + chain }
 	var table string
 	for line := range strings.Lines(save) {
 		f := strings.Fields(line)
@@ -48,52 +52,58 @@ func writesOf(program, save string) []netfilter.Writes {
 		if len(f) < 4 || f[0] != "-A" {
 			continue
 		}
-		mark, zone := writtenBy(f[2:])
+		chain := where(table, f[1])
+		target, mark, zone := writtenBy(f[2:])
+		if table == "raw" {
+			callers[where(table, target)] = append(callers[where(table, target)], chain)
+		}
 		suppresses := suppressesNewEvents(f[2:])
-		if mark == 0 && zone == 0 && !suppresses {
+		if mark.Changes == 0 && zone == 0 && !suppresses {
 			continue
 		}
-		where := program + " table " + table + ", chain " + f[1]
-		i, known := index[where]
+		i, known := index[chain]
 		if !known {
 			i = len(list)
-			index[where], list = i, append(list, netfilter.Writes{Where: where})
+			index[chain], list = i, append(list, netfilter.Writes{Where: chain})
 		}
 		// CONNMARK's --save-mark and --restore-mark copy one mark to the other. netfilter.Writes counts both for Mark.
 		if strings.Contains(line, "-j CONNMARK --set-xmark") {
-			list[i].ConnMark |= mark
+			list[i].ConnMark |= mark.Changes
 		} else {
-			list[i].Mark |= mark
+			sum := marks[chain]
+			sum.Add(mark, notOurs)
+			marks[chain] = sum
 		}
 		list[i].SuppressesNewEvents = list[i].SuppressesNewEvents || suppresses
 		if zone != 0 {
 			list[i].Zones = append(list[i].Zones, zone)
 		}
 	}
-	return list
+	for chain, mark := range marks {
+		list[index[chain]].Mark = mark.Changes
+		// Clearing our bits is safe there: no pod's packet passes that chain, and Sallyport marks the host's own packets later.
+		if callers.OnlyBelow(chain, func(base string) bool { return base == where("raw", "OUTPUT") }) {
+			list[index[chain]].Mark = mark.MaySet
+		}
+	}
+	return slices.DeleteFunc(list, netfilter.Writes.IsEmpty)
 }
 
-// writtenBy returns the mark bits and the zone that a rule's target writes.
-func writtenBy(rule []string) (mark uint32, zone uint16) {
-	var target string
+// writtenBy returns a rule's target, and the mark and the zone that it writes.
+func writtenBy(rule []string) (target string, mark netfilter.MarkWrite, zone uint16) {
 	for i := 0; i+1 < len(rule); i++ {
 		value := rule[i+1]
 		switch rule[i] {
-		case "-j":
+		case "-j", "-g":
 			target = value
 		case "--tproxy-mark": // the packet goes to a local socket, so the bits that the mask clears do not matter
-			v, _, _ := strings.Cut(value, "/")
-			mark |= number(v)
-		case "--set-xmark": // value/mask
-			v, m, masked := strings.Cut(value, "/")
-			mark |= number(v)
-			if !masked {
-				m = "0xffffffff"
-			}
-			mark |= number(m)
+			v, m := valueAndMask(value)
+			mark = netfilter.XMark(v, v&m)
+		case "--set-xmark":
+			mark = netfilter.XMark(valueAndMask(value))
 		case "--nfmask", "--ctmask":
 			if target == "CONNMARK" {
-				mark |= number(value)
+				mark = netfilter.AnyValue(mark.Changes | number(value))
 			}
 		case "--zone", "--zone-orig", "--zone-reply":
 			if target == "CT" {
@@ -101,7 +111,12 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 			}
 		}
 	}
-	return mark, zone
+	return target, mark, zone
+}
+
+func valueAndMask(s string) (value, mask uint32) {
+	v, m, _ := strings.Cut(s, "/")
+	return number(v), number(cmp.Or(m, "0xffffffff"))
 }
 
 // suppressesNewEvents reports whether a rule suppresses conntrack's events of new connections.

@@ -38,7 +38,7 @@ COMMIT
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},
 		{Where: "iptables-legacy table nat, chain KUBE-POSTROUTING", Mark: 0x4000},
 	}
-	if diff := cmp.Diff(want, writesOf("iptables-legacy", save)); diff != "" {
+	if diff := cmp.Diff(want, writesOf("iptables-legacy", save, 0)); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -47,7 +47,7 @@ func TestLegacyRulesOfIPv6AreRead(t *testing.T) {
 	r := newRouter(t, byIPv6)
 	r.run(r.own, "ip6tables-legacy -t mangle -A PREROUTING -j MARK --set-xmark 0x100/0x100; ip6tables-legacy -A FORWARD -j DROP")
 	err := r.own.Do(func() error {
-		got, err := LegacyWrites(t.Context())
+		got, err := LegacyWrites(t.Context(), 0)
 		if diff := cmp.Diff([]netfilter.Writes{{Where: "ip6tables-legacy table mangle, chain PREROUTING", Mark: 0x100}}, got); diff != "" {
 			t.Error(diff)
 		}

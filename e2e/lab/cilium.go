@@ -121,6 +121,7 @@ const ciliumRules = `*raw
 -A PREROUTING -m mark --mark 0x200/0xf00 -j CT --notrack
 COMMIT
 *mangle
+-A PREROUTING -m socket --transparent -m mark ! --mark 0xe00/0xf00 -m mark ! --mark 0x800/0xf00 -j MARK --set-mark 0x200
 -A PREROUTING -p tcp -m mark --mark 0x12340200 -j TPROXY --on-port 4660 --tproxy-mark 0x200
 COMMIT
 *filter

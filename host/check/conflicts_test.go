@@ -203,3 +203,45 @@ func TestRulesThatHideLeaksFromEvents(t *testing.T) {
 		}
 	}
 }
+
+func TestARuleIsJudgedByTheValuesThatItCanWrite(t *testing.T) {
+	const rawChain = "-t raw -N theirs; $0 -t raw -A OUTPUT -j theirs; $0 -t raw -A theirs -j MARK --set-mark "
+	for _, row := range []struct {
+		rules    string
+		conflict bool
+	}{
+		{"-t mangle -A PREROUTING -j MARK --set-mark 0x200", false}, // as for Cilium's proxies
+		{"-A OUTPUT -j MARK --set-xmark 0xc00/0xf00", false},
+		{"-t mangle -A PREROUTING -p tcp -j TPROXY --on-port 1 --tproxy-mark 0x200", false},
+		{"-t mangle -A PREROUTING -j MARK --set-mark 0x1000", true},
+		{"-t mangle -A PREROUTING -j MARK --set-xmark 0x201/0x1", true}, // flips 0x200
+		{"-t mangle -A PREROUTING -j MARK --set-mark 0x200; $0 -t mangle -A PREROUTING -j MARK --set-mark 0x2", true},
+		{rawChain + "0x3000000", false}, // as in Calico's eBPF data plane
+		{rawChain + "0x3000001", true},
+		{rawChain + "0x3000000; $0 -t raw -A PREROUTING -g theirs", true},
+	} {
+		for _, program := range []string{"iptables-nft", "iptables-legacy"} {
+			script := strings.ReplaceAll("$0 "+row.rules, "$0", program)
+			t.Run(script, func(t *testing.T) { judge(t, script, row.conflict) })
+		}
+	}
+	for statement, conflict := range map[string]bool{
+		"meta mark set 0x200":                     false,
+		"meta mark set ct mark | 0x200":           false,
+		"meta mark set ct mark ^ 0x200":           true,
+		"meta mark set 0x200 meta mark set 0x1":   true,
+		"meta mark set meta mark & 0xff00 | 0xc0": true,
+	} {
+		t.Run(statement, func(t *testing.T) { judge(t, "nft 'table ip theirs { chain c { "+statement+"; }; }'", conflict) })
+	}
+}
+
+// judge checks the verdict on a script's rules, under the mask that nodes with Cilium have.
+func judge(t *testing.T, script string, conflict bool) {
+	c, _ := conflicts(t)
+	c.marks.Mask = 0xf1f
+	hosttest.Sh(t, script)
+	if c.scan(t.Context()); (len(c.Problems()) > 0) != conflict || c.HidesLeaks() != conflict {
+		t.Errorf("hides leaks: %t, with the problems %v", c.HidesLeaks(), c.Problems())
+	}
+}

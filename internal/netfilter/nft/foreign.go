@@ -22,40 +22,46 @@ var families = []family{ipv4, ipv6, wire.Inet, wire.Bridge, wire.Netdev}
 
 // ForeignWrites returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
 // rules of iptables-nft. It decodes the kernel's expressions, because nft's listing of them changes with its version.
-func ForeignWrites() ([]netfilter.Writes, error) {
+// notOurs is explained at netfilter.MarkWrite.Add.
+func ForeignWrites(notOurs uint32) ([]netfilter.Writes, error) {
 	var list []netfilter.Writes
 	for _, f := range families {
-		found := map[chainID]*netfilter.Writes{}
+		var found map[chainID]ruleEffect
+		var callers netfilter.Callers[chainID]
 		err := retryInterrupted(func() error {
-			clear(found)
+			found = map[chainID]ruleEffect{}
+			callers = netfilter.Callers[chainID]{}
 			return everyRule(f, func(at chainID, expressions string) error {
-				rule := effectOf(expressions)
-				// A later NAT chain in prerouting may safely clear mark bits (see isPreroutingNAT). For such a chain, count only
-				// the bits that the rule may set.
-				if rule.mark != rule.markSet && isPreroutingNAT(at) {
-					rule.mark = rule.markSet
-				}
-				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.suppressesNewEvents {
+				if isOurTable(at.table) {
 					return nil
 				}
-				w := found[at]
-				if w == nil {
-					w = &netfilter.Writes{Where: fmt.Sprintf("nftables table %s %s, chain %s", f, at.table, at.chain)}
-					found[at] = w
+				rule := effectOf(expressions, notOurs)
+				if rule.jumpsTo != "" {
+					to := chainID{f, at.table, rule.jumpsTo}
+					callers[to] = append(callers[to], at)
 				}
-				w.Mark |= rule.mark
-				w.ConnMark |= rule.connMark
-				w.SuppressesNewEvents = w.SuppressesNewEvents || rule.suppressesNewEvents
-				w.Zones = append(w.Zones, rule.zones...)
+				if rule.mark.Changes != 0 || !rule.IsEmpty() {
+					chain := found[at]
+					chain.mark.Add(rule.mark, notOurs)
+					chain.ConnMark |= rule.ConnMark
+					chain.SuppressesNewEvents = chain.SuppressesNewEvents || rule.SuppressesNewEvents
+					chain.Zones = append(chain.Zones, rule.Zones...)
+					found[at] = chain
+				}
 				return nil
 			})
 		})
 		if err != nil {
 			return nil, err
 		}
-		for at, w := range found {
-			if !isOurTable(at.table) {
-				list = append(list, *w)
+		for at, chain := range found {
+			chain.Where = fmt.Sprintf("nftables table %s %s, chain %s", f, at.table, at.chain)
+			chain.Mark = chain.mark.Changes
+			if chain.Mark != chain.mark.MaySet && callers.OnlyBelow(at, mayClearMark) {
+				chain.Mark = chain.mark.MaySet
+			}
+			if !chain.IsEmpty() {
+				list = append(list, chain.Writes)
 			}
 		}
 	}
@@ -63,16 +69,19 @@ func ForeignWrites() ([]netfilter.Writes, error) {
 	return list, nil
 }
 
-// isPreroutingNAT reports whether the chain is a NAT base chain in prerouting that comes after Sallyport's. Such a chain can
-// safely clear Sallyport's mark bits. A packet that has those bits at that point has already got its NAT from one of
-// Sallyport's chains, and the kernel then skips the later NAT chains.
-func isPreroutingNAT(at chainID) bool {
+// mayClearMark reports whether the chain is a base chain that can safely clear Sallyport's bits of the fwmark:
+//   - A NAT chain in prerouting after Sallyport's. A packet that has those bits has got its NAT from one of Sallyport's chains,
+//     and the kernel then skips the later NAT chains.
+//   - A raw chain in output. No pod's packet passes it, and Sallyport marks the host's own packets later.
+func mayClearMark(at chainID) bool {
 	// After an error the result is false, so that the chain is reported.
 	chains, _ := withConn(func(c *wire.Conn) (map[string]chainShape, error) {
 		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
 	})
-	shape, ours := chains[at.chain], hooks[netfilter.PreroutingNAT]
-	return shape.kind == ours.kind && shape.hook == ours.hook && shape.priority > ours.priority
+	shape := chains[at.chain]
+	nat, raw := hooks[netfilter.PreroutingNAT], hooks[netfilter.OutputRaw]
+	return (shape.kind == nat.kind && shape.hook == nat.hook && shape.priority > nat.priority) ||
+		(shape.kind == raw.kind && shape.hook == raw.hook && shape.priority <= raw.priority)
 }
 
 // chainID identifies a chain.
@@ -123,11 +132,9 @@ func isOurTable(table string) bool { return strings.HasPrefix(table, "sally") }
 
 // ruleEffect is what a rule writes.
 type ruleEffect struct {
-	mark                uint32   // the bits of the fwmark that the rule may change
-	markSet             uint32   // those bits of mark that may become 1
-	connMark            uint32   // the bits of the ct mark that it may change
-	zones               []uint16 // the conntrack zones that it assigns
-	suppressesNewEvents bool     // the rule suppresses the conntrack event for new connections
+	netfilter.Writes // without Where and Mark
+	mark             netfilter.MarkWrite
+	jumpsTo          string // the chain of a jump or goto
 }
 
 // eventNew is the bit of IPCT_NEW in a mask of conntrack events.
@@ -139,6 +146,7 @@ type register struct {
 	of      string // "meta" or "ct": the mark that was loaded; "" for anything else
 	changed uint32
 	zero    uint32 // the bits that are certainly 0
+	one     uint32 // the bits that are certainly 1
 	value   string // the constant that an immediate expression has loaded
 }
 
@@ -155,16 +163,16 @@ const allBits = ^uint32(0)
 
 // effectOf finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
 // expression counts as changing all bits: reporting a harmless chain is better than missing a harmful one.
-func effectOf(expressions string) (e ruleEffect) {
+func effectOf(expressions string, notOurs uint32) (e ruleEffect) {
 	regs := map[uint32]register{}
 	for name, attrs := range expressionsOf(expressions) {
-		e.expression(name, attrs, regs)
+		e.mark.Add(e.expression(name, attrs, regs), notOurs)
 	}
 	return e
 }
 
-// expression adds one expression's writes to e, and updates the registers.
-func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]register) {
+// expression returns what one expression writes to the fwmark. It adds its other writes to e, and updates the registers.
+func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]register) (fwmark netfilter.MarkWrite) {
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
 		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
@@ -183,45 +191,54 @@ func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]r
 			load(unix.NFTA_META_DREG)
 		case mark:
 			r := regs[num(unix.NFTA_META_SREG)]
-			e.mark, e.markSet = e.mark|r.changedBits(name), e.markSet|r.changedBits(name)&^r.zero
+			return netfilter.MarkWrite{Changes: r.changedBits(name), MaySet: r.changedBits(name) &^ r.zero, Sets: r.one}
 		}
 	case "ct":
 		switch _, set := attrs[unix.NFTA_CT_SREG]; {
 		case !set:
 			load(unix.NFTA_CT_DREG)
 		case mark:
-			e.connMark |= regs[num(unix.NFTA_CT_SREG)].changedBits(name)
+			e.ConnMark |= regs[num(unix.NFTA_CT_SREG)].changedBits(name)
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_EVENTMASK:
 			v := regs[num(unix.NFTA_CT_SREG)].value
-			e.suppressesNewEvents = len(v) != 4 || native32(v)&eventNew == 0
+			e.SuppressesNewEvents = len(v) != 4 || native32(v)&eventNew == 0
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_ZONE:
 			if v := regs[num(unix.NFTA_CT_SREG)].value; len(v) >= 2 {
-				e.zones = append(e.zones, binary.NativeEndian.Uint16([]byte(v)))
+				e.Zones = append(e.Zones, binary.NativeEndian.Uint16([]byte(v)))
 			}
 		}
 	case "immediate":
-		regs[num(unix.NFTA_IMMEDIATE_DREG)] = register{value: dataValue(attrs[unix.NFTA_IMMEDIATE_DATA])}
+		r := register{value: dataValue(attrs[unix.NFTA_IMMEDIATE_DATA])}
+		if len(r.value) == 4 {
+			r.one = native32(r.value)
+			r.zero = ^r.one
+		}
+		regs[num(unix.NFTA_IMMEDIATE_DREG)] = r
+		verdict := attributesOf(attrs[unix.NFTA_IMMEDIATE_DATA])[unix.NFTA_DATA_VERDICT]
+		e.jumpsTo = wire.Text(attributesOf(verdict)[unix.NFTA_VERDICT_CHAIN])
 	case "bitwise":
 		r := regs[num(unix.NFTA_BITWISE_SREG)]
 		mask, xor := dataValue(attrs[unix.NFTA_BITWISE_MASK]), dataValue(attrs[unix.NFTA_BITWISE_XOR])
 		// The result is register & mask ^ xor. A bit may change if the mask clears it or xor flips it.
 		if len(mask) == 4 && len(xor) == 4 {
 			r.changed = r.changed&native32(mask) | ^native32(mask) | native32(xor)
-			r.zero = (r.zero | ^native32(mask)) &^ native32(xor)
+			known, value := r.zero|r.one|^native32(mask), r.one&native32(mask)^native32(xor)
+			r.zero = known &^ value
+			r.one = known & value
 		} else { // a shift, or two registers
 			r = register{}
 		}
 		regs[num(unix.NFTA_BITWISE_DREG)] = r
 	case "target":
-		e.target(wire.Text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
-		e.markSet = e.mark
+		return e.target(wire.Text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
 	default:
 		clear(regs)
 	}
+	return fwmark
 }
 
-// target records what an iptables target writes. info is its struct from include/uapi/linux/netfilter/xt_*.h.
-func (e *ruleEffect) target(name string, revision uint32, info string) {
+// target is like expression, for an iptables target. info is its struct from include/uapi/linux/netfilter/xt_*.h.
+func (e *ruleEffect) target(name string, revision uint32, info string) (fwmark netfilter.MarkWrite) {
 	// word returns the ith 32-bit field of info.
 	word := func(i int) uint32 {
 		if len(info) < 4*i+4 {
@@ -237,21 +254,22 @@ func (e *ruleEffect) target(name string, revision uint32, info string) {
 	}
 	switch {
 	case name == "MARK": // the words are mark and mask
-		e.mark |= word(0) | word(1)
+		return netfilter.XMark(word(0), word(1))
 	// The words are mark_mask and mark_value. The packet goes to a local socket, so the bits that the mask clears do not
 	// matter.
 	case name == "TPROXY":
-		e.mark |= word(1)
+		return netfilter.XMark(word(1), word(0)&word(1))
 	case name == "CONNMARK" && len(info) > modeOffset && info[modeOffset] == set: // the words are ctmark, ctmask and nfmask
-		e.connMark |= word(0) | word(1)
+		e.ConnMark |= word(0) | word(1)
 	case name == "CONNMARK": // --save-mark or --restore-mark
-		e.mark |= word(1) | word(2)
+		return netfilter.AnyValue(word(1) | word(2))
 	case name == "CT" && len(info) >= 4: // 16 bits of flags, 16 bits of zone, then the word ct_events
-		e.suppressesNewEvents = word(1) != 0 && word(1)&eventNew == 0
+		e.SuppressesNewEvents = word(1) != 0 && word(1)&eventNew == 0
 		if zone := binary.NativeEndian.Uint16([]byte(info[2:4])); zone != 0 {
-			e.zones = append(e.zones, zone)
+			e.Zones = append(e.Zones, zone)
 		}
 	}
+	return fwmark
 }
 
 func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VALUE] }

@@ -68,7 +68,7 @@ func TestWhatOthersWrite(t *testing.T) {
 			if c.want.Mark|c.want.ConnMark != 0 || c.want.Zones != nil || c.want.SuppressesNewEvents {
 				want = []netfilter.Writes{c.want}
 			}
-			got, err := ForeignWrites()
+			got, err := ForeignWrites(0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestOthersWhileRulesChange(t *testing.T) {
 			}
 			return err
 		})
-		found, err := ForeignWrites()
+		found, err := ForeignWrites(0)
 		if err := errors.Join(err, changes.Wait()); err != nil || len(found) != 1 || found[0].Mark != 0x4000 {
 			t.Fatalf("others write %+v, %v", found, err)
 		}
@@ -129,7 +129,7 @@ func TestAPreroutingNATChainMayClearBits(t *testing.T) {
 	if out, err := exec.Command("nft", rules).CombinedOutput(); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	found, err := ForeignWrites()
+	found, err := ForeignWrites(0)
 	if err != nil || len(found) != 4 || found[0].Mark != 0x80 || found[1].Mark&found[2].Mark&found[3].Mark != allBits {
 		t.Errorf("the chains write %+v: %v", found, err)
 	}

@@ -33,7 +33,7 @@ func TestChainsOfOthersOfEveryFamily(t *testing.T) {
 			if found, err := DroppingChains(netfilter.ForwardFilter); err != nil || len(found) != 1 || found[0] != table+"guard, policy drop" {
 				t.Errorf("droppers: %q, %v", found, err)
 			}
-			if found, err := ForeignWrites(); err != nil || len(found) != 1 || found[0].Where != table+"guard" {
+			if found, err := ForeignWrites(0); err != nil || len(found) != 1 || found[0].Where != table+"guard" {
 				t.Errorf("writers of marks: %+v, %v", found, err)
 			}
 		})
