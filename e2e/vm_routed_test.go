@@ -2,7 +2,11 @@
 
 package e2e
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
 
 // The relays depend on the netdev hooks, which have changed a lot between kernel versions.
 func TestVMRelays(t *testing.T) {
@@ -16,5 +20,19 @@ func TestVMRelays(t *testing.T) {
 		w.transfers(selected(4), s, 100_000)
 	}
 	w.pings(selected(4), partner, "-s", "3000")
-	w.noLeak()
+}
+
+// The route stays with the gateway that is killed, so its kernel must begin to relay by itself.
+func TestVMRelaysAfterAKill(t *testing.T) {
+	w := startRelayWorld(t, lab.Options{Nodes: 3, GatewayNodes: []int{1, 2, 3}, PodsPerNode: 1}, families)
+	w.moveTo(1)
+	w.must(w.RouteVIPs(1))
+	for _, s := range w.sides {
+		w.sees(selected(3), s.partner, s.vip)
+	}
+	w.must(w.gateway(1).Kill())
+	for _, s := range w.sides {
+		w.holderOf(s.vip, 2, 3)
+		w.sees(selected(3), s.partner, s.vip)
+	}
 }

@@ -100,6 +100,7 @@ func New(env holder.Env, cfg Config) (a *Announcer, err error) {
 		}
 	}
 	env.Host.SetLease(env.Lease)
+	env.Fence.OnRenewal(a.relay.SetLeaseEnd)
 	if a.segment, err = segment.Open(segment.Config{Program: segment.Gateway, Local: cfg.NodeIP, Port: cfg.Port, VNI: cfg.Tunnel.VNI, VIPs: cfg.VIPs, Routes: cfg.Routes}); err != nil {
 		return nil, err
 	}

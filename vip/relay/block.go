@@ -39,7 +39,7 @@ func (l Layout) relayBlocks(r rules, chain, kind string) {
 		// Relay while this host is about to remove the VIP, and while it does not have the VIP. Count what other gateways relay
 		// here.
 		r.add(chain, toBlock(v.Block), leavingSetOf(v.Addr).Has(v.ip().Dst().Constant(v.Addr)), toHolder)
-		r.add(chain, toBlock(v.Block), wire.AddrNotLocal(v.Addr), toHolder)
+		r.add(chain, toBlock(v.Block), l.lacks(v), toHolder)
 		if kind == fromSegment {
 			r.add(chain, toBlock(v.Block), wire.Count(v.name(received)))
 		}

@@ -85,7 +85,7 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHolder func(chain s
 		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), setOf("node-addresses", v.ip()).Has(v.ip().Src()), wire.Drop)
 	}
 	r.add(fromPartner, tag, wire.Goto(v.name(sent)))
-	l.dropStandbyHealthChecks(r, network)
+	l.dropStandbyHealthChecks(r, network, v)
 	unlessHolder(network, wire.Goto(fromPartner))
 
 	// Now the packets from the segment. If this host is not the holder, it passes them on, and a relayed one is tagged again.

@@ -32,6 +32,8 @@ type Layout struct {
 	// NoOtherGateway is true if this is the only gateway. The rules must then send nothing to AllGateways: the device has no FDB
 	// entry for that MAC, and would flood the packet to every node.
 	NoOtherGateway bool
+
+	usesHeldSet bool // in the place of route lookups: see held.go
 }
 
 // Routed is a routed VIP.
@@ -88,11 +90,11 @@ func (l Layout) hasCloud() bool {
 
 // kernelRequirements names the kernel features that the rules need, for error messages.
 func (l Layout) kernelRequirements() string {
-	const always = "CONFIG_NF_TABLES_NETDEV, CONFIG_NFT_FWD_NETDEV and CONFIG_NFT_FIB_NETDEV"
+	const always = "CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV"
 	if l.hasCloud() {
 		return "Linux 5.16 with CONFIG_NETFILTER_EGRESS, CONFIG_NFT_DUP_NETDEV, " + always
 	}
-	return always
+	return always + ", with CONFIG_NFT_FIB_NETDEV or CONFIG_NETFILTER_EGRESS"
 }
 
 // rules adds rules to the table of a RoutedRelay.
@@ -117,6 +119,9 @@ func (l Layout) buildTable(tx *wire.Transaction) {
 	}
 	if l.hasCloud() {
 		l.addNodes(tx) // the map from each node's address to its MAC
+	}
+	if l.usesHeldSet {
+		r.addHeldSets()
 	}
 	addSplitChains(tx, routedRelayTable) // for the end of the GRO detour: see relayInbound
 	for _, v := range l.VIPs {
@@ -170,24 +175,25 @@ func (l Layout) relayInbound(r rules, v Routed) {
 	// unlessHolder adds rules that apply the statement if this host is giving up the VIP, or does not have it.
 	unlessHolder := func(chain string, then wire.Statement) {
 		r.add(chain, ip, leavingSetOf(v.Addr).Has(v.ip().Dst()), then)
-		r.add(chain, wire.DstNotLocal, then)
+		r.add(chain, l.lacksDst(v), then)
 	}
 	network, segment := r.chain(v.name(fromNetwork), wire.Hook{}), r.chain(v.name(fromSegment), wire.Hook{})
 	if v.Cloud {
 		l.relayInboundInCloud(r, v, unlessHolder)
 		return
 	}
-	l.dropStandbyHealthChecks(r, network)
+	l.dropStandbyHealthChecks(r, network, v)
 	unlessHolder(network, wire.Goto(toHolder))
 	unlessHolder(segment, wire.Goto(toHolder))
 	r.add(segment, wire.Count(v.name(received)))
 }
 
 // dropStandbyHealthChecks drops the health checks for a VIP that this host does not have.
-func (l Layout) dropStandbyHealthChecks(r rules, chain string) {
+func (l Layout) dropStandbyHealthChecks(r rules, chain string, v Routed) {
 	const syn, ack = 0x02, 0x10 // only a SYN is dropped: other packets may be replies to a connection SNATed to this port
 	if l.HealthPort != 0 {
-		r.add(chain, toPort(unix.IPPROTO_TCP, l.HealthPort), wire.TCPFlags.Masked(wire.Byte(syn|ack)).Is(wire.Byte(syn)), wire.DstNotLocal, wire.Drop)
+		isSYN := wire.TCPFlags.Masked(wire.Byte(syn | ack)).Is(wire.Byte(syn))
+		r.add(chain, toPort(unix.IPPROTO_TCP, l.HealthPort), isSYN, l.lacksDst(v), wire.Drop)
 	}
 }
 

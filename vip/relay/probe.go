@@ -20,6 +20,7 @@ func Probe(v vip.VIP) error {
 	const lo = 1
 	mac := make(net.HardwareAddr, 6)
 	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", SegmentIndex: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
+	l.usesHeldSet = lacksFIB()
 	if v.Cloud {
 		// A cloud VIP has further rules, which send packets to partners by the interface and the router in Exit. Any address
 		// will do as the router.

@@ -25,6 +25,7 @@ import (
 type RoutedRelay struct {
 	host  *layer2.Host
 	stale atomic.Bool // the table may differ from applied
+	held  *heldAddrs  // nil if the rules can look up routes
 
 	mu       sync.Mutex
 	nft      *nft.TableReconciler
@@ -45,6 +46,9 @@ var routedRelayTable = wire.Table{Family: wire.Netdev, Name: RoutedRelayName}
 func NewRoutedRelay(h *layer2.Host) (*RoutedRelay, error) {
 	s := &RoutedRelay{host: h, leaving: map[netip.Addr]time.Time{}, settled: map[netip.Addr]bool{}}
 	return s, h.InNamespace(func() (err error) {
+		if lacksFIB() {
+			s.held = newHeldAddrs(h)
+		}
 		if s.nft, err = nft.NewTableReconciler(); err == nil {
 			s.nft.Own() // keeps other software from changing the table
 		}
@@ -85,6 +89,7 @@ func (s *RoutedRelay) Watch(ctx context.Context, log *slog.Logger, changed func(
 func (s *RoutedRelay) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	l.usesHeldSet = s.held != nil
 	// Write the table if it may have been changed, if the periodic comparison is due, or if the layout is new.
 	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareIntervalPerNode || !reflect.DeepEqual(l, s.applied) {
 		if err := s.syncTable(l); err != nil {
@@ -111,6 +116,7 @@ func (s *RoutedRelay) syncTable(l Layout) error {
 			tx.AddElements(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
 		}
 	}
+	s.held.addElements(&tx)
 	for addr := range s.settled {
 		tx.AddElements(routedRelayTable, settledSetOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
@@ -135,6 +141,7 @@ func (s *RoutedRelay) StartRelaying(addr netip.Addr) error {
 	// The last argument of SetElement says whether to add the element (true) or to delete it.
 	err := s.nft.SetElement(routedRelayTable, leavingSetOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingFor}, true)
 	s.leaving[addr] = time.Now().Add(leavingFor)
+	s.held.setClaimed(addr, false)
 	return err
 }
 
@@ -148,8 +155,12 @@ func (s *RoutedRelay) StopRelaying(addr netip.Addr) error {
 		}
 	}
 	delete(s.leaving, addr)
+	s.held.setClaimed(addr, true)
 	return nil
 }
+
+// SetLeaseEnd takes the instant of CLOCK_BOOTTIME at which this host's lease for an address ends. It does not wait.
+func (s *RoutedRelay) SetLeaseEnd(addr netip.Addr, end time.Duration) { s.held.setLeaseEnd(addr, end) }
 
 // SetSettled records whether a VIP is "settled": the cloud has moved it to this host, its holder. Until then, the cloud accepts
 // the VIP's outgoing packets only from the gateway that it still assigns the VIP to. So the holder copies those packets to all
