@@ -45,8 +45,9 @@ func extremeRoute(vips []netip.Addr) v1alpha1.EgressRouteSpec {
 	network := netip.MustParsePrefix("198.18.0.0/24")
 	destinations := []v1alpha1.Destination{
 		{CIDR: partner.String() + "/32", Ports: allPorts}, {CIDR: partner6.String() + "/128"},
-		{CIDR: network.String(), Except: several(64, func(i int) v1alpha1.CIDR { return cidr(0, 2*i) }), Ports: ports(1)},
-		{CIDR: lab.TwinRange(network).String(), Except: several(64, func(i int) v1alpha1.CIDR { return cidr(0, 2*i+1) }), Ports: ports(65410)},
+		{CIDR: network.String(), Except: several(64, func(i int) v1alpha1.CIDR { return cidr(0, 2*i) })},
+		{CIDR: lab.TwinRange(network).String(), Except: several(64, func(i int) v1alpha1.CIDR { return cidr(0, 2*i+1) })},
+		{CIDR: string(cidr(4, 0)), Ports: ports(1)}, {CIDR: string(cidr(4, 1)), Ports: ports(65410)},
 		{CIDR: "10.20.0.5/32"}, // it may be a ClusterIP
 		{CIDR: "0.0.0.0/0", Ports: ports(100)[:1]}, {CIDR: "::/0", Ports: ports(100)[:1]},
 		{Host: longest, Ports: ports(1)}, {Host: "*." + longest[2:]}, {Host: "**." + longest[3:]},
@@ -58,7 +59,8 @@ func extremeRoute(vips []netip.Addr) v1alpha1.EgressRouteSpec {
 	callbacks := several(16, func(i int) v1alpha1.Callback {
 		return v1alpha1.Callback{From: []v1alpha1.CIDR{cidr(16, i)}, Ports: ports(20000 + i)[:1]}
 	})
-	callbacks[0] = v1alpha1.Callback{From: several(64, func(i int) v1alpha1.CIDR { return cidr(20, i) }), Ports: ports(10000)}
+	callbacks[0].Ports = ports(10000)
+	callbacks[1].From = several(64, func(i int) v1alpha1.CIDR { return cidr(20, i) })
 	return v1alpha1.EgressRouteSpec{
 		VIPs:         several(len(vips), func(i int) v1alpha1.VIP { return v1alpha1.VIP(vips[i].String()) }),
 		Destinations: destinations, Callbacks: callbacks, Exclusive: true, Audit: true,

@@ -93,7 +93,7 @@ func addLink(t *testing.T, name string, index int) {
 // load creates the table in a new network namespace.
 func (tb *table) load(t *testing.T) error {
 	netns.Test(t)
-	messages := tb.Messages
+	messages := withShortElementLists(tb.Messages)
 	if tb.Family == unix.NFPROTO_NETDEV && kernelBefore(t, 5, 16) {
 		messages = withoutEgressChains(messages)
 	}
@@ -112,6 +112,21 @@ func (tb *table) load(t *testing.T) error {
 	}
 	delimiter(unix.NFNL_MSG_BATCH_END).appendTo(&batch, 0, 0)
 	return send(t, unix.NETLINK_NETFILTER, &batch, messages)
+}
+
+// withShortElementLists splits the lists of set elements, because an attribute has less than 64 KiB.
+func withShortElementLists(all []message) (split []message) {
+	for _, m := range all {
+		if m.Type != nftablesType|unix.NFT_MSG_NEWSETELEM {
+			split = append(split, m)
+			continue
+		}
+		const list = unix.NFTA_SET_ELEM_LIST_ELEMENTS
+		for some := range slices.Chunk(parse(m.Attributes.get(list)), 100) {
+			split = append(split, message{m.Type, m.Header, append(m.Attributes.without(list), attribute{list, some.bytes()})})
+		}
+	}
+	return split
 }
 
 // withoutEgressChains leaves out the chains at the hook that came with Linux 5.16, as docs/reference/compatibility.md allows.

@@ -77,7 +77,7 @@ func TestARecordingRestoresSallyportsObjects(t *testing.T) {
 		}
 	})
 
-	if tables, _ := take("nft add element ip sally_test ranges { 10.0.20.0/24 }"); len(tables) != 1 {
+	if tables, _ := take("nft add element ip sally_test ports { 11.0.0.0/8 . 1-2 : goto last }"); len(tables) != 1 {
 		t.Error("another address makes a new record")
 	}
 	take("nft add rule ip sally_test last @th,800,8 1")

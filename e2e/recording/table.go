@@ -54,7 +54,8 @@ func newTables() (found []record, err error) {
 		return nil, err
 	}
 	for _, t := range tables {
-		if isNew(t.shapes()...) {
+		hasNewShape := isNew(t.shapes()...)
+		if hasNewSize := t.trimSets(); hasNewShape || hasNewSize {
 			found = append(found, record{Table: t})
 		}
 	}
@@ -107,9 +108,7 @@ func (t *table) read(s *netlink.Socket) (err error) {
 		if flags&unix.NFT_SET_INTERVAL != 0 && flags&nftables.NFT_SET_CONCAT == 0 {
 			slices.SortFunc(elements, compareBounds)
 		}
-		for some := range slices.Chunk(elements, 100) { // an attribute has less than 64 KiB
-			t.Messages = append(t.Messages, t.message(unix.NFT_MSG_NEWSETELEM, name, attribute{unix.NFTA_SET_ELEM_LIST_ELEMENTS, some.bytes()}))
-		}
+		t.Messages = append(t.Messages, t.message(unix.NFT_MSG_NEWSETELEM, name, attribute{unix.NFTA_SET_ELEM_LIST_ELEMENTS, elements.bytes()}))
 	}
 	rules := list(t.message(unix.NFT_MSG_GETRULE), unix.NFT_MSG_NEWRULE, unix.NFTA_RULE_HANDLE, unix.NFTA_RULE_POSITION, unix.NFTA_RULE_PAD)
 	for _, rule := range rules {
@@ -142,6 +141,33 @@ func compareBounds(a, b attribute) int {
 		cmp.Compare(y.number(unix.NFTA_SET_ELEM_FLAGS), x.number(unix.NFTA_SET_ELEM_FLAGS)))
 }
 
+// Under emulation, a set of ranges takes 10 ms for each element. So a set keeps only fewElements, unless it is the first of its
+// layout and its order of magnitude. mostElements allows for the 512 destinations of a route.
+const (
+	fewElements  = 4
+	mostElements = 1024
+)
+
+// trimSets removes elements, and reports whether a set has a new size.
+func (t *table) trimSets() (hasNewSize bool) {
+	for i, m := range t.Messages {
+		if m.Type != nftablesType|unix.NFT_MSG_NEWSETELEM {
+			continue
+		}
+		set := t.Messages[i-1].Attributes
+		m.Attributes.edit(unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(elements attributes) attributes {
+			size := min(len(elements), mostElements)
+			layout := fmt.Sprintln(set.number(unix.NFTA_SET_FLAGS), set.number(unix.NFTA_SET_KEY_LEN), set.number(unix.NFTA_SET_DATA_LEN))
+			if size > fewElements && isNew(fmt.Sprint(layout, bits.Len(uint(size))/2)) {
+				hasNewSize = true
+				return elements[:size]
+			}
+			return elements[:min(size, fewElements)]
+		})
+	}
+	return hasNewSize
+}
+
 func (t *table) shapes() (all []string) {
 	add := func(parts ...any) { all = append(all, fmt.Sprintln(t.Family, t.Name, parts)) }
 	counts := map[uint16]uint{}
@@ -172,12 +198,15 @@ func (t *table) shapes() (all []string) {
 			add("rule", chain, names)
 		}
 		// A limit on sizes shows in the longest name or comment, and in the largest table.
+		if m.Type == nftablesType|unix.NFT_MSG_NEWSETELEM {
+			continue // see trimSets
+		}
 		for _, one := range a {
-			add("size", m.Type, one.Kind, bits.Len(uint(len(one.Value))))
+			add("size", m.Type, one.Kind, bits.Len(uint(len(one.Value)))/2)
 		}
 	}
 	for kind, n := range counts {
-		add("count", kind, bits.Len(n))
+		add("count", kind, bits.Len(n)/2)
 	}
 	return all
 }

@@ -11,8 +11,9 @@
 // KERNEL is 5.10, 6.1 or 6.12. WITHOUT lists build options that the kernel is to lack. Each kernel is downloaded once,
 // into ~/.cache/sallyport/kernels. Delete it there to get Debian's latest build.
 //
-// `make test-all AREA=kernels` runs the kernels, NICs and node networks that docs/reference/compatibility.md lists. It also
-// starts a cluster of one node in the virtual machine, which mounts only cgroup v2.
+// `make test-all AREA=kernels` runs the kernels, NICs and node networks that docs/reference/compatibility.md lists. Each kernel
+// also loads what the whole suite has written into the host's (package recording). The area then starts a cluster of one
+// node in the virtual machine, which mounts only cgroup v2.
 //
 // # Faults of QEMU
 //

@@ -21,12 +21,20 @@ walks() {
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
+# lacks are the options that Talos' kernel lacks.
+lacks=NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
+series='6.12 6.1 5.10'
+bin/vm 5.10
+[ $? = 124 ] && series='6.12 6.1'
+
+# shellcheck disable=SC2086 # one word for each kernel
+e2e/vm/recording.sh all $series || status=1
 loads 6.12 ./host/fastpath/tcx
 walks 6.12
 splits 6.12
 vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
-vm 6.12 "$smoke" NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
+vm 6.12 "$smoke|TestVMRelays" $lacks
 vm 6.12 TestVMLacksANeededOption NFT_CT
 vm 6.12 TestVMLacksNFTables NF_TABLES
 export NICS=virtio-net,vmxnet3,e1000e
@@ -43,8 +51,7 @@ vm 6.1 $retries
 vm 6.1 'TestVMRelays|TestVMBlocks|TestVMFlush|TestVMASoleTenant'
 # Only before Linux 6.9 can nft change the fence.
 vm 6.1 'TestAFenceThatIsRemoved|TestAStandbyRestoresItsFence|TestAHostThatWakesUp'
-bin/vm 5.10
-if [ $? = 124 ]; then
+if [ "$series" = '6.12 6.1' ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
 	loads 5.10
