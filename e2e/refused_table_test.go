@@ -65,3 +65,46 @@ func TestARefusedTableFailsClosed(t *testing.T) {
 		return nil
 	})
 }
+
+// The rules for hostnames need further chains at postrouting, for which the kernel has no room here.
+func TestRefusedRulesForHostnamesBlockOnlyTheirRoutes(t *testing.T) {
+	t.Parallel()
+	dns := netip.AddrPortFrom(lab.OutsideAddr(1), 53)
+	w := startPlain(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Env: []string{"SALLYPORT_NAMES_SERVER=" + dns.String()}}, families)
+	zone := lab.NewZone()
+	t.Cleanup(zone.Close)
+	w.must(zone.Serve(w.Lab, "n1", dns))
+	zone.Set("api.cloud.example", lab.PublicAddr.String())
+	w.sees(selected(2), partner6, theVIP6)
+	_, err := w.Exec("n2", "sh", "-ec", fillHook, "postrouting")
+	w.must(err)
+
+	w.must(w.Manifests.WriteRoute("crm", fmt.Sprintf(`{vips: [%s, "%s"], namespaceSelector: {}, destinations: [{host: "**.cloud.example"}]}`, theVIP, theVIP6)))
+	w.must(w.Annotate(unselected(2), "crm"))
+	w.says(lab.Agent, 2, "EgressRoute crm", "refuses the rules for hostnames")
+	_, err = w.AddPod(lab.PodSpec{Name: "newer", Node: 2, Annotations: map[string]string{lab.RoutesAnnotation: "payments"}})
+	w.must(err)
+	for _, f := range families {
+		w.sees("newer", f.partner, f.vip)
+		w.sees("newer", f.public, f.node(2))
+		w.await(func() error {
+			before := w.dropped(lab.Agent, 2)[steer.NoRoute].Packets
+			if as, err := w.SeenAs(unselected(2), f.public, 100*time.Millisecond); err == nil {
+				t.Fatalf("the wildcard's pod is seen as %s", as)
+			}
+			if w.dropped(lab.Agent, 2)[steer.NoRoute].Packets == before {
+				return errors.New("the node has not dropped the packet of the wildcard's pod")
+			}
+			return nil
+		})
+	}
+	w.await(w.ready(lab.Agent, 2))
+
+	w.nft("n2", "delete table ip6 full_postrouting")
+	w.must(w.RemovePod("newer")) // the next apply tries again
+	w.content(lab.Agent, 2)
+	if got := w.resolverTo(unselected(2), "udp", dns).addresses("api.cloud.example"); !strings.Contains(got, lab.PublicAddr.String()) {
+		t.Fatalf("the pod resolves %q", got)
+	}
+	w.sees(unselected(2), lab.PublicAddr, theVIP)
+}
